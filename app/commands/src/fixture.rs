@@ -2,7 +2,8 @@
 
 use std::rc::Rc;
 
-use wardroom_api::{ClusterView, v1};
+use wardroom_api::ClusterView;
+use wardroom_view::testing;
 
 use crate::advice::Advice;
 use crate::arguments::Format;
@@ -10,12 +11,7 @@ use crate::output::{Output, Recorder, Stage};
 
 /// A view of nodes with these ids and hostnames.
 pub fn nodes(names: &[(&str, &str)]) -> ClusterView {
-    let mut view = ClusterView::default();
-    for (id, hostname) in names {
-        let node = v1::Node { id: (*id).into(), hostname: (*hostname).into(), ..v1::Node::default() };
-        view.nodes.insert(node.id.clone(), node);
-    }
-    view
+    testing::view().with_all(names.iter().map(|&(id, hostname)| testing::node(id, hostname))).build()
 }
 
 /// An output, and the recorder of what it gets.

@@ -176,38 +176,36 @@ fn document(task: &v1::Task, context: &TaskContext) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_view::testing;
+
     use super::*;
     use crate::fixture::nodes;
 
     #[test]
     fn earlier_tasks_are_listed_below_their_slot() {
         let task = |id: &str, state: TaskState, error: &str| v1::Task {
-            id: id.into(),
-            service_id: "s".into(),
             name: "web.1".into(),
-            node_id: "n1".into(),
             desired: TaskState::Running.into(),
             state: state.into(),
             state_since_ms: 1_000,
             error: error.into(),
-            ..v1::Task::default()
+            ..testing::task(id, "s", "n1")
         };
         let tasks = [
             task("n8kdc5qz2w0x4v6", TaskState::Running, ""),
             task("a8kdc5qz2w0x4v6", TaskState::Failed, "exit 1: the password was not accepted"),
         ];
-        let service = v1::Service {
-            id: "s".into(),
-            spec: Some(v1::ServiceSpec {
+        let service = testing::service(
+            "s",
+            v1::ServiceSpec {
                 run: Some(v1::RunSpec {
                     image: "redis:7".into(),
                     ports: vec![v1::Port { published: 80, target: 6379, ..v1::Port::default() }],
                     ..v1::RunSpec::default()
                 }),
                 ..v1::ServiceSpec::default()
-            }),
-            ..v1::Service::default()
-        };
+            },
+        );
         let mut view = nodes(&[("n1", "worker-1")]);
         view.services.insert("s".to_owned(), service);
         let context = TaskContext { view, myself: String::new() };

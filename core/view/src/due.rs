@@ -229,16 +229,15 @@ mod tests {
     use wardroom_api::v1::{Follow, Schedule, Version, schedule};
 
     use super::*;
+    use crate::testing;
 
     fn secret(name: &str, max_age_ms: u64, source: Option<schedule::Source>) -> (String, Secret) {
         let secret = Secret {
-            id: name.to_owned(),
-            name: name.to_owned(),
             current: 1,
             versions: vec![Version { number: 1, ..Version::default() }],
             max_age_ms,
             schedule: source.map(|source| Schedule { source: Some(source) }),
-            ..Secret::default()
+            ..testing::secret(name, name)
         };
         (name.to_owned(), secret)
     }

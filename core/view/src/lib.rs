@@ -27,6 +27,8 @@ pub mod secrets;
 pub mod service_status;
 pub mod sources;
 pub mod states;
+#[doc(hidden)]
+pub mod testing;
 pub mod time;
 pub mod why;
 

@@ -162,43 +162,37 @@ pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64)
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{Grant, Service, ServiceSpec, TaskState, Version, VersionState};
+    use wardroom_api::v1::{ServiceSpec, TaskState, Version, VersionState};
 
     use super::*;
     use crate::attention::{Severity, attention};
+    use crate::testing;
 
     const NOW: i64 = 1_000_000;
 
     /// `db` was rotated from v1 to v2 with the order to erase v1. The service `api` fails.
     fn view(phase: RotationPhase, first: VersionState) -> ClusterView {
         let version = |number, state: VersionState| Version {
-            number,
-            state: state.into(),
             key_check: if state == VersionState::Destroyed { String::new() } else { "aa".into() },
-            ..Version::default()
+            ..testing::version(number, state)
         };
         let second = if first == VersionState::Current { VersionState::Failed } else { VersionState::Current };
         let secret = Secret {
-            id: "x".into(),
-            name: "db".into(),
             current: if first == VersionState::Current { 1 } else { 2 },
             versions: vec![version(1, first), version(2, second)],
-            ..Secret::default()
+            ..testing::secret("x", "db")
         };
-        let grant = Grant { secret_id: "x".into(), target: "db".into(), ..Grant::default() };
-        let spec = ServiceSpec { name: "api".into(), replicas: 1, grants: vec![grant], ..ServiceSpec::default() };
+        let grant = testing::grant("x", "db");
+        let spec = ServiceSpec { grants: vec![grant], ..testing::spec("api", 1) };
         let task = Task {
-            id: "t".into(),
-            service_id: "s".into(),
             name: "api.1".into(),
             slot: 1,
-            node_id: "n".into(),
             desired: TaskState::Running.into(),
             state: TaskState::Failed.into(),
             state_since_ms: NOW - 1_000,
             error: "exit code 1".into(),
             exit_code: 1,
-            ..Task::default()
+            ..testing::task("t", "s", "n")
         };
         let rotation = Rotation {
             id: "r".into(),
@@ -212,13 +206,7 @@ mod tests {
             finished_at_ms: NOW - 1_000,
             ..Rotation::default()
         };
-        ClusterView {
-            secrets: [("x".to_owned(), secret)].into(),
-            services: [("s".to_owned(), Service { id: "s".into(), spec: Some(spec), ..Service::default() })].into(),
-            tasks: [("t".to_owned(), task)].into(),
-            rotations: [("r".to_owned(), rotation)].into(),
-            ..ClusterView::default()
-        }
+        testing::view().with(secret).with(testing::service("s", spec)).with(task).with(rotation).build()
     }
 
     /// What is said about the secret, and the command that helps.

@@ -41,10 +41,11 @@ pub(super) fn renewal(spec: &ServiceSpec, secret: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{FileRecordState, Grant, Secret, SecretFile, Service, TaskState, UpdateState, UpdateStatus};
+    use wardroom_api::v1::{FileRecordState, SecretFile, TaskState, UpdateState, UpdateStatus};
 
     use super::*;
     use crate::attention::attention;
+    use crate::testing;
 
     const ROTATED: i64 = 1_000_000;
 
@@ -67,33 +68,16 @@ mod tests {
         let file_records =
             [file_record(1, FileRecordState::Erased, 5), file_record(2, FileRecordState::Present, read_at_ms)];
         let task = Task {
-            id: "t".into(),
             name: "web.1".into(),
-            service_id: "s".into(),
-            node_id: "n".into(),
             slot: 1,
             state: TaskState::Running.into(),
             files: vec![SecretFile { secret_id: "x".into(), version: 2, target: "db".into(), ..SecretFile::default() }],
-            ..Task::default()
+            ..testing::task("t", "s", "n")
         };
-        let service = Service {
-            id: "s".into(),
-            spec: Some(ServiceSpec {
-                name: "web".into(),
-                replicas: 1,
-                grants: vec![Grant { secret_id: "x".into(), target: "db".into(), ..Grant::default() }],
-                ..ServiceSpec::default()
-            }),
-            ..Service::default()
-        };
-        let secret = Secret { id: "x".into(), name: "db_password".into(), ..Secret::default() };
-        ClusterView {
-            tasks: [("t".to_owned(), task)].into(),
-            services: [("s".to_owned(), service)].into(),
-            secrets: [("x".to_owned(), secret)].into(),
-            file_records: file_records.map(|file_record| (file_record.id(), file_record)).into(),
-            ..ClusterView::default()
-        }
+        let service =
+            testing::service("s", ServiceSpec { grants: vec![testing::grant("x", "db")], ..testing::spec("web", 1) });
+        let secret = testing::secret("x", "db_password");
+        testing::view().with(task).with(service).with(secret).with_all(file_records).build()
     }
 
     fn said(view: &ClusterView, now_ms: i64) -> Vec<String> {

@@ -368,6 +368,7 @@ mod tests {
     use wardroom_api::v1::{Changes, Grant, Object, Rotation, ServiceSpec, Version};
 
     use super::*;
+    use crate::testing;
 
     /// A random change of a few objects that concern each other.
     fn change(number: u64) -> Change {
@@ -378,14 +379,14 @@ mod tests {
         let object: Object = match pick(12, 4) {
             0 => {
                 let state = if is_even { VersionState::Current } else { VersionState::Destroyed };
-                let versions = vec![Version { number: 1, state: state.into(), created_at_ms: 5, ..Version::default() }];
+                let versions = vec![Version { created_at_ms: 5, ..testing::version(1, state) }];
                 Secret { id: secret_id, current: version, versions, max_age_ms: pick(48, 9), ..Secret::default() }
                     .into()
             }
             1 => {
                 let grants = vec![Grant { secret_id, ..Grant::default() }];
                 let spec = ServiceSpec { name: "web".into(), grants, ..ServiceSpec::default() };
-                Service { id: "v".into(), spec: Some(spec), ..Service::default() }.into()
+                testing::service("v", spec).into()
             }
             2 => {
                 let phase = [RotationPhase::Rolling, RotationPhase::RollingBack, RotationPhase::Failed];

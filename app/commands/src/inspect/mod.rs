@@ -139,17 +139,17 @@ pub fn node(node: &v1::Node, leader: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_view::testing;
+
     use super::*;
 
     #[test]
     fn a_secret_has_dockers_fields_and_no_data() {
         let value = secret(&v1::Secret {
-            id: "abc".into(),
-            name: "db_password".into(),
             version_index: 11,
             created_at_ms: 1,
             versions: vec![v1::Version { number: 1, size: 16, ..v1::Version::default() }],
-            ..v1::Secret::default()
+            ..testing::secret("abc", "db_password")
         });
         assert_eq!(value["Spec"]["Name"], "db_password");
         assert_eq!(value["Spec"]["Labels"], json!({}));

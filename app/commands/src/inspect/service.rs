@@ -139,6 +139,8 @@ fn add_grant(reference: &mut Value, grants: &[v1::Grant]) {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_view::testing;
+
     use super::*;
 
     fn container(options: v1::ContainerOptions) -> v1::ServiceSpec {
@@ -154,12 +156,10 @@ mod tests {
     #[test]
     fn a_secret_reference_has_dockers_fields_and_wardrooms() {
         let grant = |name: &str, target: &str| v1::Grant {
-            secret_id: name.into(),
             secret_name: name.into(),
-            target: target.into(),
             mode: 0o444,
             on_change: v1::OnChange::Swap.into(),
-            ..v1::Grant::default()
+            ..testing::grant(name, target)
         };
         let grants = vec![grant("db", "db"), grant("config/site", "/site.conf")];
         let value = spec(&v1::ServiceSpec { grants, ..container(v1::ContainerOptions::default()) });

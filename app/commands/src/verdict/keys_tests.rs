@@ -1,6 +1,8 @@
 //! Tests which managers count as finished, which are waited for, and which are named.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+use wardroom_view::testing;
+
 use super::*;
 
 const TARGET: KeyTarget = KeyTarget { index: 10, order: 4, unlock_key_epoch: 3, locks: Some(true) };
@@ -9,13 +11,8 @@ const TARGET: KeyTarget = KeyTarget { index: 10, order: 4, unlock_key_epoch: 3, 
 fn view() -> ClusterView {
     let mut view = ClusterView::default();
     for (id, role) in [("m1", Role::Manager), ("m2", Role::Manager), ("m10", Role::Manager), ("w", Role::Worker)] {
-        let node = v1::Node {
-            id: id.into(),
-            hostname: format!("host-{id}"),
-            role: role.into(),
-            state: NodeState::Ready.into(),
-            ..v1::Node::default()
-        };
+        let node =
+            v1::Node { role: role.into(), state: NodeState::Ready.into(), ..testing::node(id, format!("host-{id}")) };
         view.nodes.insert(id.into(), node);
     }
     let keys = |id: &str, epoch: u32, dek: u32| v1::ManagerKeys {

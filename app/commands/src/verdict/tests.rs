@@ -2,9 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
 use wardroom_api::v1::{
-    BackupRecord, FileRecord, FileRecordState, Grant, Monitoring, Reading, Rotation, RotationPhase, RotationProgress,
-    Secret, Service, ServiceSpec, Task, TaskState, Version, VersionState,
+    BackupRecord, FileRecord, FileRecordState, Monitoring, Reading, Rotation, RotationPhase, RotationProgress, Secret,
+    ServiceSpec, Task, TaskState, Version, VersionState,
 };
+use wardroom_view::testing;
 
 use super::*;
 use crate::fixture;
@@ -14,27 +15,18 @@ fn cluster(versions: &[VersionState], file: FileRecordState) -> ClusterView {
     let mut view = fixture::nodes(&[("n1", "w1")]);
     view.index = 9;
     let version = |(number, state): (u32, &VersionState)| Version {
-        number,
         name: format!("db_v{number}"),
-        state: (*state).into(),
         created_at_ms: 1_000,
         state_since_ms: 5_000,
-        ..Version::default()
+        ..testing::version(number, *state)
     };
     let versions: Vec<Version> = (1..).zip(versions).map(version).collect();
     let current = versions.iter().find(|it| it.state() == VersionState::Current).map_or(0, |it| it.number);
-    view.secrets
-        .insert("x".into(), Secret { id: "x".into(), name: "db".into(), current, versions, ..Secret::default() });
-    let grant = Grant { secret_id: "x".into(), target: "db".into(), ..Grant::default() };
-    let spec = ServiceSpec { name: "web".into(), replicas: 4, grants: vec![grant], ..ServiceSpec::default() };
-    view.services.insert("s".into(), Service { id: "s".into(), spec: Some(spec), ..Service::default() });
-    let task = Task {
-        id: "t".into(),
-        service_id: "s".into(),
-        node_id: "n1".into(),
-        state: TaskState::Running.into(),
-        ..Task::default()
-    };
+    view.secrets.insert("x".into(), Secret { current, versions, ..testing::secret("x", "db") });
+    let grant = testing::grant("x", "db");
+    let spec = ServiceSpec { grants: vec![grant], ..testing::spec("web", 4) };
+    view.services.insert("s".into(), testing::service("s", spec));
+    let task = Task { state: TaskState::Running.into(), ..testing::task("t", "s", "n1") };
     view.tasks.insert("t".into(), task);
     let file_record = FileRecord {
         node_id: "n1".into(),

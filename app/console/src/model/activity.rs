@@ -230,7 +230,8 @@ fn count(minutes: &mut [Option<u32>], now_ms: i64, at_ms: i64) {
 #[cfg(test)]
 mod tests {
     use wardroom_api::audit::{self, Receipt};
-    use wardroom_api::v1::{AuditRecord, Node, Service, ServiceSpec};
+    use wardroom_api::v1::{AuditRecord, ServiceSpec};
+    use wardroom_view::testing;
 
     use super::*;
 
@@ -248,7 +249,7 @@ mod tests {
             state_since_ms: NOW + number * 1_000,
             ..Task::default()
         };
-        ClusterView { tasks: ids.map(|id| (id.to_string(), task(id))).collect(), ..ClusterView::default() }
+        testing::view().with_all(ids.map(task)).build()
     }
 
     #[test]
@@ -270,8 +271,8 @@ mod tests {
     #[test]
     fn reads_are_counted_for_the_service_and_the_worker() {
         let spec = ServiceSpec { name: "web.shop".into(), ..ServiceSpec::default() };
-        let service = Service { id: "s".into(), spec: Some(spec), ..Service::default() };
-        let node = Node { id: "n".into(), hostname: "worker-1".into(), ..Node::default() };
+        let service = testing::service("s", spec);
+        let node = testing::node("n", "worker-1");
         let receipt = Receipt {
             kind: ReceiptKind::Read,
             has_failed: false,

@@ -9,6 +9,7 @@ use wardroom_commands::output::Created;
 use wardroom_commands::output::CreatedKind;
 use wardroom_commands::output::Outcome;
 use wardroom_commands::output::{Plan, Stage, Transcript};
+use wardroom_view::testing;
 
 use super::play::{Play, play, sized};
 use super::play::{failure, success};
@@ -377,7 +378,7 @@ fn a_typed_backup_asks_for_its_passphrase() {
 #[test]
 fn a_typed_rotation_keeps_its_flag() {
     for (line, erases) in [("db", false), ("--erase-old db", true), ("db --erase-old", true)] {
-        let secret = Secret { id: "s-db".into(), name: "db".into(), current: 1, ..Secret::default() };
+        let secret = Secret { current: 1, ..testing::secret("s-db", "db") };
         let mut play = play("");
         play.model.cluster.secrets.insert(secret.id.clone(), secret);
         play.keys(&format!(":secret rotate {line}<enter>"));
@@ -483,7 +484,7 @@ fn enter_skips_optional_fields_and_the_new_secret_is_selected() {
     play.act("new").keys("zebra<tab><right><enter>hunter2<enter><enter>").confirm();
     assert_eq!(play.confirmed(), ["secret create zebra -"]);
     let mut view = super::fixture::cluster();
-    let zebra = wardroom_api::v1::Secret { id: "s-zebra".into(), name: "zebra".into(), ..Default::default() };
+    let zebra = testing::secret("s-zebra", "zebra");
     view.secrets.insert(zebra.id.clone(), zebra);
     play.show(view);
     play.succeed(Outcome::Created(Created { kind: CreatedKind::Secret, name: "zebra".into() }, String::new())).screen();

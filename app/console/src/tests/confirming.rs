@@ -1,8 +1,9 @@
 //! Tests that text is no confirmation, however slowly it is typed, and that a page shows and follows its object.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{FormerOperator, Secret, Team, Version, watch_message};
+use wardroom_api::v1::{FormerOperator, Team, Version, watch_message};
 use wardroom_commands::output::{Note, NoteLevel, Outcome, Transcript};
+use wardroom_view::testing;
 
 use super::play::{Play, play, success};
 use super::slips::{shell, with_given};
@@ -90,7 +91,7 @@ fn the_first_letter_chooses_where_a_value_comes_from() {
 fn a_value_from_a_source_has_a_choice_of_sources_and_a_path_of_its_own() {
     let mut play = play("");
     for name in ["services", "vault"] {
-        let credentials = Secret { id: name.into(), name: format!("source/{name}"), ..Secret::default() };
+        let credentials = testing::secret(name, format!("source/{name}"));
         play.model.cluster.sources.insert(credentials.id.clone(), credentials);
     }
     play.keys(":secret create pw<enter><tab>a<tab>v<tab>kv/app");

@@ -7,6 +7,7 @@ use wardroom_api::v1::{
     LogStatus, ManagerKeys, ManagerStatus, Node, NodeState, Operator, OperatorRole, Role, Secret, TermStart, Version,
     VersionState,
 };
+use wardroom_view::testing;
 
 use super::fixture_work::{audit, rotations, services};
 
@@ -107,8 +108,6 @@ pub fn operator(name: &str, role: OperatorRole, left: i64) -> Operator {
 
 fn node(view: &mut ClusterView, name: &str, role: Role, left: i64) {
     let node = Node {
-        id: format!("id-{name}"),
-        hostname: name.into(),
         role: role.into(),
         availability: 1,
         state: NodeState::Ready.into(),
@@ -121,7 +120,7 @@ fn node(view: &mut ClusterView, name: &str, role: Role, left: i64) {
         desired_role: role.into(),
         runs_tasks: role == Role::Worker,
         version: "0.3.0".into(),
-        ..Node::default()
+        ..testing::node(format!("id-{name}"), name)
     };
     view.nodes.insert(node.id.clone(), node);
 }
@@ -201,17 +200,15 @@ fn manager(view: &mut ClusterView, number: u64) {
 fn version(name: &str, number: u32, state: VersionState, days: i64, ended: i64) -> Version {
     Version {
         id: format!("{name}-v{number}"),
-        number,
         name: if number == 1 { name.into() } else { format!("{name}_v{number}") },
         size: 32,
-        state: state.into(),
         created_at_ms: NOW - days * DAY,
         created_by: "admin:jo".into(),
         state_since_ms: NOW - ended * DAY,
         same_as: 0,
         key_check: if state == VersionState::Destroyed { String::new() } else { "aa01".into() },
         generated: true,
-        ..Version::default()
+        ..testing::version(number, state)
     }
 }
 
@@ -219,8 +216,6 @@ fn secret(view: &mut ClusterView, name: &str, policy_days: u64, versions: Vec<Ve
     let current =
         versions.iter().find(|version| version.state() == VersionState::Current).map_or(0, |version| version.number);
     let secret = Secret {
-        id: format!("s-{name}"),
-        name: name.into(),
         labels: [("tier".to_owned(), "1".to_owned())].into(),
         current,
         created_at_ms: versions[0].created_at_ms,
@@ -229,7 +224,7 @@ fn secret(view: &mut ClusterView, name: &str, policy_days: u64, versions: Vec<Ve
         max_age_ms: policy_days * 86_400_000,
         keep_versions: 5,
         version_index: 18_800,
-        ..Secret::default()
+        ..testing::secret(format!("s-{name}"), name)
     };
     view.secrets.insert(secret.id.clone(), secret);
 }

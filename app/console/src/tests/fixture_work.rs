@@ -3,45 +3,37 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
     AuditRecord, Executor, FileRecord, FileRecordState, Grant, OnChange, Reading, Rotation, RotationPhase,
-    RotationProgress, RunSpec, SecretFile, Service, ServiceSpec, Task, TaskState,
+    RotationProgress, RunSpec, SecretFile, Service, ServiceSpec, Task,
 };
+use wardroom_view::testing;
 
 use super::fixture::{DAY, MINUTE, NOW};
 
 fn grant(secret: &str, mode: u32, on_change: OnChange) -> Grant {
     Grant {
-        secret_id: format!("s-{secret}"),
         secret_name: secret.into(),
-        target: secret.into(),
         mode,
         on_change: on_change.into(),
-        ..Grant::default()
+        ..testing::grant(format!("s-{secret}"), secret)
     }
 }
 
 fn service(view: &mut ClusterView, name: &str, replicas: u32, grants: &[Grant]) {
     let spec = ServiceSpec {
-        name: name.into(),
         run: Some(RunSpec {
             executor: Executor::Process.into(),
             command: vec!["serve".into(), format!("--{name}")],
             ..RunSpec::default()
         }),
-        replicas,
         grants: grants.to_vec(),
-        ..ServiceSpec::default()
+        ..testing::spec(name, replicas)
     };
     let id = format!("v-{name}");
     for slot in 1..=replicas {
         task(view, name, slot, grants);
     }
-    let service = Service {
-        id: id.clone(),
-        spec: Some(spec),
-        created_at_ms: NOW - 9 * DAY,
-        updated_at_ms: NOW - DAY,
-        ..Service::default()
-    };
+    let service =
+        Service { created_at_ms: NOW - 9 * DAY, updated_at_ms: NOW - DAY, ..testing::service(id.clone(), spec) };
     view.services.insert(id, service);
 }
 
@@ -97,20 +89,16 @@ fn task(view: &mut ClusterView, service: &str, slot: u32, grants: &[Grant]) {
         };
         view.file_records.insert(file_record.id(), file_record);
     }
+    let id = format!("t-{name}");
     let task = Task {
-        id: format!("t-{name}"),
-        service_id: format!("v-{service}"),
         name,
         slot,
-        node_id,
-        desired: TaskState::Running.into(),
-        state: TaskState::Running.into(),
         message: "started".into(),
         pid: 4200 + slot,
         files,
         created_at_ms: NOW - 9 * DAY,
         state_since_ms: NOW - 9 * DAY,
-        ..Task::default()
+        ..testing::running_task(id, format!("v-{service}"), node_id)
     };
     view.tasks.insert(task.id.clone(), task);
 }

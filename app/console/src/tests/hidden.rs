@@ -1,6 +1,7 @@
 //! Tests that values, tokens and keys are never shown, and that names cannot control the terminal.
 
-use wardroom_api::v1::{Confidential, GetUnlockKeyResponse, JoinTokenResponse, Node, Secret};
+use wardroom_api::v1::{Confidential, GetUnlockKeyResponse, JoinTokenResponse, Node};
+use wardroom_view::testing;
 
 use super::play::{Play, assert_no_canary, play, sized};
 use super::steps::on;
@@ -121,7 +122,7 @@ fn names_never_control_the_terminal() {
 #[test]
 fn similar_looking_names_are_shown_differently() {
     let mut play = on(ScreenId::Secrets);
-    let twin = Secret { id: "s-twin".into(), name: "db_pass\u{200b}word".into(), ..Secret::default() };
+    let twin = testing::secret("s-twin", "db_pass\u{200b}word");
     play.model.cluster.secrets.insert(twin.id.clone(), twin);
     play.recount();
     let screen = play.screen();

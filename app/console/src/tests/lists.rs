@@ -2,7 +2,7 @@
 //! search.
 
 use ratatui::layout::Position;
-use wardroom_api::v1::Secret;
+use wardroom_view::testing;
 
 use super::fixture::cluster;
 use super::play::{Play, play, sized};
@@ -103,7 +103,7 @@ fn lists_are_sorted_by_any_column() {
 fn with_secrets(names: &[&str]) -> Play {
     let mut view = cluster();
     for name in names.iter().copied().map(str::to_owned) {
-        view.secrets.insert(name.clone(), Secret { id: name.clone(), name, ..Secret::default() });
+        view.secrets.insert(name.clone(), testing::secret(name.clone(), name));
     }
     let mut play = sized((120, 40), "");
     play.show(view);

@@ -3,9 +3,10 @@
 
 use wardroom_api::v1::{
     AuditRecord, Change, Changes, FileRecord, FileRecordState, ListResponse, Object, Rotation, Secret, SecretsLeftOut,
-    Service, Snapshot, Version, VersionState, change, watch_message,
+    Service, Snapshot, VersionState, change, watch_message,
 };
 use wardroom_api::{CallError, ClusterView, FeedEvent};
+use wardroom_view::testing;
 
 use super::fixture::{NOW, cluster};
 use super::play::{Play, empty, play, sized};
@@ -86,7 +87,7 @@ fn the_work_follows_from_what_is_shown_and_not_from_the_number_of_secrets() {
     let acts: [(&str, Act<'_>); 17] = [
         ("", &press("j")),
         ("", &|play| change(play, record(7))),
-        ("", &|play| change(play, Secret { id: "s-new".into(), name: "new".into(), ..Secret::default() })),
+        ("", &|play| change(play, testing::secret("s-new", "new"))),
         ("", &|play| {
             change(play, FileRecord { secret_id: "s00000".into(), erasure_pending: true, ..FileRecord::default() })
         }),
@@ -161,7 +162,7 @@ fn the_first_letters_of_a_filter_are_searched_only_in_as_many_records_as_are_sho
 #[test]
 fn the_best_names_are_suggested_among_many() {
     let mut view = large(3_000, 0);
-    let secret = Secret { id: "s-shop".into(), name: "x_Shop_key".into(), ..Secret::default() };
+    let secret = testing::secret("s-shop", "x_Shop_key");
     view.secrets.insert(secret.id.clone(), secret);
     let mut play = shown(view, ":cret_00042");
     play.shows("secret_00042");
@@ -176,8 +177,7 @@ fn the_best_names_are_suggested_among_many() {
 
 #[test]
 fn many_messages_build_only_the_rows_that_are_shown() {
-    let renamed =
-        |number: usize| Secret { id: "s-smtp_key".into(), name: format!("renamed_{number}"), ..Secret::default() };
+    let renamed = |number: usize| testing::secret("s-smtp_key", format!("renamed_{number}"));
     let mut play = shown(large(3_000, 0), "4");
     let count = visited(&mut play, |play| (0..200).for_each(|number| change(play, renamed(number))));
     assert!(count <= 224, "{count}");
@@ -197,7 +197,7 @@ fn the_changed_rows_are_the_same_as_if_all_were_built() {
         let objects: [Object; 6] = [
             secret("s-smtp_key", "a_first").into(),
             Secret { schedule_error: "no hook".into(), ..secret("s-session_seed", "z_last") }.into(),
-            Secret { id: "s-new".into(), name: "m_new".into(), ..Secret::default() }.into(),
+            testing::secret("s-new", "m_new").into(),
             Service { spec: None, ..service.unwrap().clone() }.into(),
             file_record.into(),
             Rotation { paused: !rotation.paused, ..rotation }.into(),
@@ -238,10 +238,10 @@ fn building_all_rows_visits_each_a_few_times() {
 #[test]
 fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
     let secret = |number: usize| -> Object {
-        let version = Version { number: 1, state: VersionState::Current.into(), ..Version::default() };
+        let version = testing::version(1, VersionState::Current);
         let id = format!("s{number:02}");
         let name = format!("secret_{number:02}");
-        Secret { id, name, current: 1, versions: vec![version], ..Secret::default() }.into()
+        Secret { current: 1, versions: vec![version], ..testing::secret(id, name) }.into()
     };
     let left_out = SecretsLeftOut { all: 39, current: 39, alike: [("s20".to_owned(), 39)].into() };
     let mut play = empty((80, 24));

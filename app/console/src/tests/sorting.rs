@@ -2,6 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Change, Changes, Node, OperatorRole, Secret, Service, Team, Teams, change, watch_message};
+use wardroom_view::testing;
 
 use super::fixture::{DAY, MINUTE, NOW, cluster, operator};
 use super::play::{Play, empty};
@@ -14,7 +15,7 @@ fn showing(view: ClusterView) -> Play {
 }
 
 fn secret(name: String) -> Secret {
-    Secret { id: name.clone(), name, ..Secret::default() }
+    testing::secret(name.clone(), name)
 }
 
 fn with_secrets(names: impl IntoIterator<Item = String>) -> ClusterView {

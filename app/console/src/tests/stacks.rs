@@ -3,6 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Grant, Operator, OperatorRole, Secret, Service, TaskState, Team, Teams};
 use wardroom_spec::compose::NAMESPACE;
+use wardroom_view::testing;
 
 use super::fixture::{DAY, cluster, operator};
 use super::looks::looks;
@@ -17,10 +18,8 @@ const SERVICES: [&str; 10] =
 fn with_stacks() -> ClusterView {
     let mut view = cluster();
     let grant = |secret: &Secret| Grant {
-        secret_id: secret.id.clone(),
         secret_name: secret.name.clone(),
-        target: secret.name.clone(),
-        ..Grant::default()
+        ..testing::grant(secret.id.clone(), secret.name.clone())
     };
     for stack in STACKS {
         let label = (NAMESPACE.to_owned(), stack.to_owned());

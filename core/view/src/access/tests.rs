@@ -3,6 +3,7 @@
 use wardroom_api::v1::{Grant, ServiceSpec, Teams, UpdateStatus};
 
 use super::*;
+use crate::testing;
 
 fn view() -> ClusterView {
     let operator = |name: &str, role: OperatorRole, team: &str| {
@@ -35,7 +36,7 @@ fn view() -> ClusterView {
 }
 
 fn names(view: &ClusterView, secret: &str) -> String {
-    let secret = Secret { id: secret.into(), name: secret.into(), ..Secret::default() };
+    let secret = testing::secret(secret, secret);
     readers(view, &secret).iter().map(|(operator, _)| operator.name.as_str()).collect::<Vec<_>>().join(" ")
 }
 
@@ -64,7 +65,7 @@ fn a_secret_stays_in_reach_until_the_update_that_removes_it_has_ended() {
 fn access_can_be_computed_for_operators_and_teams_that_do_not_exist_yet() {
     let mut view = view();
     for name in ["shop_db", "smtp", "staging.db"] {
-        view.secrets.insert(name.into(), Secret { id: name.into(), name: name.into(), ..Secret::default() });
+        view.secrets.insert(name.into(), testing::secret(name, name));
     }
     let readable = |operator: &Operator, teams: &[Team]| Vec::from_iter(readable_secrets(&view, operator, teams));
 

@@ -208,16 +208,15 @@ fn about_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, fin
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing;
 
     #[test]
     fn a_certificate_that_is_not_valid_yet_is_reported() {
         let reported = |day: i64| {
             let node = Node {
-                id: "n1".into(),
-                hostname: "w1".into(),
                 certificate_not_before_ms: 100 * DAY_MS,
                 certificate_not_after_ms: 190 * DAY_MS,
-                ..Node::default()
+                ..testing::node("n1", "w1")
             };
             let view = ClusterView { nodes: [("n1".to_owned(), node)].into(), ..ClusterView::default() };
             crate::attention::attention(&view, day * DAY_MS).into_iter().map(|entry| entry.what).collect::<Vec<_>>()

@@ -84,17 +84,18 @@ fn needs_attention(view: &ClusterView, copy: &FileRecord) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{Secret, Version, VersionState};
+    use wardroom_api::v1::{Secret, VersionState};
 
     use super::*;
     use crate::attention::attention;
     use crate::copies::tests::unconfirmed_copy;
+    use crate::testing;
 
     #[test]
     fn a_lost_copy_is_always_reported_and_a_rendered_one_once_its_value_is_destroyed() {
-        let version = |number, state: VersionState| Version { number, state: state.into(), ..Version::default() };
+        let version = |number, state: VersionState| testing::version(number, state);
         let versions = vec![version(1, VersionState::Destroyed), version(2, VersionState::Current)];
-        let secret = Secret { id: "s".into(), name: "db".into(), current: 2, versions, ..Secret::default() };
+        let secret = Secret { current: 2, versions, ..testing::secret("s", "db") };
         for (copy, is_removed, command) in [
             (unconfirmed_copy(2, ""), false, Some("wardroom secret rotate --erase-old db")),
             (unconfirmed_copy(1, ""), false, Some("wardroom secret write-off db@1")),

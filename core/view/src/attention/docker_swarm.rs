@@ -94,27 +94,17 @@ mod tests {
     use super::*;
     use crate::attention::attention;
     use crate::secrets;
+    use crate::testing;
 
     /// `db` has two versions, and the task of `web` has these.
     fn view(first: VersionState, used: &[u32]) -> ClusterView {
-        let version = |number, state: VersionState| Version {
-            number,
-            state: state.into(),
-            created_at_ms: 1,
-            ..Version::default()
-        };
+        let version = |number, state: VersionState| Version { created_at_ms: 1, ..testing::version(number, state) };
         let versions = vec![version(1, first), version(2, Current)];
-        let secret = Secret { id: "x".into(), name: "db".into(), current: 2, versions, ..Secret::default() };
+        let secret = Secret { current: 2, versions, ..testing::secret("x", "db") };
         let files = used.iter().map(|&version| SecretFile { secret_id: "x".into(), version, ..SecretFile::default() });
         let task = Task { id: "t".into(), service_id: "s".into(), files: files.collect(), ..Task::default() };
         let spec = ServiceSpec { name: "web".into(), ..ServiceSpec::default() };
-        ClusterView {
-            cluster: Some(Cluster::default()),
-            secrets: [("x".to_owned(), secret)].into(),
-            services: [("s".to_owned(), Service { id: "s".into(), spec: Some(spec), ..Service::default() })].into(),
-            tasks: [("t".to_owned(), task)].into(),
-            ..ClusterView::default()
-        }
+        testing::view().with(Cluster::default()).with(secret).with(testing::service("s", spec)).with(task).build()
     }
 
     #[test]

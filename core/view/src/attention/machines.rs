@@ -32,6 +32,7 @@ mod tests {
 
     use super::*;
     use crate::attention::attention;
+    use crate::testing;
 
     #[test]
     fn a_node_that_cannot_deliver_is_a_failure_unless_it_is_drained() {
@@ -39,8 +40,8 @@ mod tests {
             let trial = Trial { ability: Ability::Files.into(), problem: "change this line".into() };
             let facts = trial.fact().into_iter().collect();
             let availability = availability.into();
-            let node = Node { id: "n".into(), hostname: "w1".into(), facts, availability, ..Node::default() };
-            let view = ClusterView { nodes: [("n".to_owned(), node)].into(), ..ClusterView::default() };
+            let node = Node { facts, availability, ..testing::node("n", "w1") };
+            let view = testing::view().with(node).build();
             let found = attention(&view, 0).into_iter().filter(|entry| entry.name.starts_with("machine/"));
             found.map(|entry| (entry.severity, entry.text())).collect::<Vec<_>>()
         };

@@ -126,24 +126,22 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{
-        FileRecord, LogStatus, ManagerStatus, Node, NodeState, Role, Secret, Service, ServiceSpec, Task,
-    };
+    use wardroom_api::v1::{FileRecord, LogStatus, ManagerStatus, Node, NodeState, Role, ServiceSpec, Task};
 
     use super::*;
+    use crate::testing;
 
     #[test]
     fn a_killed_job_is_no_failure_of_the_cluster() {
         let failures = |runner| {
             let node = Node { id: "r".into(), runner, state: NodeState::Down.into(), ..Node::default() };
-            let spec = ServiceSpec { name: "run-r".into(), replicas: 1, one_off: true, ..ServiceSpec::default() };
-            let service = Service { id: "s".into(), spec: Some(spec), ..Service::default() };
+            let spec = ServiceSpec { one_off: true, ..testing::spec("run-r", 1) };
+            let service = testing::service("s", spec);
             let task = |id: &str, node: &str| {
-                let task =
-                    Task { id: id.into(), service_id: "s".into(), node_id: node.into(), slot: 1, ..Task::default() };
+                let task = Task { slot: 1, ..testing::task(id, "s", node) };
                 (id.to_owned(), Task { created_at_ms: i64::from(node.is_empty()), ..task })
             };
-            let secret = Secret { id: "db".into(), name: "db".into(), ..Secret::default() };
+            let secret = testing::secret("db", "db");
             let file_record = FileRecord {
                 secret_id: "db".into(),
                 node_id: "r".into(),
@@ -168,7 +166,7 @@ mod tests {
     #[test]
     fn a_slow_disk_is_reported_with_the_time_of_a_write() {
         let about_disks = |fsync_p50_us| {
-            let node = Node { id: "a".into(), hostname: "mgr-1".into(), role: Role::Manager.into(), ..Node::default() };
+            let node = Node { role: Role::Manager.into(), ..testing::node("a", "mgr-1") };
             let log = Some(LogStatus { fsync_p50_us, ..LogStatus::default() });
             let status = ManagerStatus { node_id: "a".into(), role: "leader".into(), log, ..ManagerStatus::default() };
             let view = ClusterView {

@@ -234,20 +234,19 @@ fn about_schedules(view: &ClusterView, states: &States, now_ms: i64, findings: &
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{FileRecordState, Rotation, Schedule, Task, Version};
+    use wardroom_api::v1::{FileRecordState, Rotation, Schedule, Task};
 
     use super::*;
     use crate::attention::{Attention, attention};
+    use crate::testing;
 
     fn view(count: usize) -> ClusterView {
-        let secret = |number: usize| {
-            let id = format!("s{number}");
-            let version = Version { number: 1, state: VersionState::Current.into(), ..Version::default() };
-            let secret =
-                Secret { id: id.clone(), name: id.clone(), current: 1, versions: vec![version], ..Secret::default() };
-            (id, secret)
+        let secret = |id: String| Secret {
+            current: 1,
+            versions: vec![testing::version(1, VersionState::Current)],
+            ..testing::secret(&id, &id)
         };
-        ClusterView { secrets: (0..count).map(secret).collect(), ..ClusterView::default() }
+        testing::view().with_all((0..count).map(|number| secret(format!("s{number}")))).build()
     }
 
     #[test]

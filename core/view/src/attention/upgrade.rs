@@ -69,11 +69,12 @@ mod tests {
 
     use super::*;
     use crate::attention::attention;
+    use crate::testing;
 
     /// `m` is a manager and `w` a worker. `format` is the one that the cluster uses.
     fn found(format: u32, manager: &str, worker: &str) -> Vec<(Severity, String)> {
         let node = |id: &str, version: &str| {
-            let node = Node { id: id.into(), hostname: id.into(), version: version.into(), ..Node::default() };
+            let node = Node { version: version.into(), ..testing::node(id, id) };
             (id.to_owned(), node)
         };
         let status = ManagerStatus { format: 4, version: manager.into(), ..ManagerStatus::default() };

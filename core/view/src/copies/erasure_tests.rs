@@ -5,25 +5,20 @@ use wardroom_api::v1::{Cluster, Rotation, Secret, SecretValues, Task, VersionSta
 use super::tests::unconfirmed_copy;
 use super::*;
 use crate::attention::attention;
+use crate::testing;
 
 const REMOVED_AT: i64 = 25;
 
 /// `db`, whose version N was created at N times 10. Each entry is a state, and the first version with that value.
 fn view(versions: &[(VersionState, u32)]) -> ClusterView {
     let versions = (1..).zip(versions).map(|(number, (state, same_as))| Version {
-        number,
-        state: (*state).into(),
         same_as: *same_as,
         created_at_ms: 10 * i64::from(number),
-        ..Version::default()
+        ..testing::version(number, *state)
     });
-    let secret = Secret { id: "s".into(), name: "db".into(), versions: versions.collect(), ..Secret::default() };
-    let node = Node { id: "n".into(), hostname: "w1".into(), version: "0.5.0".into(), ..Node::default() };
-    ClusterView {
-        secrets: [("s".to_owned(), secret)].into(),
-        nodes: [("n".to_owned(), node)].into(),
-        ..ClusterView::default()
-    }
+    let secret = Secret { versions: versions.collect(), ..testing::secret("s", "db") };
+    let node = Node { version: "0.5.0".into(), ..testing::node("n", "w1") };
+    testing::view().with(secret).with(node).build()
 }
 
 fn file(version: u32, state: FileRecordState, erasure_pending: bool) -> FileRecord {

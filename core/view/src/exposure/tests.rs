@@ -5,23 +5,17 @@ use wardroom_api::v1::{FileRecord, FileRecordState, VersionState};
 
 use super::*;
 use crate::history::index::tests::{change, receipt, records};
+use crate::testing;
 
 fn version(number: u32, state: VersionState, same_as: u32) -> Version {
     let at_ms = i64::from(number) * 600_000;
-    Version {
-        number,
-        state: state.into(),
-        same_as,
-        created_at_ms: at_ms,
-        state_since_ms: 7_200_000,
-        ..Version::default()
-    }
+    Version { same_as, created_at_ms: at_ms, state_since_ms: 7_200_000, ..testing::version(number, state) }
 }
 
 fn view(versions: Vec<Version>) -> ClusterView {
     let current = versions.last().map_or(0, |newest| newest.number);
-    let secret = Secret { id: "s".into(), name: "db".into(), current, versions, ..Secret::default() };
-    ClusterView { secrets: [("s".to_owned(), secret)].into(), ..ClusterView::default() }
+    let secret = Secret { current, versions, ..testing::secret("s", "db") };
+    testing::view().with(secret).build()
 }
 
 fn exposure(view: &ClusterView, number: u32, records: &[AuditRecord]) -> Exposure {

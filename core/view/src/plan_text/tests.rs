@@ -3,51 +3,44 @@
 use wardroom_api::v1::{PlanCheck, PlanStep, ServiceSpec, Version};
 
 use super::*;
+use crate::testing;
 
 const NOW: i64 = 1_000_000;
 
 fn secret(name: &str) -> Secret {
     let versions = vec![Version { number: 1, key_check: "aa".into(), ..Version::default() }];
-    Secret { id: name.into(), name: name.into(), current: 1, versions, ..Secret::default() }
+    Secret { current: 1, versions, ..testing::secret(name, name) }
 }
 
 /// Adds a service that may read the secrets, with a task in each of these states.
 fn service(view: &mut ClusterView, name: &str, signal: &str, secrets: &[&str], states: &[TaskState]) {
     let on_change = if signal.is_empty() { OnChange::Swap } else { OnChange::Signal };
     let grant = |secret: &&str| Grant {
-        secret_id: (*secret).into(),
-        target: (*secret).into(),
         on_change: on_change.into(),
         signal: signal.into(),
-        ..Grant::default()
+        ..testing::grant(*secret, *secret)
     };
     let spec = ServiceSpec {
-        name: name.into(),
-        replicas: u32::try_from(states.len()).unwrap_or(0),
         grants: secrets.iter().map(grant).collect(),
         update: Some(RollSettings { delay_ms: 1_000, parallelism: 1, ..RollSettings::docker_default() }),
-        ..ServiceSpec::default()
+        ..testing::spec(name, u32::try_from(states.len()).unwrap_or(0))
     };
-    view.services.insert(name.into(), Service { id: name.into(), spec: Some(spec), ..Service::default() });
+    view.services.insert(name.into(), testing::service(name, spec));
     for (slot, state) in (1..).zip(states) {
         let task = Task {
-            id: format!("{name}{slot}"),
-            service_id: name.into(),
             name: format!("{name}.{slot}"),
             slot,
-            node_id: "n".into(),
             desired: TaskState::Running.into(),
             state: (*state).into(),
             error: if *state == TaskState::Failed { "exit code 1".into() } else { String::new() },
-            ..Task::default()
+            ..testing::task(format!("{name}{slot}"), name, "n")
         };
         view.tasks.insert(task.id.clone(), task);
     }
 }
 
 fn view(secrets: &[&str]) -> ClusterView {
-    let secrets = secrets.iter().map(|name| ((*name).to_owned(), secret(name)));
-    ClusterView { secrets: secrets.collect(), ..ClusterView::default() }
+    testing::view().with_all(secrets.iter().map(|name| secret(name))).build()
 }
 
 fn described(view: &ClusterView, erases_old: bool) -> (String, Vec<String>) {

@@ -414,17 +414,13 @@ mod tests {
     use wardroom_api::v1::Role;
 
     use super::*;
+    use crate::testing;
 
     fn node(id: &str, role: Role, zone: &str) -> v1::Node {
         v1::Node {
-            id: id.into(),
-            hostname: format!("host-{id}"),
             role: role.into(),
-            runs_tasks: true,
-            state: NodeState::Ready.into(),
-            availability: Availability::Active.into(),
             labels: BTreeMap::from([("zone".to_owned(), zone.to_owned())]),
-            ..v1::Node::default()
+            ..testing::available_node(id, format!("host-{id}"))
         }
     }
 

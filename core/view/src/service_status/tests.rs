@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::v1::{
-    Availability, ContainerOptions, Executor, FileRecord, FileRecordState, HealthCheck, Node, NodeState,
-    RestartCondition, RestartPolicy, Role, RunSpec, SecretFile,
+    ContainerOptions, Executor, FileRecord, FileRecordState, HealthCheck, Node, NodeState, RestartCondition,
+    RestartPolicy, Role, RunSpec, SecretFile,
 };
 
 use super::*;
+use crate::testing;
 
 /// When the service was last changed.
 const CHANGED: i64 = 1_000_000;
@@ -20,21 +21,12 @@ struct Cluster {
 
 impl Cluster {
     fn new(change: impl FnOnce(&mut ServiceSpec)) -> Self {
-        let mut spec = ServiceSpec { name: "web".into(), replicas: 2, ..ServiceSpec::default() };
+        let mut spec = testing::spec("web", 2);
         change(&mut spec);
         let mut view = ClusterView::default();
-        let node = Node {
-            id: "n".into(),
-            hostname: "worker-1".into(),
-            role: Role::Worker.into(),
-            state: NodeState::Ready.into(),
-            availability: Availability::Active.into(),
-            runs_tasks: true,
-            ..Node::default()
-        };
+        let node = Node { role: Role::Worker.into(), ..testing::available_node("n", "worker-1") };
         view.nodes.insert("n".into(), node);
-        let service =
-            Service { id: "s".into(), spec: Some(spec), generation: 2, updated_at_ms: CHANGED, ..Service::default() };
+        let service = Service { generation: 2, updated_at_ms: CHANGED, ..testing::service("s", spec) };
         Self { view, service }
     }
 
@@ -50,17 +42,14 @@ impl Cluster {
     fn task(mut self, slot: u32, state: TaskState, after_ms: i64, change: impl FnOnce(&mut Task)) -> Self {
         let id = format!("t{}", self.view.tasks.len());
         let mut task = Task {
-            id: id.clone(),
-            service_id: "s".into(),
             name: format!("web.{slot}"),
             slot,
-            node_id: "n".into(),
             desired: TaskState::Running.into(),
             state: state.into(),
             state_since_ms: CHANGED + after_ms,
             created_at_ms: CHANGED + i64::try_from(self.view.tasks.len()).unwrap_or(0),
             generation: 2,
-            ..Task::default()
+            ..testing::task(id.clone(), "s", "n")
         };
         if state == TaskState::Failed {
             task.error = "exit code 3".into();

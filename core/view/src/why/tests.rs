@@ -5,30 +5,19 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, FileRecordState, NodeState, Reading, RotationPhase, TaskState, VersionState};
 
 use super::*;
+use crate::testing;
 
 /// `web` may read `db` as `pw`. Its only task, on `host`, has v1, which is confirmed.
 fn whole() -> ClusterView {
     let mut view = ClusterView { index: 7, ..ClusterView::default() };
-    let secret = v1::Secret {
-        id: "s".into(),
-        name: "db".into(),
-        current: 1,
-        versions: vec![version(1, VersionState::Current)],
-        ..v1::Secret::default()
-    };
+    let secret =
+        v1::Secret { current: 1, versions: vec![version(1, VersionState::Current)], ..testing::secret("s", "db") };
     view.secrets.insert("s".into(), secret);
-    let grant = v1::Grant {
-        secret_id: "s".into(),
-        secret_name: "db".into(),
-        target: "pw".into(),
-        mode: 0o400,
-        ..v1::Grant::default()
-    };
-    let spec = v1::ServiceSpec { name: "web".into(), replicas: 1, grants: vec![grant], ..v1::ServiceSpec::default() };
-    let service = v1::Service { id: "w".into(), spec: Some(spec), ..v1::Service::default() };
+    let grant = v1::Grant { secret_name: "db".into(), mode: 0o400, ..testing::grant("s", "pw") };
+    let spec = v1::ServiceSpec { grants: vec![grant], ..testing::spec("web", 1) };
+    let service = testing::service("w", spec);
     view.services.insert("w".into(), service);
-    let node =
-        v1::Node { id: "n".into(), hostname: "host".into(), state: NodeState::Ready.into(), ..v1::Node::default() };
+    let node = v1::Node { state: NodeState::Ready.into(), ..testing::node("n", "host") };
     view.nodes.insert("n".into(), node);
     let file = v1::SecretFile {
         secret_id: "s".into(),
@@ -38,16 +27,11 @@ fn whole() -> ClusterView {
         ..v1::SecretFile::default()
     };
     let task = v1::Task {
-        id: "t".into(),
-        service_id: "w".into(),
         name: "web.1".into(),
         slot: 1,
-        node_id: "n".into(),
-        desired: TaskState::Running.into(),
-        state: TaskState::Running.into(),
         secrets_dir: "/run/w/t".into(),
         files: vec![file],
-        ..v1::Task::default()
+        ..testing::running_task("t", "w", "n")
     };
     view.tasks.insert("t".into(), task);
     let file_record = v1::FileRecord {
@@ -66,7 +50,7 @@ fn whole() -> ClusterView {
 }
 
 fn version(number: u32, state: VersionState) -> v1::Version {
-    v1::Version { number, state: state.into(), ..v1::Version::default() }
+    testing::version(number, state)
 }
 
 /// The step that fails after `harm` was applied: the step, its result, its text and the advice.
@@ -276,7 +260,7 @@ fn a_task_that_was_replaced_after_its_node_was_down_is_left_out() {
 #[test]
 fn a_service_of_a_synced_swarm_that_lacks_the_secret_is_told_how_to_get_it() {
     let mut view = whole();
-    view.secrets.insert("o".into(), v1::Secret { id: "o".into(), name: "other".into(), ..v1::Secret::default() });
+    view.secrets.insert("o".into(), testing::secret("o", "other"));
     view.services.get_mut("w").unwrap().spec.as_mut().unwrap().run =
         Some(v1::RunSpec { executor: v1::Executor::Swarm.into(), ..v1::RunSpec::default() });
     let services = vec![v1::SwarmService { name: "shop_app".into(), ..v1::SwarmService::default() }];

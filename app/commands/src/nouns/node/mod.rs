@@ -250,17 +250,17 @@ pub async fn tasks(references: &[String], listing: &TaskListing, session: &mut S
 
 #[cfg(test)]
 mod tests {
+    use wardroom_view::testing;
+
     use super::*;
 
     fn node(id: &str, role: Role) -> v1::Node {
         v1::Node {
-            id: id.into(),
-            hostname: format!("host-{id}"),
             role: role.into(),
             state: v1::NodeState::Ready.into(),
             availability: v1::Availability::Active.into(),
             version: "0.1.0".into(),
-            ..v1::Node::default()
+            ..testing::node(id, format!("host-{id}"))
         }
     }
 

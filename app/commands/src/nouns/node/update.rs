@@ -190,16 +190,15 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use wardroom_report::Exit;
+    use wardroom_view::testing;
 
     use super::*;
 
     #[test]
     fn the_name_of_a_dead_node_is_not_taken_for_the_living_one() {
         let node = |id: &str, hostname: &str, state: v1::NodeState| v1::Node {
-            id: id.into(),
-            hostname: hostname.into(),
             state: state.into(),
-            ..v1::Node::default()
+            ..testing::node(id, hostname)
         };
         let nodes = [
             node("old", "m3", v1::NodeState::Down),

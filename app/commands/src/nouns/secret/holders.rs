@@ -188,6 +188,8 @@ mod tests {
 
     use serde_json::json;
 
+    use wardroom_view::testing;
+
     use super::*;
     use crate::fixture::nodes;
     use crate::verdict::proof::Proof;
@@ -195,11 +197,9 @@ mod tests {
     fn secret() -> v1::Secret {
         let version = |number, name: &str| v1::Version { number, name: name.into(), ..v1::Version::default() };
         v1::Secret {
-            id: "s1".into(),
-            name: "db_password".into(),
             current: 2,
             versions: vec![version(1, "db_password"), version(2, "db_password_v2")],
-            ..v1::Secret::default()
+            ..testing::secret("s1", "db_password")
         }
     }
 

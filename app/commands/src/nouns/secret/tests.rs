@@ -1,17 +1,15 @@
 //! Tests labels, references to versions, and the list of secrets.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+use wardroom_view::testing;
+
 use super::*;
 
 #[test]
 fn the_name_of_a_version_does_not_select_the_whole_secret() {
     let version = |number, name: &str| v1::Version { number, name: name.into(), ..v1::Version::default() };
-    let secret = v1::Secret {
-        id: "n8kdc5".into(),
-        name: "db".into(),
-        versions: vec![version(1, "db"), version(2, "db_v2")],
-        ..v1::Secret::default()
-    };
+    let secret =
+        v1::Secret { versions: vec![version(1, "db"), version(2, "db_v2")], ..testing::secret("n8kdc5", "db") };
     for fine in ["db", "DB", "n8kdc5", "n8k"] {
         assert!(refuse_version_name(fine, &secret).is_ok(), "{fine}");
     }
@@ -21,8 +19,6 @@ fn the_name_of_a_version_does_not_select_the_whole_secret() {
 #[test]
 fn the_list_shows_the_current_version_and_its_state() {
     let secret = v1::Secret {
-        id: "n8kdc5qz2w0x4v6b7m1l3j9fp".into(),
-        name: "db_password".into(),
         current: 2,
         versions: vec![
             v1::Version { number: 1, state: v1::VersionState::Superseded as i32, ..v1::Version::default() },
@@ -32,7 +28,7 @@ fn the_list_shows_the_current_version_and_its_state() {
         updated_at_ms: 301_000,
         max_age_ms: 90 * 86_400_000,
         template_driver: "golang".into(),
-        ..v1::Secret::default()
+        ..testing::secret("n8kdc5qz2w0x4v6b7m1l3j9fp", "db_password")
     };
     assert_eq!(
         list_table(std::slice::from_ref(&secret), Capabilities::WARDROOM, 361_000).render(),

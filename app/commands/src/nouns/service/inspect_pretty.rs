@@ -232,39 +232,40 @@ fn health(page: &mut Page, spec: &v1::ServiceSpec) {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_view::testing;
+
     use super::*;
 
     #[test]
     fn the_layout_is_the_same_as_in_docker() {
         let service = v1::Service {
-            id: "abc".into(),
-            spec: Some(v1::ServiceSpec {
-                name: "web".into(),
-                replicas: 2,
-                labels: [("tier".to_owned(), "front\u{1b}[2J".to_owned())].into(),
-                grants: vec![v1::Grant {
-                    secret_name: "db_password".into(),
-                    target: "pw".into(),
-                    mode: 0o444,
-                    on_change: v1::OnChange::Swap.into(),
-                    ..v1::Grant::default()
-                }],
-                update: Some(v1::RollSettings { parallelism: 1, monitor_ms: 5_000, ..v1::RollSettings::default() }),
-                run: Some(v1::RunSpec {
-                    executor: Executor::Container.into(),
-                    image: "redis:7".into(),
-                    ports: vec![v1::Port { published: 80, target: 6379, ..v1::Port::default() }],
-                    ..v1::RunSpec::default()
-                }),
-                ..v1::ServiceSpec::default()
-            }),
             update_status: Some(v1::UpdateStatus {
                 state: v1::UpdateState::Paused.into(),
                 started_at_ms: 1_000,
                 message: "update paused due to failure or early termination of task x".into(),
                 ..v1::UpdateStatus::default()
             }),
-            ..v1::Service::default()
+            ..testing::service(
+                "abc",
+                v1::ServiceSpec {
+                    labels: [("tier".to_owned(), "front\u{1b}[2J".to_owned())].into(),
+                    grants: vec![v1::Grant {
+                        secret_name: "db_password".into(),
+                        target: "pw".into(),
+                        mode: 0o444,
+                        on_change: v1::OnChange::Swap.into(),
+                        ..v1::Grant::default()
+                    }],
+                    update: Some(v1::RollSettings { parallelism: 1, monitor_ms: 5_000, ..v1::RollSettings::default() }),
+                    run: Some(v1::RunSpec {
+                        executor: Executor::Container.into(),
+                        image: "redis:7".into(),
+                        ports: vec![v1::Port { published: 80, target: 6379, ..v1::Port::default() }],
+                        ..v1::RunSpec::default()
+                    }),
+                    ..testing::spec("web", 2)
+                },
+            )
         };
         assert_eq!(
             page(&service, 361_000),

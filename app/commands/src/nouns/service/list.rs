@@ -202,14 +202,14 @@ pub async fn tasks(references: &[String], listing: &TaskListing, session: &mut S
 
 #[cfg(test)]
 mod tests {
+    use wardroom_view::testing;
+
     use super::*;
 
     #[test]
     fn replicas_count_running_tasks() {
-        let service = |global, max_per_node| v1::Service {
-            id: "s".into(),
-            spec: Some(v1::ServiceSpec { global, replicas: 4, max_per_node, ..v1::ServiceSpec::default() }),
-            ..v1::Service::default()
+        let service = |global, max_per_node| {
+            testing::service("s", v1::ServiceSpec { global, replicas: 4, max_per_node, ..v1::ServiceSpec::default() })
         };
         let status = |up, state| ReplicaStatus { up, wanted: 2, state, reason: None };
         let running = StatusByService::from([("s".to_owned(), status(1, "starting"))]);

@@ -151,6 +151,8 @@ fn name(element: &Value) -> String {
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+    use wardroom_view::testing;
+
     use super::*;
 
     fn service(replicas: u32, constraint: &str) -> v1::Service {
@@ -175,12 +177,7 @@ mod tests {
     }
 
     fn spec(change: impl FnOnce(&mut v1::ServiceSpec, &mut v1::RunSpec)) -> v1::ServiceSpec {
-        let mut spec = v1::ServiceSpec {
-            name: "web".into(),
-            replicas: 2,
-            constraints: vec!["node.role==worker".into()],
-            ..v1::ServiceSpec::default()
-        };
+        let mut spec = v1::ServiceSpec { constraints: vec!["node.role==worker".into()], ..testing::spec("web", 2) };
         let mut run = v1::RunSpec {
             command: vec!["sleep".into(), "1".into()],
             env: vec!["A=1".into(), "B=1".into()],

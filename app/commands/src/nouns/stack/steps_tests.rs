@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_spec::compose::{DeployContext, convert, read, shape};
+use wardroom_view::testing;
 
 use super::*;
 
@@ -28,7 +29,7 @@ fn deployed(stack: &Stack) -> (Vec<v1::Service>, Vec<v1::Secret>) {
         if let Some(run) = &mut spec.run {
             run.force = 3;
         }
-        v1::Service { id: "s1".into(), spec: Some(spec), version_index: 40, ..v1::Service::default() }
+        v1::Service { version_index: 40, ..testing::service("s1", spec) }
     });
     let secrets = stack.secrets.iter().map(|secret| {
         let external = secret.origin == Origin::External;
@@ -103,15 +104,14 @@ fn pruning_removes_only_unnamed_and_unused_objects() {
                secrets: {db: {file: db}, kept: \
                {file: k}, gone: {file: g}}\n";
     let (mut services, secrets) = deployed(&stack(old));
-    services.push(v1::Service {
-        id: "s9".into(),
-        spec: Some(v1::ServiceSpec {
+    services.push(testing::service(
+        "s9",
+        v1::ServiceSpec {
             name: "elsewhere".into(),
             grants: vec![v1::Grant { secret_name: "shop_kept".into(), ..v1::Grant::default() }],
             ..v1::ServiceSpec::default()
-        }),
-        ..v1::Service::default()
-    });
+        },
+    ));
     let new = "services: {web: {image: x, secrets: [db]}}\nsecrets: {db: {file: db}}\n";
     let (steps, problems) = to_do(new, &services, &secrets, true);
     assert_eq!(problems, Vec::<String>::new());

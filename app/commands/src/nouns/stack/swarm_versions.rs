@@ -141,13 +141,12 @@ mod tests {
 
     use super::*;
     use wardroom_spec::compose::{Origin, Problems, read};
+    use wardroom_view::testing;
 
     fn secret(states: &[(u32, VersionState)]) -> v1::Secret {
         let version = |&(number, state): &(u32, VersionState)| v1::Version {
-            number,
             name: if number == 1 { "db".to_owned() } else { format!("db_v{number}") },
-            state: state.into(),
-            ..Default::default()
+            ..testing::version(number, state)
         };
         let current = states.iter().find(|(_, state)| *state == Current).map_or(0, |(number, _)| *number);
         v1::Secret { name: "db".into(), current, versions: states.iter().map(version).collect(), ..Default::default() }

@@ -331,6 +331,8 @@ fn keys_json(keys: &v1::KeyStatus) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_view::testing;
+
     use super::*;
 
     #[test]
@@ -338,12 +340,10 @@ mod tests {
         let status = v1::StatusResponse::default();
         let mut view = ClusterView::default();
         let worker = v1::Node {
-            id: "w".into(),
-            hostname: "worker-1".into(),
             role: v1::Role::Worker.into(),
             state: NodeState::Down.into(),
             message: "no heartbeat".into(),
-            ..v1::Node::default()
+            ..testing::node("w", "worker-1")
         };
         view.nodes.insert("w".into(), worker);
         let found = attention::attention(&view, 1);

@@ -236,21 +236,17 @@ fn finish(
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+    use wardroom_view::testing;
+
     use super::*;
 
     fn view(nodes: &[(&str, &str, NodeState)]) -> ClusterView {
-        let mut view = ClusterView::default();
-        for (hostname, issuer, state) in nodes {
-            let node = v1::Node {
-                id: (*hostname).into(),
-                hostname: (*hostname).into(),
-                certificate_issuer: (*issuer).into(),
-                state: (*state).into(),
-                ..v1::Node::default()
-            };
-            view.nodes.insert(node.id.clone(), node);
-        }
-        view
+        let nodes = nodes.iter().map(|&(hostname, issuer, state)| v1::Node {
+            certificate_issuer: issuer.into(),
+            state: state.into(),
+            ..testing::node(hostname, hostname)
+        });
+        testing::view().with_all(nodes).build()
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Tests the table with three managers: one is rotating its DEK, one has finished, and one is down.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+use wardroom_view::testing;
+
 use super::*;
 
 fn used(epoch: u32, segments: u32, snapshots: u32) -> v1::DekUse {
@@ -77,16 +79,9 @@ fn cluster() -> v1::Cluster {
 }
 
 fn nodes() -> ClusterView {
-    let node = |id: &str, role: Role| v1::Node {
-        id: id.into(),
-        hostname: format!("host-{id}"),
-        role: role.into(),
-        ..v1::Node::default()
-    };
+    let node = |id: &str, role: Role| v1::Node { role: role.into(), ..testing::node(id, format!("host-{id}")) };
     let nodes = [("m1", Role::Manager), ("m2", Role::Manager), ("m3", Role::Manager), ("w1", Role::Worker)];
-    let mut view = ClusterView::default();
-    view.nodes.extend(nodes.map(|(id, role)| (id.to_owned(), node(id, role))));
-    view
+    testing::view().with_all(nodes.map(|(id, role)| node(id, role))).build()
 }
 
 #[test]

@@ -137,24 +137,21 @@ pub async fn leave(force: bool, session: &Session) -> Result<Plan, Report> {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_view::testing;
+
     use super::*;
 
     fn subjects(is_embedded: bool) -> (String, Vec<String>) {
         let manager = |number: u32| {
             let name = format!("manager-{number}");
-            (
-                name.clone(),
-                v1::Node { id: name.clone(), hostname: name, role: Role::Manager.into(), ..v1::Node::default() },
-            )
+            v1::Node { role: Role::Manager.into(), ..testing::node(&name, &name) }
         };
-        let running = v1::TaskState::Running.into();
-        let task = v1::Task { id: "t".into(), desired: running, state: running, ..v1::Task::default() };
-        let view = ClusterView {
-            cluster: Some(v1::Cluster { name: "demo".into(), autolock: true, ..v1::Cluster::default() }),
-            nodes: (1..=3).map(manager).collect(),
-            tasks: [("t".to_owned(), task)].into(),
-            ..ClusterView::default()
-        };
+        let cluster = v1::Cluster { name: "demo".into(), autolock: true, ..v1::Cluster::default() };
+        let view = testing::view()
+            .with(cluster)
+            .with_all((1..=3).map(manager))
+            .with(testing::running_task("t", "", ""))
+            .build();
         let plan = lock_plan(&view, "manager-1", is_embedded);
         assert_eq!(plan.name, "demo");
         (plan.title, plan.effects.steps.into_iter().map(|step| step.subject).collect())

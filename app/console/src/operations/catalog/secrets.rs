@@ -233,6 +233,7 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use wardroom_api::v1::{Follow, Schedule, schedule};
+    use wardroom_view::testing;
 
     use super::*;
 
@@ -240,10 +241,8 @@ mod tests {
     fn a_secret_that_follows_a_source_gets_its_value_from_the_source() {
         let follow = Follow { from: "vault:db".into(), every_ms: 300_000 };
         let secret = Secret {
-            id: "s".into(),
-            name: "db".into(),
             schedule: Some(Schedule { source: Some(schedule::Source::Follow(follow)) }),
-            ..Secret::default()
+            ..testing::secret("s", "db")
         };
         let view = ClusterView { secrets: [("s".to_owned(), secret.clone())].into(), ..ClusterView::default() };
         let page = rotate_page(&view, &Targets::one(&secret), OldValue::ByKindOfSecret);

@@ -114,40 +114,30 @@ fn about_service(
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{ContainerOptions, Network, NetworkUse, RunSpec, Task};
+    use wardroom_api::v1::{ContainerOptions, Network, NetworkUse, RunSpec};
 
     use super::*;
     use crate::attention::placement_findings;
+    use crate::testing;
 
     /// Three nodes, and services in one network with the nodes of their tasks.
     fn cluster(services: &[(&str, &[&str])]) -> ClusterView {
-        let node = |id: &str| Node {
-            id: id.into(),
-            hostname: id.into(),
-            runs_tasks: true,
-            state: NodeState::Ready.into(),
-            availability: Availability::Active.into(),
-            ..Node::default()
-        };
         let network = NetworkUse { name: "net".into(), own: Some(Network::default()), ..NetworkUse::default() };
         let options = ContainerOptions { networks: vec![network], ..ContainerOptions::default() };
         let run = RunSpec { networks: vec!["net".into()], options: Some(options.into()), ..RunSpec::default() };
         let service = |name: &str| {
             let spec = ServiceSpec { name: name.into(), run: Some(run.clone()), ..ServiceSpec::default() };
-            (name.to_owned(), Service { id: name.into(), spec: Some(spec), ..Service::default() })
+            testing::service(name, spec)
         };
         let placed = services.iter().flat_map(|(name, nodes)| nodes.iter().map(move |node| (*name, *node)));
-        let tasks = placed.enumerate().map(|(number, (service, node))| {
-            let state = TaskState::Running.into();
-            let (id, service_id, node_id) = (number.to_string(), service.into(), node.into());
-            (id.clone(), Task { id, service_id, node_id, state, desired: state, ..Task::default() })
-        });
-        ClusterView {
-            nodes: ["n1", "n2", "n3"].map(|id| (id.to_owned(), node(id))).into(),
-            services: services.iter().map(|(name, _)| service(name)).collect(),
-            tasks: tasks.collect(),
-            ..ClusterView::default()
-        }
+        let tasks = placed
+            .enumerate()
+            .map(|(number, (service, node))| testing::running_task(number.to_string(), service, node));
+        testing::view()
+            .with_all(["n1", "n2", "n3"].map(|id| testing::available_node(id, id)))
+            .with_all(services.iter().map(|(name, _)| service(name)))
+            .with_all(tasks)
+            .build()
     }
 
     fn said(view: &ClusterView) -> Vec<String> {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use clap::Parser;
+use wardroom_view::testing;
 
 use super::*;
 use crate::nouns::grammar::Arguments;
@@ -22,21 +23,17 @@ fn options(line: &str) -> SpecChanges {
 
 fn secret(id: &str, name: &str) -> v1::Secret {
     v1::Secret {
-        id: id.into(),
-        name: name.into(),
         versions: vec![v1::Version { number: 2, name: format!("{name}_v2"), ..v1::Version::default() }],
-        ..v1::Secret::default()
+        ..testing::secret(id, name)
     }
 }
 
 fn grant(id: &str, name: &str, target: &str, pinned: u32) -> v1::Grant {
-    v1::Grant { secret_id: id.into(), secret_name: name.into(), target: target.into(), pinned, ..v1::Grant::default() }
+    v1::Grant { secret_name: name.into(), pinned, ..testing::grant(id, target) }
 }
 
 fn web(executor: Executor) -> v1::ServiceSpec {
     v1::ServiceSpec {
-        name: "web".into(),
-        replicas: 2,
         labels: BTreeMap::from([("tier".to_owned(), "front".to_owned())]),
         constraints: vec!["node.role==worker".into()],
         grants: vec![grant("s1", "db_v1", "db", 0)],
@@ -46,7 +43,7 @@ fn web(executor: Executor) -> v1::ServiceSpec {
             env: vec!["A=1".into(), "B=2".into()],
             ..v1::RunSpec::default()
         }),
-        ..v1::ServiceSpec::default()
+        ..testing::spec("web", 2)
     }
 }
 
