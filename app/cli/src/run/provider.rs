@@ -140,7 +140,7 @@ async fn request_for_local_worker(
 
     let node_id = temporary_service::local_node_id(session).await?;
     let mut spec = temporary_service::service_spec(program, required.grants.clone(), node_id.as_deref())?;
-    if !arguments.renders.is_empty() && !session.target.is_swarm() {
+    if !arguments.renders.is_empty() && session.target.capabilities().keeps_access_history {
         let cluster = session.view(&[Kind::Cluster]).await?.cluster;
         if cluster.is_some_and(|cluster| cluster.format < MONITORING_FORMAT) {
             session.output.warn(

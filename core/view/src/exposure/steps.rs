@@ -105,7 +105,9 @@ impl Step {
 pub(super) fn all(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Vec<Step> {
     let mut steps = vec![replaced(view, secret, leak), delivered(view, secret, leak)];
     // A Docker Swarm does not know what programs read.
-    steps.extend((Capabilities::of(view).tracks_reads).then(|| unused(view, secret, leak)));
+    if Capabilities::of(view).tracks_reads {
+        steps.push(unused(view, secret, leak));
+    }
     steps.extend([destroyed(view, secret, leak), erased(view, secret, leak)]);
     steps.extend(super::credential_steps::all(view, secret, &leak.credentials));
     steps

@@ -152,13 +152,12 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
     }
     let answer = session.call_about(message, Kind::Service, &rollback.reference).await?;
     // On a Docker Swarm, old versions of secrets come back with the previous spec.
-    let warnings = answer
-        .plan
-        .iter()
-        .flat_map(|plan| &plan.checks)
-        .filter(|_| session.target.capabilities().backend == Backend::DockerSwarm);
-    for warning in warnings {
-        session.output.note(&warning.text);
+    if session.target.capabilities().backend == Backend::DockerSwarm
+        && let Some(plan) = &answer.plan
+    {
+        for warning in &plan.checks {
+            session.output.note(&warning.text);
+        }
     }
     session.output.line_before_end(&rollback.reference)?;
     let change = ServiceChange { service_id: answer.id, index: answer.index, before: before.update_status };

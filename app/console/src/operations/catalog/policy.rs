@@ -94,7 +94,7 @@ pub fn page(view: &ClusterView, secret: &Secret) -> Page {
     let secret = secret.clone();
     let before: Vec<String> = secret.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let mut form = Form::default();
-    let policy = (Capabilities::of(view).has_rotation_policies).then(|| PolicyFields::add(&mut form, &secret));
+    let policy = Capabilities::of(view).has_rotation_policies.then(|| PolicyFields::add(&mut form, &secret));
     let quoted: Vec<_> = before.iter().map(|label| wardroom_commands::advice::quoted(label)).collect();
     let labels = form.add(word_list("Labels", &quoted.join(" ")).hint("such as tier=1 app=shop"));
     let title = format!("Edit {}", secret.name);

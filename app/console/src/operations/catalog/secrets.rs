@@ -142,7 +142,7 @@ pub fn create_page(view: &ClusterView, name: &str) -> Page {
         form.focus = 2;
     }
     let labels = form.add(word_list("Labels", &labels).hint("such as tier=1 app=shop"));
-    let age = (Capabilities::of(view).has_rotation_policies).then(|| AgeFields::add(&mut form, &value, view));
+    let age = Capabilities::of(view).has_rotation_policies.then(|| AgeFields::add(&mut form, &value, view));
     let typed = value.typed;
     let page = Page::new(form, move |form| {
         let mut line = words(["secret", "create"]);

@@ -59,9 +59,10 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
 
 /// Reports a setting that an earlier release has accepted, and that would be refused now.
 fn has_mistake(view: &ClusterView, service: &Service, findings: &mut Findings) {
-    let Some(spec) = service.spec.as_ref().filter(|_| Capabilities::of(view).backend == Backend::Wardroom) else {
+    if Capabilities::of(view).backend == Backend::DockerSwarm {
         return;
-    };
+    }
+    let Some(spec) = &service.spec else { return };
     let targets: Vec<&str> = spec.grants.iter().map(|grant| grant.target.as_str()).collect();
     let Some(mistake) = spec.run.iter().flat_map(|run| spec::mistakes::of_service(run, &targets)).next() else {
         return;
@@ -81,10 +82,11 @@ fn has_mistake(view: &ClusterView, service: &Service, findings: &mut Findings) {
 
 /// Reports the grants whose files a running task lacks although nothing is under way: their version was revoked.
 fn lacks_files(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
+    if !Capabilities::of(view).changes_files_in_place {
+        return;
+    }
     let name = format::service_name(service);
-    for grant in
-        service.spec.iter().flat_map(|spec| &spec.grants).filter(|_| Capabilities::of(view).changes_files_in_place)
-    {
+    for grant in service.spec.iter().flat_map(|spec| &spec.grants) {
         let lacks = |task: &&Task| {
             let runs = task.state() == TaskState::Running && task.desired() == TaskState::Running;
             runs && task.files.iter().all(|file| file.target != grant.target)
