@@ -15,7 +15,6 @@ use crate::entry_limits::is_small;
 use crate::net::Peer;
 use crate::net::channel_pool::{ChannelPool, Lane};
 
-/// The most calls at a time. With one, each proposal would wait for the commit of those before it.
 /// Maximum number of concurrent calls. With only one, each proposal would wait for the commit of those before it.
 const CALLS_MAX: usize = 2;
 /// Maximum number of proposals in one call. Only small proposals are added to a call, so that it stays far below the
