@@ -11,30 +11,40 @@ use crate::auth::caller::Caller;
 use crate::auth::denial::Denial;
 use crate::auth::member::Member;
 
-/// Checks the hooks and the source that an update takes from a secret. `schedule` is the one that it will have.
+/// Refuses an update that takes a hook or a source path from a secret, if the caller could not set it again.
+/// `new_schedule` is the schedule that the secret will have after the update.
 pub(super) fn check_secret_update(
     state: &State,
     caller: &Caller,
     id: &SecretId,
     request: &v1::UpdateSecretRequest,
-    schedule: Option<&Schedule>,
+    new_schedule: Option<&Schedule>,
 ) -> Result<(), Denial> {
     let name = state.secret_name(id);
     if request.retire_hook.as_deref() == Some("") && state.retire_hooks().contains_key(id) {
         check_admin(caller, &format!("remove the retire hook of {name}"))?;
     }
-    let before = state.secrets().get(id).and_then(|secret| secret.schedule.as_deref());
-    match (before.filter(|before| Some(*before) != schedule), Member::of(state, caller)) {
-        (Some(Schedule::Hook(_)), _) => check_admin(caller, &format!("remove the rotate hook of {name}")),
-        (Some(Schedule::Follow { from, .. }), Some(member)) if member.check_path(from).is_err() => {
-            let is_same_path = matches!(schedule, Some(Schedule::Follow { from: next, .. }) if next == from);
+
+    let old_schedule = state.secrets().get(id).and_then(|secret| secret.schedule.as_deref());
+    if old_schedule == new_schedule {
+        return Ok(());
+    }
+    match old_schedule {
+        Some(Schedule::Hook(_)) => check_admin(caller, &format!("remove the rotate hook of {name}")),
+        Some(Schedule::Follow { from, .. }) => {
+            let Some(member) = Member::of(state, caller) else { return Ok(()) };
+            let keeps_path = matches!(new_schedule, Some(Schedule::Follow { from: new_from, .. }) if new_from == from);
+            if keeps_path || member.check_path(from).is_ok() {
+                return Ok(());
+            }
             let reason = "the team does not own that path, so only an admin could set it again";
-            if is_same_path { Ok(()) } else { Err(member.denial(format!("stop syncing {name} from {from}"), reason)) }
+            Err(member.denial(format!("stop syncing {name} from {from}"), reason))
         }
         _ => Ok(()),
     }
 }
 
+/// Lets only an admin remove a service of the swarm executor, because only an admin can create one.
 pub(super) fn check_service_removal(caller: &Caller, spec: &ServiceSpec) -> Result<(), Denial> {
     if spec.run.executor.is_swarm() { check_admin(caller, "remove a service of the swarm executor") } else { Ok(()) }
 }

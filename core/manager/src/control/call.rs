@@ -1,4 +1,4 @@
-//! Holds one call of an operator or a node, for the function that handles it.
+//! Defines [`Call`], through which a handler identifies its caller, reads the state and proposes changes.
 
 use std::fmt::Display;
 use std::ops::Deref;
@@ -19,6 +19,7 @@ use crate::wire::error::Failure;
 
 pub(crate) type CallResult<T> = Result<T, Failure>;
 
+/// One call of an operator or a node. It dereferences to the [`Context`] of the manager that handles it.
 pub(crate) struct Call {
     context: Context,
     pub(crate) caller: Caller,
@@ -28,9 +29,11 @@ pub(crate) struct Call {
     rehearsal: Option<mpsc::UnboundedSender<RehearsalEnd>>,
 }
 
-/// What the handler of a rehearsed call would do next.
+/// The point at which the handler of a rehearsed call has stopped.
 pub(super) enum RehearsalEnd {
+    /// The handler was about to propose this command.
     Proposes(Box<Command>),
+    /// The handler was about to do something outside the replicated state, such as sending a test message.
     ActsOutside,
 }
 
@@ -43,42 +46,49 @@ impl Deref for Call {
 }
 
 impl Call {
-    /// Fails if the caller's team may not make the request.
+    /// Fails if the caller has been removed, or if the caller's team may not make the request.
     pub(crate) fn new<R: RpcRequest>(context: Context, caller: Caller, request: &R) -> Result<Self, Failure> {
         let call = Self { context, caller, method: R::RPC.path(), rehearsal: None };
         let Some(subject) = &call.caller.subject else { return Ok(call) };
-        // The access check ran before this manager had caught up.
+        // The first access check ran before this manager had caught up with the leader, so it may have missed a
+        // removal.
         if call.replica.read(|state| state.subject_removed(subject)) {
             let caller = call.caller.identity.actor_name();
             return Err(Failure::Denied(format!("Permission denied: {caller} was removed")));
         }
         match call.replica.read(|state| team_rules::check(state, &call.caller, request)) {
             Ok(()) => Ok(call),
-            Err(Stop::Denied(denial)) => Err(call.denied(denial)),
+            Err(Stop::Denied(denial)) => Err(call.deny(denial)),
             Err(Stop::Unresolved(refusal)) => Err(refusal.into()),
         }
     }
 
-    /// The same call, for a handler that must stop before it changes anything.
-    pub(super) fn rehearsed(&self, ends: mpsc::UnboundedSender<RehearsalEnd>) -> Self {
-        Self { context: self.context.clone(), caller: self.caller.clone(), method: self.method, rehearsal: Some(ends) }
-    }
-
-    pub(crate) fn is_rehearsed(&self) -> bool {
-        self.rehearsal.is_some()
-    }
-
-    /// Comes before a step outside the state, such as a test message. Never returns in a rehearsal.
-    pub(crate) async fn end_rehearsal(&self) {
-        if let Some(ends) = &self.rehearsal {
-            stop::<()>(ends, RehearsalEnd::ActsOutside).await;
+    /// Returns a copy of this call whose handler stops before it changes anything, and reports that to `sender`.
+    pub(super) fn for_rehearsal(&self, sender: mpsc::UnboundedSender<RehearsalEnd>) -> Self {
+        Self {
+            context: self.context.clone(),
+            caller: self.caller.clone(),
+            method: self.method,
+            rehearsal: Some(sender),
         }
     }
 
-    /// Never returns in a rehearsal.
+    pub(crate) fn is_rehearsal(&self) -> bool {
+        self.rehearsal.is_some()
+    }
+
+    /// Never returns if the call is a rehearsal, and does nothing otherwise. A handler calls this before it does
+    /// something outside the replicated state, such as sending a test message.
+    pub(crate) async fn stop_if_rehearsal(&self) {
+        if let Some(sender) = &self.rehearsal {
+            stop_handler::<()>(sender, RehearsalEnd::ActsOutside).await;
+        }
+    }
+
+    /// Proposes a command in the caller's name. In a rehearsal, reports the command instead and never returns.
     pub(crate) async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {
-        if let Some(ends) = &self.rehearsal {
-            return stop(ends, RehearsalEnd::Proposes(Box::new(command))).await;
+        if let Some(sender) = &self.rehearsal {
+            return stop_handler(sender, RehearsalEnd::Proposes(Box::new(command))).await;
         }
         self.proposer.propose(self.caller.actor(), command).await
     }
@@ -97,8 +107,8 @@ impl Call {
         Ok(index)
     }
 
-    /// Records in the audit chain what the caller gets to see. Returns the index of the record.
-    pub(crate) async fn note_access(
+    /// Records in the audit log that the caller has accessed an object. Returns the Raft index of the record.
+    pub(crate) async fn record_access(
         &self,
         action: &str,
         object: impl Into<String>,
@@ -110,18 +120,19 @@ impl Call {
         Ok(self.propose(Command::NoteAccess { action, object, detail }).await?.index)
     }
 
-    /// Makes a plan from the current state. If the caller confirmed an earlier plan, both must have the same basis.
-    pub(crate) fn plan(
+    /// Builds a plan from the current state. `basis` identifies the plan that the caller has confirmed, and is empty if
+    /// there is none. Fails with a conflict if the new plan has another basis.
+    pub(crate) fn make_plan(
         &self,
         basis: &str,
-        make: impl FnOnce(&State, &Health) -> Result<Plan, Failure>,
+        build_plan: impl FnOnce(&State, &Health) -> Result<Plan, Failure>,
     ) -> Result<Plan, Failure> {
-        let health = Health::of(self)?;
+        let health = Health::current(self)?;
         let plan = self.replica.read(|state| {
             health.check_quorum(state)?;
-            make(state, &health)
+            build_plan(state, &health)
         })?;
-        if basis.is_empty() || basis == plan.0.basis {
+        if basis.is_empty() || basis == plan.proto.basis {
             return Ok(plan);
         }
         Err(Failure::conflict(
@@ -129,54 +140,56 @@ impl Call {
         ))
     }
 
-    /// Makes a planned change, unless only the plan was requested. Returns the index of the change, or of the plan.
+    /// Proposes the commands of a plan, and returns the index of the change. With `plan_only`, only checks that the
+    /// state would accept them, and returns the index at which the plan was made.
     pub(crate) async fn carry_out(&self, plan: &Plan, plan_only: bool, commands: Vec<Command>) -> Result<u64, Failure> {
         if plan_only {
             self.rehearse(plan, commands)?;
-            return Ok(plan.0.index);
+            return Ok(plan.proto.index);
         }
         plan.check_runnable()?;
         self.propose_all(commands).await
     }
 
-    /// Applies the commands of a plan to a copy of the state, so that it refuses what the change would. A blocked plan
-    /// has its reason already.
+    /// Applies the commands of a plan to a copy of the state, so that the plan fails whenever the real change would. A
+    /// blocked plan is skipped, because it already says why it cannot run.
     pub(crate) fn rehearse(&self, plan: &Plan, commands: Vec<Command>) -> Result<(), Failure> {
-        if !plan.0.runnable {
+        if !plan.proto.runnable {
             return Ok(());
         }
-        let mut copy = self.replica.read(State::clone);
-        commands.into_iter().try_for_each(|command| self.try_on(&mut copy, command))
+        let mut state_copy = self.replica.read(State::clone);
+        commands.into_iter().try_for_each(|command| self.apply_to_copy(&mut state_copy, command))
     }
 
     /// Applies the caller's command to a copy of the state.
-    pub(crate) fn try_on(&self, copy: &mut State, command: Command) -> Result<(), Failure> {
-        // The time must not be read with the copy: it would take the real state for one that was set back.
+    pub(crate) fn apply_to_copy(&self, state_copy: &mut State, command: Command) -> Result<(), Failure> {
+        // Take the time from the real state. If the cluster clock saw the copy, which is ahead, it would then conclude
+        // that the real state had been set back.
         let proposal = Proposal { at_ms: self.now_ms(), actor: self.caller.actor(), command };
-        copy.apply(copy.index() + 1, &proposal)?;
+        state_copy.apply(state_copy.index() + 1, &proposal)?;
         Ok(())
     }
 
-    /// The error for a denied call, which is recorded in the audit chain.
-    pub(crate) fn denied(&self, reason: impl Display) -> Failure {
+    /// Records a denial in the audit log, and returns the error for the caller.
+    pub(crate) fn deny(&self, reason: impl Display) -> Failure {
         let reason = reason.to_string();
         self.record_refusal(&reason);
         Failure::Denied(reason)
     }
 
-    /// Records in the audit chain that the caller was refused access, whatever kind of error the caller gets.
+    /// Records in the audit log that the caller was refused access, whatever kind of error the caller gets.
     pub(crate) fn record_refusal(&self, reason: &str) {
         self.tables.refusals.note(&self.caller, self.method, reason, 1);
     }
 
     /// Checks that the caller is an administrator, for the parts of a call that only administrators may use.
     pub(crate) fn check_admin(&self, action: &str) -> Result<(), Failure> {
-        authorize::check_admin(&self.caller, action).map_err(|reason| self.denied(reason))
+        authorize::check_admin(&self.caller, action).map_err(|reason| self.deny(reason))
     }
 }
 
-/// Repeats an attempt whose proposal came second to another change, as if the call had arrived after that change. The
-/// attempt must read the state anew, and do nothing outside it.
+/// Repeats `attempt` for as long as its proposal fails because another change to the same object was applied first.
+/// Each attempt must read the state again, and must have no effects outside the state.
 pub(super) async fn retry_if_overtaken<T, F>(attempt: impl Fn() -> F) -> CallResult<T>
 where
     F: Future<Output = CallResult<T>>,
@@ -184,14 +197,14 @@ where
     loop {
         match attempt().await {
             Err(Failure::Overtaken) => {}
-            done => return done,
+            result => return result,
         }
     }
 }
 
-/// Tells the rehearsal where its handler has got to, and waits to be dropped.
-async fn stop<T>(ends: &mpsc::UnboundedSender<RehearsalEnd>, end: RehearsalEnd) -> T {
+/// Tells the rehearsal where the handler has stopped. Never returns: the rehearsal drops the handler's future.
+async fn stop_handler<T>(sender: &mpsc::UnboundedSender<RehearsalEnd>, end: RehearsalEnd) -> T {
     // The receiver is dropped only together with the handler.
-    let _ = ends.send(end);
+    let _ = sender.send(end);
     std::future::pending().await
 }

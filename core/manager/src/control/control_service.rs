@@ -1,4 +1,4 @@
-//! Implements the Control service: passes each call to the function that does it.
+//! Implements the Control service by passing each call to its handler.
 //!
 //! Reads are answered on this manager. Writes go through [`forward`].
 
@@ -30,16 +30,19 @@ pub(super) struct ControlHandler {
     pub(super) context: Context,
 }
 
-/// Implements calls that run here or on the leader: writes, and reads that are recorded in the audit chain first.
-/// Written like the output of `async_trait`, which does not expand macros.
+/// Implements gRPC methods by passing their handlers to [`forward::write`]. This covers writes, and reads that are
+/// recorded in the audit log. A check that follows `after` runs first, on the manager that was called.
+///
+/// The signatures are those that `async_trait` generates, because it cannot expand a macro inside the `impl`.
 macro_rules! handlers {
-    ($($method:ident: $request:ident => $here:path $(, after $check:expr)?;)+) => {$(
+    ($($method:ident: $request:ident => $handler:path $(, after $check:expr)?;)+) => {$(
         fn $method<'s, 'a>(&'s self, request: Request<v1::$request>) -> BoxFuture<'a, RpcResult<v1::$request>>
         where
             's: 'a,
             Self: 'a,
         {
-            // Outside the bounds above, the compiler remembers what it has proven to be `Send`; see `crate::opaque`.
+            // The inner function has none of the lifetime bounds above, so the compiler can reuse its proofs that types
+            // are `Send`. See `crate::opaque`.
             fn handle(context: &Context, request: Request<v1::$request>) -> BoxFuture<'_, RpcResult<v1::$request>> {
                 $(
                     let check: fn(&Context, &v1::$request) -> Result<(), Failure> = $check;
@@ -47,7 +50,7 @@ macro_rules! handlers {
                         return future::ready(Err(failure.into())).boxed();
                     }
                 )?
-                forward::write(context, request, $here).boxed()
+                forward::write(context, request, $handler).boxed()
             }
             handle(&self.context, request)
         }
@@ -56,7 +59,8 @@ macro_rules! handlers {
 
 type RpcResult<M> = Result<Response<<M as Method>::Answer>, Status>;
 
-/// Checks the grants on this manager, because a leader of an older version would not refuse them.
+/// Refuses `on-change=auto` while a manager is too old for it. The manager that was called checks this, because an
+/// older leader would accept the grants.
 fn check_on_change<'a>(context: &Context, grants: impl IntoIterator<Item = &'a v1::Grant>) -> Result<(), Failure> {
     context.replica.read(|state| wire::check_on_change(state, grants))
 }
@@ -115,7 +119,8 @@ impl Control for ControlHandler {
         &self,
         request: Request<v1::CreateSecretRequest>,
     ) -> Result<Response<v1::CreateSecretResponse>, Status> {
-        // A source may create a login for the value, so only an unused name may ask for it.
+        // A source may create credentials for the value. So if the request has a source, this manager must catch up
+        // first, to be sure that the name is unused.
         if secrets::needs_source(request.get_ref()) {
             forward::write(&self.context, request, secrets::create).await
         } else {
@@ -129,16 +134,16 @@ impl Control for ControlHandler {
         }
         let Context { replica, time, .. } = &self.context;
         let caller = Caller::of(&request);
-        let listed =
+        let objects =
             replica.read(|state| list::list(state, Member::of(state, &caller), request.get_ref(), time.now_ms(state)));
-        Ok(listed?.into())
+        Ok(objects?.into())
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let context = &self.context;
         let caller = Caller::of(&request);
         let request = request.get_ref();
-        let managers = request.managers.then(|| context.managers.subscribe());
+        let managers = if request.managers { Some(context.managers.subscribe()) } else { None };
         let watcher = Watcher::new(context.replica.clone(), context.time.clone(), caller, request, managers);
         let messages = stream::unfold(watcher, |mut watcher| async move {
             let message = watcher.next().await?;
@@ -204,10 +209,10 @@ impl Control for ControlHandler {
         &self,
         request: Request<v1::GetJoinTokenRequest>,
     ) -> Result<Response<v1::JoinTokenResponse>, Status> {
-        let mut shown = forward::write(&self.context, request, join_tokens::show).await?;
+        let mut response = forward::write(&self.context, request, join_tokens::show).await?;
         // Return the address of the manager that was called, so that nodes join there whichever manager leads.
-        shown.get_mut().address.clone_from(&self.context.config.advertise);
-        Ok(shown)
+        response.get_mut().address.clone_from(&self.context.config.advertise);
+        Ok(response)
     }
 
     async fn step_down(&self, request: Request<v1::StepDownRequest>) -> Result<Response<v1::StepDownResponse>, Status> {

@@ -1,10 +1,13 @@
 //! Handles a write on any manager, and sends its changes to the leader.
 //!
 //! The manager that was called catches up with the leader, prepares the change and sends only the change to the leader
-//! ([`crate::propose::forwarding`]). If the leader fails, the next leader gets the change, and applies it once. Some
-//! calls are forwarded whole, on behalf of the caller: those that only the leader can handle, and all calls while a
-//! manager does not support format 4 or this one cannot follow the leader. In both cases this manager has applied the
-//! change before it answers, so that the caller can read it here. New secrets need no catching up ([`write_unread`]).
+//! ([`crate::propose::forwarding`]). If the leader fails, the next leader gets the change, and applies it once. New
+//! secrets skip the catching up ([`write_unread`]).
+//!
+//! The whole call is forwarded instead, on behalf of the caller, if only the leader can handle it, if a manager does
+//! not support format 4, or if this manager cannot keep up with the leader.
+//!
+//! Either way, this manager applies the change before it answers, so that the caller's next read includes it.
 
 use std::future::Future;
 use std::time::Duration;
@@ -32,93 +35,105 @@ use crate::wire::error::{Failure, LEADER};
 
 /// How long a write waits for a leader before it fails.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a read waits for a leader before it fails. This is longer than an election, because a manager that has just
-/// started or has just lost its leader does not know the next leader earlier.
+/// How long a read waits for a leader before it fails. This is longer than an election takes, because a manager that
+/// has just started or has just lost its leader has to wait for one.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long this manager may take to catch up with the leader, before the whole call is forwarded.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a leader's answer after another manager has taken over.
 pub(super) const LATE_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Runs a write with `here` on this manager, or lets the leader run it.
+/// Runs the handler of a write on this manager if possible. Otherwise forwards the whole call to the leader.
 pub(crate) async fn write<M, H>(
     context: &Context,
     request: Request<M>,
-    here: impl Fn(Call, M) -> H,
+    handler: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
     M: Method<Answer: Written>,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
     let caller = Caller::of(&request);
-    if caller.forwarded || !can_work_here(context).await {
-        return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, here).await;
+    if caller.forwarded || !can_handle_write(context).await {
+        return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
     }
     // Fail early without a leader, so that the error is the same on every path.
-    leader(context, caller.forwarded).await?;
+    find_leader(context, caller.forwarded).await?;
     if context.proposer.catch_up(CATCH_UP_TIMEOUT).await.is_err() {
-        return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, here).await;
+        return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, handler).await;
     }
+
     let context = Context { proposer: context.proposer.routed(), ..context.clone() };
-    let written = here(Call::new(context, caller, request.get_ref())?, request.into_inner()).await;
-    let written = written.map_err(|failure| match failure {
-        Failure::NotLeader { .. } => Failure::NoLeader,
-        failure => failure,
-    })?;
-    Ok(Response::new(written))
+    let call = Call::new(context, caller, request.get_ref())?;
+    match handler(call, request.into_inner()).await {
+        Ok(answer) => Ok(Response::new(answer)),
+        Err(Failure::NotLeader { .. }) => Err(Failure::NoLeader.into()),
+        Err(failure) => Err(failure.into()),
+    }
 }
 
-/// Like [`write()`], for a change that needs nothing from the state but the checks that the state machine repeats. The
-/// leader need not ask the others first whether it still leads, because only the current leader can commit the change.
-/// Another manager need not catch up, because the leader checks whether the caller was removed.
+/// Like [`write()`], but first tries the change without catching up with the leader. Use it only if the state machine
+/// repeats every check that the handler makes on the state.
+///
+/// A leader can skip asking a quorum whether it still leads, because only the current leader can commit the change. A
+/// follower can skip catching up, because the leader checks whether the caller was removed.
+// RENAME: write_without_catch_up
 pub(crate) async fn write_unread<M, H>(
     context: &Context,
     mut request: Request<M>,
-    here: impl Fn(Call, M) -> H,
+    handler: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
     M: Method<Answer: Written>,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
     let caller = Caller::of(&request);
-    let known = context.leadership.borrow().clone();
-    // Only a current state may refuse a member.
+    let leadership = context.leadership.borrow().clone();
+    // If this possibly outdated state denies a team member's request, `write` decides again after catching up.
     let is_allowed = context.replica.read(|state| team_rules::check(state, &caller, request.get_ref()).is_ok());
-    if is_allowed && !caller.forwarded && can_work_here(context).await && may_propose_unread(context, &known).await {
-        let unread = Context { proposer: context.proposer.unread(known.term, &caller), ..context.clone() };
+    let skips_catch_up = is_allowed
+        && !caller.forwarded
+        && can_handle_write(context).await
+        && may_skip_catch_up(context, &leadership).await;
+    if skips_catch_up {
+        let fast_context = Context { proposer: context.proposer.unread(leadership.term, &caller), ..context.clone() };
         let message = request.get_ref().clone();
-        // This copy may wait for a quorum, and plain values must not.
+        // The original request is kept for a second attempt. It must not hold plaintext while the first attempt waits
+        // for a quorum.
         encrypt_plaintext(context, request.get_mut());
-        match here(Call::new(unread, caller, &message)?, message).await {
-            // The state of this manager may be outdated.
+        match handler(Call::new(fast_context, caller, &message)?, message).await {
+            // An outdated state may have caused this error, so try again the usual way.
             Err(Failure::NotLeader { .. } | Failure::Refused { .. }) => decrypt_plaintext(context, request.get_mut())?,
-            written => return Ok(Response::new(written?)),
+            result => return Ok(Response::new(result?)),
         }
     }
-    write(context, request, here).await
+    write(context, request, handler).await
 }
 
-async fn may_propose_unread(context: &Context, known: &Leadership) -> bool {
-    if !known.mine {
-        return context.proposer.other_leader().is_some() && context.proposer.is_in_contact(known.term);
+/// Whether this manager is a follower in contact with the leader, or a leader that has applied all committed entries.
+async fn may_skip_catch_up(context: &Context, leadership: &Leadership) -> bool {
+    if !leadership.mine {
+        return context.proposer.other_leader().is_some() && context.proposer.is_in_contact(leadership.term);
     }
-    // A leader whose disk hangs applies nothing, and another manager takes over.
+    // The wait has a limit, because a leader whose disk hangs applies nothing, and another manager will take over.
     matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, context.consensus.apply_committed()).await, Ok(Ok(())))
 }
 
 /// Whether this manager can handle a write: every manager must accept forwarded proposals, and this one must have disk
 /// space to follow the log.
-async fn can_work_here(context: &Context) -> bool {
+async fn can_handle_write(context: &Context) -> bool {
     context.replica.read(State::has_format_4) && context.consensus.log.room(0).await == Room::Enough
 }
 
-/// Runs a write on the leader. Retries within the deadline if the manager that was called is not the leader. Any other
-/// error is final. `late` is the time to wait for the answer after another manager has taken over.
+/// Runs the handler of a write on the leader, which may be this manager. Retries until the call's deadline if the
+/// presumed leader is unreachable or no longer leads. Any other error is final.
+///
+/// `grace_period` is how long to wait for the leader's answer after another manager has taken over.
 pub(crate) async fn write_on_leader<M, H>(
     context: &Context,
     request: Request<M>,
-    late: Duration,
-    here: impl Fn(Call, M) -> H,
+    grace_period: Duration,
+    handler: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
     M: Method<Answer: Written>,
@@ -128,8 +143,8 @@ where
     let message = request.into_inner();
     let deadline = Instant::now() + CALL_DEADLINE;
     loop {
-        let answer = match leader(context, caller.forwarded).await? {
-            None => run_here(context, &caller, message.clone(), &here).await.map_err(Status::from),
+        let answer = match find_leader(context, caller.forwarded).await? {
+            None => run_locally(context, &caller, message.clone(), &handler).await.map_err(Status::from),
             Some(leader) => {
                 let remaining = deadline.saturating_duration_since(Instant::now());
                 let mut request = caller.vouch(channel::request(message.clone(), remaining));
@@ -137,32 +152,38 @@ where
                 let answer = tokio::select! {
                     biased;
                     answer = context.channels.send(&leader, Lane::Urgent, request, remaining) => answer,
-                    () = replaced(context, &leader, late) => return Err(Failure::Unconfirmed.into()),
+                    () = wait_until_replaced(context, &leader, grace_period) => return Err(Failure::Unconfirmed.into()),
                 };
                 if answer.as_ref().is_err_and(is_late) {
                     return Err(Failure::Unconfirmed.into());
                 }
-                answer.and_then(|mut answer| {
-                    decrypt_plaintext(context, &mut answer)?;
-                    Ok(answer)
-                })
+                answer.and_then(|answer| decrypt_answer(context, answer))
             }
         };
-        match answer {
-            Ok(written) => return Ok(seen_here(context, written, deadline).await),
-            Err(status) if !caller.forwarded && was_not_done(&status) && Instant::now() + PAUSE < deadline => {
-                tokio::time::sleep(PAUSE).await;
-            }
-            Err(status) if !caller.forwarded && was_not_done(&status) => return Err(Failure::NoLeader.into()),
-            // The connection broke during the call, so the leader may have made the change.
-            Err(status) if std::error::Error::source(&status).is_some() => return Err(Failure::Unconfirmed.into()),
-            Err(status) => return Err(status),
+        let status = match answer {
+            Ok(answer) => return Ok(respond_once_applied(context, answer, deadline).await),
+            Err(status) => status,
+        };
+
+        if caller.forwarded || !is_safe_to_retry(&status) {
+            // If the connection broke during the call, the leader may have made the change.
+            let is_transport_error = std::error::Error::source(&status).is_some();
+            return Err(if is_transport_error { Failure::Unconfirmed.into() } else { status });
         }
+        if Instant::now() + PAUSE >= deadline {
+            return Err(Failure::NoLeader.into());
+        }
+        tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// Opens a stream of the leader for the caller, or returns `None` if this manager leads.
-pub(super) async fn stream_of_leader<M, T, F>(
+fn decrypt_answer<A: Plaintext>(context: &Context, mut answer: A) -> Result<A, Status> {
+    decrypt_plaintext(context, &mut answer)?;
+    Ok(answer)
+}
+
+/// Forwards a streaming call to the leader, and returns the leader's stream. Returns `None` if this manager leads.
+pub(super) async fn open_leader_stream<M, T, F>(
     context: &Context,
     caller: &Caller,
     message: &M,
@@ -176,19 +197,20 @@ where
 {
     let deadline = Instant::now() + time_limit;
     loop {
-        let Some(leader) = leader(context, caller.forwarded).await? else { return Ok(None) };
+        let Some(leader) = find_leader(context, caller.forwarded).await? else { return Ok(None) };
         let (connection, attempt) = context.channels.attempt(&leader, Lane::Bulk);
         // The deadline applies only until the stream opens. As metadata of the call, it would end the stream.
         let mut request = caller.vouch(Request::new(message.clone()));
         encrypt_plaintext(context, request.get_mut());
-        let opening = tokio::time::timeout_at(deadline, open(channel::control(connection), request)).await;
-        let late = || Failure::Unavailable("the leader did not respond in time; try again".into());
-        let opened = opening.map_err(|_elapsed| late())?;
+        let result = tokio::time::timeout_at(deadline, open(channel::control(connection), request)).await;
+        let Ok(response) = result else {
+            return Err(Failure::Unavailable("the leader did not respond in time; try again".into()).into());
+        };
         attempt.answered();
-        match opened {
+        match response {
             Ok(stream) => return Ok(Some(stream.into_inner().boxed())),
             // That manager no longer leads. Find the new leader and ask again.
-            Err(status) if was_not_done(&status) && Instant::now() + PAUSE < deadline => {
+            Err(status) if is_safe_to_retry(&status) && Instant::now() + PAUSE < deadline => {
                 tokio::time::sleep(PAUSE).await;
             }
             Err(status) => return Err(status),
@@ -196,109 +218,121 @@ where
     }
 }
 
-/// Runs a write on this manager. Plaintext in a forwarded call is encrypted.
-async fn run_here<M, H>(
+/// Runs the handler on this manager. If another manager has forwarded the call, decrypts the secrets in the request and
+/// encrypts those in the answer.
+async fn run_locally<M, H>(
     context: &Context,
     caller: &Caller,
     mut message: M,
-    here: &impl Fn(Call, M) -> H,
+    handler: &impl Fn(Call, M) -> H,
 ) -> Result<M::Answer, Failure>
 where
     M: Method,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
     if !caller.forwarded {
-        return here(Call::new(context.clone(), caller.clone(), &message)?, message).await;
+        return handler(Call::new(context.clone(), caller.clone(), &message)?, message).await;
     }
     decrypt_plaintext(context, &mut message)?;
-    let mut answer = here(Call::new(context.clone(), caller.clone(), &message)?, message).await?;
+    let mut answer = handler(Call::new(context.clone(), caller.clone(), &message)?, message).await?;
     encrypt_plaintext(context, &mut answer);
     Ok(answer)
 }
 
 /// Encrypts the values, tokens, keys and passphrases in a message for another manager. They are encrypted with the
-/// cluster's sealing root in addition to TLS, because TLS and gRPC buffers on both ends may keep plain text for a long
-/// time.
+/// master key in addition to TLS, because TLS and gRPC buffers on both ends may keep plaintext for a long time.
 fn encrypt_plaintext(context: &Context, message: &mut impl Plaintext) {
-    let root = context.keyring.master_key();
+    let master_key = context.keyring.master_key();
     for secret in message.plaintext() {
         let plain = SecretBytes::new(std::mem::take(secret));
-        *secret = root.encrypt_forwarded(&*context.random, &context.config.cluster_id, &plain);
+        *secret = master_key.encrypt_forwarded(&*context.random, &context.config.cluster_id, &plain);
     }
 }
 
 /// Decrypts what another manager has encrypted with [`encrypt_plaintext`].
 pub(super) fn decrypt_plaintext(context: &Context, message: &mut impl Plaintext) -> Result<(), Failure> {
-    let root = context.keyring.master_key();
+    let master_key = context.keyring.master_key();
     for secret in message.plaintext() {
-        let opened = root.decrypt_forwarded(&context.config.cluster_id, secret);
-        let opened = opened.map_err(|error| Failure::invalid(error.to_string()))?;
-        *secret = opened.expose().to_vec();
+        let plaintext = master_key
+            .decrypt_forwarded(&context.config.cluster_id, secret)
+            .map_err(|error| Failure::invalid(error.to_string()))?;
+        *secret = plaintext.expose().to_vec();
     }
     Ok(())
 }
 
-/// Waits until a read here includes every change that was confirmed before. Fails after a short wait if there is no
-/// leader, or only one without a quorum. Also fails if this manager cannot catch up, for example because its disk is
-/// full; the error names this manager.
+/// Waits until this manager has applied every change that was acknowledged before the call. Fails after a short wait if
+/// there is no leader with a quorum, or if this manager cannot catch up, for example because its disk is full.
+// RENAME: catch_up_for_read
 pub(crate) async fn check_current(context: &Context) -> Result<(), Failure> {
-    let caught_up = context.proposer.catch_up(READ_TIMEOUT).await;
-    let Err(error) = caught_up else { return Ok(()) };
+    let Err(error) = context.proposer.catch_up(READ_TIMEOUT).await else { return Ok(()) };
+    if matches!(error, ProposeError::NotLeader { .. }) {
+        return Err(Failure::NoLeader);
+    }
+
     let hostname = &context.config.hostname;
-    let seen = context.replica.index();
-    // A manager that was away for long needs space for the leader's snapshot.
-    let has_no_room = || context.consensus.log_status().unsaved_snapshot_bytes > 0;
-    Err(match error {
-        ProposeError::NotLeader { .. } => Failure::NoLeader,
-        _ if context.consensus.log.is_full() || has_no_room() => Failure::precondition(format!(
-            "the disk of manager {hostname} is almost full, and it has applied no change since index {seen}; free up \
-             space on that disk, or use another manager"
-        )),
-        _ => Failure::Unavailable(format!(
-            "manager {hostname} has applied changes only up to index {seen} so far; try again, or use another manager"
-        )),
-    })
+    let applied_index = context.replica.index();
+    // A manager that was offline for a long time also needs space for the leader's snapshot.
+    let lacks_space = context.consensus.log.is_full() || context.consensus.log_status().unsaved_snapshot_bytes > 0;
+    if lacks_space {
+        return Err(Failure::precondition(format!(
+            "the disk of manager {hostname} is almost full, and it has applied no change since index {applied_index}; \
+             free up space on that disk, or use another manager"
+        )));
+    }
+    Err(Failure::Unavailable(format!(
+        "manager {hostname} has applied changes only up to index {applied_index} so far; try again, or use another \
+         manager"
+    )))
 }
 
-/// The manager that leads, or `None` if this one does. A forwarded call is not forwarded again, so it fails on other
-/// managers.
-async fn leader(context: &Context, forwarded: bool) -> Result<Option<Peer>, Failure> {
-    let mut leadership = context.leadership.clone();
-    let known = leadership.wait_for(|known| forwarded || known.is_decided(&context.config.node_id));
-    let known = match tokio::time::timeout(ELECTION_TIMEOUT, known).await {
-        Ok(Ok(known)) => known.clone(),
+/// Returns the leader, or `None` if this manager leads. Waits briefly for an election to finish. A call that was
+/// already forwarded is never forwarded again, so it fails at once unless this manager leads.
+async fn find_leader(context: &Context, is_forwarded: bool) -> Result<Option<Peer>, Failure> {
+    let mut updates = context.leadership.clone();
+    let election = updates.wait_for(|leadership| is_forwarded || leadership.is_decided(&context.config.node_id));
+    let leadership = match tokio::time::timeout(ELECTION_TIMEOUT, election).await {
+        Ok(Ok(leadership)) => leadership.clone(),
         Ok(Err(_)) | Err(_) => return Err(Failure::NoLeader),
     };
-    match known.leader {
-        _ if known.mine => Ok(None),
-        leader if forwarded => Err(Failure::NotLeader { leader: leader.map(|peer| peer.address) }),
+
+    if leadership.mine {
+        return Ok(None);
+    }
+    if is_forwarded {
+        return Err(Failure::NotLeader { leader: leadership.leader.map(|peer| peer.address) });
+    }
+    match leadership.leader {
         Some(leader) => Ok(Some(leader)),
         None => Err(Failure::NoLeader),
     }
 }
 
-/// Returns when another manager has led for this time, so that no answer from `asked` is expected any more.
-async fn replaced(context: &Context, asked: &Peer, time: Duration) {
-    let mut leadership = context.leadership.clone();
-    let other = |known: &Leadership| known.leader.as_ref().is_some_and(|leader| leader != asked);
-    if leadership.wait_for(other).await.is_err() {
+/// Waits until a manager other than `old_leader` leads, and then for `grace_period`. After that, no answer from
+/// `old_leader` is expected any more.
+async fn wait_until_replaced(context: &Context, old_leader: &Peer, grace_period: Duration) {
+    let mut updates = context.leadership.clone();
+    let new_leader = updates.wait_for(|leadership| leadership.leader.as_ref().is_some_and(|peer| peer != old_leader));
+    if new_leader.await.is_err() {
         return std::future::pending().await;
     }
-    tokio::time::sleep(time).await;
+    tokio::time::sleep(grace_period).await;
 }
 
 /// Whether the change was certainly not made, because the manager is not the leader or could not be reached.
-fn was_not_done(status: &Status) -> bool {
+fn is_safe_to_retry(status: &Status) -> bool {
     status.metadata().contains_key(LEADER) || is_not_leader(status) || was_never_sent(status)
 }
 
-async fn seen_here<R: Written>(context: &Context, written: R, deadline: Instant) -> Response<R> {
+/// Waits until this manager has applied the change that the leader has made, so that the caller's next read includes
+/// it.
+async fn respond_once_applied<R: Written>(context: &Context, answer: R, deadline: Instant) -> Response<R> {
     if context.consensus.log.room(0).await != Room::Enough {
         // With a full disk this manager applies nothing new, so do not wait.
-        return Response::new(written);
+        return Response::new(answer);
     }
-    let seeing = context.replica.wait_index(written.index());
-    // The change is made in any case. A manager that lags this far behind shows it later.
-    let _ = tokio::time::timeout_at(deadline, seeing).await;
-    Response::new(written)
+    let applied = context.replica.wait_index(answer.index());
+    // A timeout is no error: the change is committed, and this manager will apply it later.
+    let _ = tokio::time::timeout_at(deadline, applied).await;
+    Response::new(answer)
 }

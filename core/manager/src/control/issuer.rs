@@ -22,32 +22,34 @@ pub(super) struct Issuer {
 }
 
 impl Issuer {
-    pub(super) fn of(context: &Context) -> Result<Self, Failure> {
-        let cluster = cluster(context)?;
+    /// Decrypts the key of the cluster's current root.
+    pub(super) fn load(context: &Context) -> Result<Self, Failure> {
+        let cluster = read_cluster(context)?;
         let root = root_ca::open(&context.keyring.master_key(), &cluster).map_err(|error| match error {
             RootError::Encrypted(_) => Failure::precondition(error.to_string()),
-            RootError::Parts(error) => refused(&error),
+            RootError::Parts(error) => issue_failure(&error),
         })?;
         Ok(Self { cluster, root, now_ms: context.clock.now_ms(), state_index: context.replica.index() })
     }
 
-    /// Issues a certificate for the key in a request. Returns the PEM text for its holder, and the facts that the state
-    /// stores.
+    /// Issues a certificate for the key in a signing request. Returns the PEM text for its holder, and the summary that
+    /// the state stores. Without a `lifetime`, the cluster's default applies.
     pub(super) fn issue(
         &self,
         csr_pem: &str,
         id: &str,
         role: Role,
-        life: Option<Duration>,
+        lifetime: Option<Duration>,
     ) -> Result<(String, Certificate), Failure> {
-        let life = life.unwrap_or(Duration::from_millis(self.cluster.certificate_lifetime_ms));
-        // Certificates last at least an hour, so a shorter one begins earlier.
-        let lifetime = life.max(Duration::from_millis(CERTIFICATE_LIFETIME_MIN_MS));
-        let earlier_ms = u64::try_from(lifetime.saturating_sub(life).as_millis()).unwrap_or(0);
-        let now_ms = self.now_ms.saturating_sub_unsigned(earlier_ms);
+        let requested_lifetime = lifetime.unwrap_or(Duration::from_millis(self.cluster.certificate_lifetime_ms));
+        // A certificate must be valid for at least an hour. To make one expire sooner, its start is backdated.
+        let lifetime = requested_lifetime.max(Duration::from_millis(CERTIFICATE_LIFETIME_MIN_MS));
+        let backdate_ms = u64::try_from(lifetime.saturating_sub(requested_lifetime).as_millis()).unwrap_or(0);
+        let now_ms = self.now_ms.saturating_sub_unsigned(backdate_ms);
+
         let request = IssueRequest { node_id: id, role, lifetime, now_ms };
         let signed = self.root.sign(csr_pem, &request, &self.intermediates_pem(), self.state_index);
-        let signed = signed.map_err(|error| refused(&error))?;
+        let signed = signed.map_err(|error| issue_failure(&error))?;
         let certificate = Certificate {
             fingerprint: signed.facts.fingerprint,
             key_fingerprint: signed.key_fingerprint,
@@ -69,13 +71,14 @@ impl Issuer {
     }
 }
 
-pub(super) fn cluster(context: &Context) -> Result<Cluster, Failure> {
+/// Returns a copy of the cluster object. Fails if the cluster is not initialized.
+pub(super) fn read_cluster(context: &Context) -> Result<Cluster, Failure> {
     let cluster = context.replica.read(|state| state.cluster().cloned());
     cluster.ok_or_else(|| Failure::precondition("this cluster is not initialized yet; initialize it first"))
 }
 
-/// An invalid request is the caller's error. All other errors are problems of this cluster.
-fn refused(error: &IssueError) -> Failure {
+/// Blames the caller for an invalid signing request, and the cluster for every other error.
+fn issue_failure(error: &IssueError) -> Failure {
     match error {
         IssueError::TooShort | IssueError::Name(_) | IssueError::Request(_) => Failure::invalid(error.to_string()),
         _ => Failure::precondition(error.to_string()),
@@ -95,26 +98,32 @@ pub(super) fn node_certificate_role(role: NodeRole) -> Role {
     }
 }
 
-/// Addresses of the managers' TLS ports, the leader's first. Omits the manager that asks.
-pub(super) fn managers(context: &Context, asks: &str) -> Vec<String> {
+/// Returns the addresses of the managers' TLS ports for the node or operator `recipient_id`. The leader's address comes
+/// first, or that of this manager if there is no other leader. A recipient that is a manager is left out of the rest.
+pub(super) fn manager_addresses(context: &Context, recipient_id: &str) -> Vec<String> {
     let leader = context.leadership.borrow().leader.clone();
-    let leader = leader.filter(|leader| leader.node_id != asks);
-    let first = leader.map_or_else(|| context.config.advertise.clone(), |leader| leader.address);
+    let first = match leader {
+        Some(leader) if leader.node_id != recipient_id => leader.address,
+        _ => context.config.advertise.clone(),
+    };
     let others = context.replica.read(|state: &State| -> Vec<String> {
-        let nodes = state.nodes().values().filter(|node| node.id.as_str() != asks);
-        let serving = nodes.filter(|node| node.role == NodeRole::Manager);
-        let addresses = serving.map(|node| node.address.clone());
-        addresses.filter(|address| !address.is_empty() && *address != first).collect()
+        state
+            .nodes()
+            .values()
+            .filter(|node| node.role == NodeRole::Manager && node.id.as_str() != recipient_id)
+            .map(|node| node.address.clone())
+            .filter(|address| !address.is_empty() && *address != first)
+            .collect()
     });
     std::iter::once(first).chain(others).collect()
 }
 
 /// Checks an address of the form `host:port`. An empty host is replaced by the caller's.
-pub(super) fn address(given: &str, caller_host: &str) -> Result<String, Failure> {
-    let address = match given.strip_prefix(':') {
+pub(super) fn complete_address(requested: &str, caller_host: &str) -> Result<String, Failure> {
+    let address = match requested.strip_prefix(':') {
         Some(port) if caller_host.contains(':') => format!("[{caller_host}]:{port}"),
         Some(port) => format!("{caller_host}:{port}"),
-        None => given.to_owned(),
+        None => requested.to_owned(),
     };
     wardroom_state::validate::address(&address)?;
     Ok(address)
@@ -128,11 +137,11 @@ mod tests {
 
     #[test]
     fn an_empty_host_is_replaced_by_the_caller_s() {
-        assert_eq!(address("ember:2377", "10.0.0.7").unwrap(), "ember:2377");
-        assert_eq!(address(":2377", "10.0.0.7").unwrap(), "10.0.0.7:2377");
-        assert_eq!(address(":2377", "fe80::1").unwrap(), "[fe80::1]:2377");
+        assert_eq!(complete_address("ember:2377", "10.0.0.7").unwrap(), "ember:2377");
+        assert_eq!(complete_address(":2377", "10.0.0.7").unwrap(), "10.0.0.7:2377");
+        assert_eq!(complete_address(":2377", "fe80::1").unwrap(), "[fe80::1]:2377");
         for bad in ["", "2377", "ember", "ember:0", ":", "a b:1", "\u{1b}:1"] {
-            assert!(address(bad, "10.0.0.7").is_err(), "{bad:?}");
+            assert!(complete_address(bad, "10.0.0.7").is_err(), "{bad:?}");
         }
     }
 }

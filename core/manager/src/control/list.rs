@@ -14,11 +14,12 @@ use wardroom_state::refusal::{Noun, Refusal};
 use wardroom_state::{Objects, State};
 
 use crate::auth::member::Member;
-use crate::control::teams::hidden::hide;
+use crate::control::teams::hidden::hide_from_member;
 use crate::wire;
 use crate::wire::error::Failure;
 
-/// `now_ms` is the cluster's time.
+/// Answers a `List` request from the state. A team `member` sees only part of other teams' objects. `now_ms` is the
+/// cluster time.
 pub(crate) fn list(
     state: &State,
     member: Option<Member<'_>>,
@@ -37,101 +38,153 @@ pub(crate) fn list(
         list.answer.left_out = Some(left_out);
         return Ok(list);
     }
-    let narrow = ListFilter::of(state, request)?;
+
+    let filter = ListFilter::resolve(state, request)?;
     let is_paged = request.limit > 0 || !request.name_prefix.is_empty() || !request.name_parts.is_empty();
     if is_paged && request.references.is_empty() && kind != v1::Kind::Audit {
-        page(state, member, kind, request, &narrow, &mut list)?;
+        add_page(state, member, kind, request, &filter, &mut list)?;
         return Ok(list);
     }
+
     let objects = if request.references.is_empty() {
         wire::objects(state, kind, request.after_sequence)
     } else {
-        Box::new(referenced(state, kind, &request.references)?.into_iter())
+        Box::new(resolve_references(state, kind, &request.references)?.into_iter())
     };
     if request.earlier_changes && kind == v1::Kind::Audit {
-        let earlier = state.earlier_changes().records.iter();
-        let earlier = earlier.filter(|record| record.sequence > request.after_sequence).map(wire::audit);
-        // The cluster has the hashes that verify both chains, from the same index.
-        let earlier = earlier.filter(|object| narrow.takes(state, object));
-        wire::objects(state, v1::Kind::Cluster, 0).chain(earlier).for_each(|object| list.push(&object));
+        add_earlier_changes(state, request.after_sequence, &filter, &mut list);
     }
-    for mut object in objects.filter(|object| narrow.takes(state, object)) {
-        hide(member, &mut object);
+    for mut object in objects.filter(|object| filter.matches(state, object)) {
+        hide_from_member(member, &mut object);
         list.push(&object);
     }
     Ok(list)
 }
 
-/// Adds the objects after the place that the request names, up to its limit.
-fn page(
+/// Adds the older audit records of changes, which the state keeps in a separate hash chain. The cluster object comes
+/// first, because it has the hashes with which the client verifies both chains at the same index.
+fn add_earlier_changes(state: &State, after_sequence: u64, filter: &ListFilter, list: &mut EncodedList) {
+    for cluster in wire::objects(state, v1::Kind::Cluster, 0) {
+        list.push(&cluster);
+    }
+    for record in state.earlier_changes().records.iter().filter(|record| record.sequence > after_sequence) {
+        let object = wire::audit_record_to_proto(record);
+        if filter.matches(state, &object) {
+            list.push(&object);
+        }
+    }
+}
+
+/// Adds one page of objects to the list. If more objects follow, also sets the cursor for the next page.
+fn add_page(
     state: &State,
     member: Option<Member<'_>>,
     kind: v1::Kind,
     request: &v1::ListRequest,
-    narrow: &ListFilter,
+    filter: &ListFilter,
     list: &mut EncodedList,
 ) -> Result<(), Failure> {
     let limit = if request.limit == 0 { usize::MAX } else { usize::try_from(request.limit).unwrap_or(usize::MAX) };
-    let prefix = request.name_prefix.to_lowercase();
-    let parts: Vec<String> = request.name_parts.iter().map(|part| part.to_lowercase()).collect();
-    let is_named = |name: &str| {
-        if prefix.is_empty() && parts.is_empty() {
-            return true;
-        }
-        let name = name.to_lowercase();
-        name.starts_with(&prefix) && (parts.is_empty() || parts.iter().any(|part| name.contains(part)))
-    };
-    let after = request.after.as_str();
-    let all: Box<dyn Iterator<Item = v1::Object>> = match kind {
+    let names = NameFilter::new(request);
+    let candidates = objects_after(state, kind, &request.after, &names)?;
+    let mut objects = candidates.filter(|object| filter.matches(state, object));
+
+    let mut last_object = None;
+    for mut object in objects.by_ref().take(limit) {
+        hide_from_member(member, &mut object);
+        list.push(&object);
+        last_object = Some(object);
+    }
+    if let Some(last_object) = last_object
+        && objects.next().is_some()
+    {
+        list.answer.next = page_cursor(&last_object);
+    }
+    Ok(())
+}
+
+/// Returns the objects of one kind that follow the page cursor, in page order. `names` is ignored for kinds without
+/// names.
+fn objects_after<'a>(
+    state: &'a State,
+    kind: v1::Kind,
+    cursor: &str,
+    names: &'a NameFilter,
+) -> Result<Box<dyn Iterator<Item = v1::Object> + 'a>, Failure> {
+    Ok(match kind {
         v1::Kind::Secret => {
-            let named = state.secrets_by_name(&prefix, after).filter(|it| is_named(&it.name));
-            Box::new(named.map(|found| wire::secret(state, found)))
+            let secrets = state.secrets_by_name(&names.prefix, cursor).filter(|secret| names.matches(&secret.name));
+            Box::new(secrets.map(|secret| wire::secret_to_proto(state, secret)))
         }
         v1::Kind::Service => {
-            let named = state.services_by_name(&prefix, after).filter(|it| is_named(&it.spec.name));
-            Box::new(named.map(|found| wire::service(state, found)))
+            let services =
+                state.services_by_name(&names.prefix, cursor).filter(|service| names.matches(&service.spec.name));
+            Box::new(services.map(|service| wire::service_to_proto(state, service)))
         }
         v1::Kind::Operator => {
-            let named = state.operators_by_name(&prefix, after).filter(|it| is_named(&it.name));
-            Box::new(named.map(|found| wire::operator(state, found)))
+            let operators =
+                state.operators_by_name(&names.prefix, cursor).filter(|operator| names.matches(&operator.name));
+            Box::new(operators.map(|operator| wire::operator_to_proto(state, operator)))
         }
         v1::Kind::Node => {
-            let named = later(state.nodes(), &NodeId::new(after)).filter(|(_, it)| is_named(&it.hostname));
-            Box::new(named.map(|(_, found)| wire::node(state, found)))
+            let nodes =
+                entries_after(state.nodes(), &NodeId::new(cursor)).filter(|(_, node)| names.matches(&node.hostname));
+            Box::new(nodes.map(|(_, node)| wire::node_to_proto(state, node)))
         }
         v1::Kind::Task => {
-            let named = later(state.tasks(), &TaskId::new(after)).filter(|(_, it)| is_named(&it.name));
-            Box::new(named.map(|(_, found)| wire::task(state, found)))
+            let tasks =
+                entries_after(state.tasks(), &TaskId::new(cursor)).filter(|(_, task)| names.matches(&task.name));
+            Box::new(tasks.map(|(_, task)| wire::task_to_proto(state, task)))
         }
         v1::Kind::Rotation => {
-            Box::new(later(state.rotations(), &RotationId::new(after)).map(|(_, found)| wire::rotation(state, found)))
+            let rotations = entries_after(state.rotations(), &RotationId::new(cursor));
+            Box::new(rotations.map(|(_, rotation)| wire::rotation_to_proto(state, rotation)))
         }
         v1::Kind::FileRecord => {
-            let after = file_record_key(after).ok_or_else(|| Failure::invalid("invalid page cursor for holdings"))?;
-            Box::new(later(state.file_records(), &after).map(|(key, found)| wire::file_record(state, key, found)))
+            let cursor =
+                parse_file_record_id(cursor).ok_or_else(|| Failure::invalid("invalid page cursor for holdings"))?;
+            let records = entries_after(state.file_records(), &cursor);
+            Box::new(records.map(|(key, record)| wire::file_record_to_proto(state, key, record)))
         }
         v1::Kind::Cluster | v1::Kind::Monitoring | v1::Kind::Teams | v1::Kind::Audit | v1::Kind::Unspecified => {
             wire::objects(state, kind, 0)
         }
-    };
-    let mut objects = all.filter(|object| narrow.takes(state, object));
-    let mut previous = None;
-    for mut object in objects.by_ref().take(limit) {
-        hide(member, &mut object);
-        list.push(&object);
-        previous = Some(object);
-    }
-    list.answer.next =
-        previous.filter(|_| objects.next().is_some()).map(|previous| place(&previous)).unwrap_or_default();
-    Ok(())
+    })
 }
 
-fn later<'a, K: Ord, V>(entries: &'a Objects<K, V>, after: &K) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
+/// A request's conditions on the names of objects, in lower case.
+struct NameFilter {
+    prefix: String,
+    /// A name must contain at least one of these texts, unless there are none.
+    parts: Vec<String>,
+}
+
+impl NameFilter {
+    fn new(request: &v1::ListRequest) -> Self {
+        Self {
+            prefix: request.name_prefix.to_lowercase(),
+            parts: request.name_parts.iter().map(|part| part.to_lowercase()).collect(),
+        }
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        if self.prefix.is_empty() && self.parts.is_empty() {
+            return true;
+        }
+        let name = name.to_lowercase();
+        name.starts_with(&self.prefix) && (self.parts.is_empty() || self.parts.iter().any(|part| name.contains(part)))
+    }
+}
+
+fn entries_after<'a, K: Ord, V>(
+    entries: &'a Objects<K, V>,
+    after: &K,
+) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
     entries.starting_at(Bound::Excluded(after))
 }
 
-/// The place of an object in the order of pages.
-fn place(object: &v1::Object) -> String {
+/// Returns the cursor for the page that begins after this object: its name in lower case, or its id.
+fn page_cursor(object: &v1::Object) -> String {
     match &object.kind {
         Some(Body::Secret(secret)) => secret.name.to_lowercase(),
         Some(Body::Service(service)) => service.spec.as_ref().map(|spec| spec.name.to_lowercase()).unwrap_or_default(),
@@ -140,30 +193,35 @@ fn place(object: &v1::Object) -> String {
     }
 }
 
-/// The key of the holding with this id, `node/task/secret/version/target`. An empty text is before all holdings.
-pub(super) fn file_record_key(id: &str) -> Option<FileRecordKey> {
-    let mut parts = if id.is_empty() { "///0/" } else { id }.splitn(5, '/');
+/// Parses the id of a file record, `node/task/secret/version/target`. An empty id gives a key that sorts before all
+/// file records.
+pub(super) fn parse_file_record_id(id: &str) -> Option<FileRecordKey> {
+    let id = if id.is_empty() { "///0/" } else { id };
+    let mut parts = id.splitn(5, '/');
     let node = NodeId::new(parts.next()?);
     let task = TaskId::new(parts.next()?);
     let secret = SecretId::new(parts.next()?);
-    Some(FileRecordKey { node, task, secret, version: parts.next()?.parse().ok()?, target: parts.next()?.to_owned() })
+    let version = parts.next()?.parse().ok()?;
+    let target = parts.next()?.to_owned();
+    Some(FileRecordKey { node, task, secret, version, target })
 }
 
 /// Resolves each reference to one object. Lists each object once, in the order of the references.
-fn referenced(state: &State, kind: v1::Kind, references: &[String]) -> Result<Vec<v1::Object>, Failure> {
-    let mut found = Vec::with_capacity(references.len());
+fn resolve_references(state: &State, kind: v1::Kind, references: &[String]) -> Result<Vec<v1::Object>, Failure> {
+    let mut objects = Vec::with_capacity(references.len());
     let mut ids = BTreeSet::new();
     for reference in references {
         let object = match kind {
-            v1::Kind::Secret => wire::secret(state, state.for_reading().secret(reference)?),
-            v1::Kind::Service => wire::service(state, state.for_reading().service(reference)?),
-            v1::Kind::Node => wire::node(state, state.for_reading().node(reference)?),
-            v1::Kind::Operator => wire::operator(state, state.for_reading().operator(reference)?),
-            v1::Kind::Task => wire::task(state, state.for_reading().task(reference)?),
+            v1::Kind::Secret => wire::secret_to_proto(state, state.for_reading().secret(reference)?),
+            v1::Kind::Service => wire::service_to_proto(state, state.for_reading().service(reference)?),
+            v1::Kind::Node => wire::node_to_proto(state, state.for_reading().node(reference)?),
+            v1::Kind::Operator => wire::operator_to_proto(state, state.for_reading().operator(reference)?),
+            v1::Kind::Task => wire::task_to_proto(state, state.for_reading().task(reference)?),
             v1::Kind::Rotation => {
-                let missing = || Refusal::NotFound { noun: Noun::Rotation, reference: reference.clone() };
-                let rotation = state.rotations().get(&RotationId::new(reference.as_str()));
-                wire::rotation(state, rotation.ok_or_else(missing)?)
+                let Some(rotation) = state.rotations().get(&RotationId::new(reference.as_str())) else {
+                    return Err(Refusal::NotFound { noun: Noun::Rotation, reference: reference.clone() }.into());
+                };
+                wire::rotation_to_proto(state, rotation)
             }
             v1::Kind::Cluster
             | v1::Kind::Monitoring
@@ -175,55 +233,70 @@ fn referenced(state: &State, kind: v1::Kind, references: &[String]) -> Result<Ve
             }
         };
         if ids.insert(object.key().map(|key| key.id)) {
-            found.push(object);
+            objects.push(object);
         }
     }
-    Ok(found)
+    Ok(objects)
 }
 
-/// The request's filters, resolved like other references.
+/// The filters of a request, with its references resolved to ids. `None` matches every object.
 struct ListFilter {
-    service: Option<String>,
-    secret: Option<String>,
-    node: Option<String>,
+    service_id: Option<String>,
+    secret_id: Option<String>,
+    node_id: Option<String>,
     audit: v1::AuditFilter,
 }
 
 impl ListFilter {
-    fn of(state: &State, request: &v1::ListRequest) -> Result<Self, Failure> {
-        let given = |text: &String| (!text.is_empty()).then(|| text.clone());
-        let service =
-            given(&request.service).map(|text| state.for_reading().service(&text).map(|found| found.id.to_string()));
-        let secret =
-            given(&request.secret).map(|text| state.for_reading().secret(&text).map(|found| found.id.to_string()));
-        let node = given(&request.node).map(|text| state.for_reading().node(&text).map(|found| found.id.to_string()));
+    fn resolve(state: &State, request: &v1::ListRequest) -> Result<Self, Failure> {
         let audit = request.audit.clone().unwrap_or_default();
-        Ok(Self { service: service.transpose()?, secret: secret.transpose()?, node: node.transpose()?, audit })
+        let mut filter = Self { service_id: None, secret_id: None, node_id: None, audit };
+        if !request.service.is_empty() {
+            filter.service_id = Some(state.for_reading().service(&request.service)?.id.to_string());
+        }
+        if !request.secret.is_empty() {
+            filter.secret_id = Some(state.for_reading().secret(&request.secret)?.id.to_string());
+        }
+        if !request.node.is_empty() {
+            filter.node_id = Some(state.for_reading().node(&request.node)?.id.to_string());
+        }
+        Ok(filter)
     }
 
-    fn takes(&self, state: &State, object: &v1::Object) -> bool {
-        let is = |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|wanted| wanted == id);
+    /// Whether the object passes all filters that apply to its kind.
+    fn matches(&self, state: &State, object: &v1::Object) -> bool {
         match &object.kind {
             Some(Body::Task(task)) => {
-                let uses = |id: &String| task.files.iter().any(|file| file.secret_id == *id);
-                is(&self.service, &task.service_id)
-                    && is(&self.node, &task.node_id)
-                    && self.secret.as_ref().is_none_or(uses)
+                self.matches_service(&task.service_id)
+                    && self.matches_node(&task.node_id)
+                    && (self.secret_id.is_none() || task.files.iter().any(|file| self.matches_secret(&file.secret_id)))
             }
-            Some(Body::FileRecord(file_record)) => {
-                is(&self.secret, &file_record.secret_id) && is(&self.node, &file_record.node_id)
+            Some(Body::FileRecord(record)) => {
+                self.matches_secret(&record.secret_id) && self.matches_node(&record.node_id)
             }
             Some(Body::Audit(record)) => {
                 self.audit.takes(record, |id| Some(state.nodes().get(&NodeId::new(id))?.hostname.as_str()))
             }
-            Some(Body::Rotation(rotation)) => is(&self.secret, &rotation.secret_id),
+            Some(Body::Rotation(rotation)) => self.matches_secret(&rotation.secret_id),
             Some(Body::Service(service)) => {
-                let granted =
-                    |id: &String| service.spec.iter().flat_map(|spec| &spec.grants).any(|grant| grant.secret_id == *id);
-                self.secret.as_ref().is_none_or(granted)
+                let Some(secret_id) = &self.secret_id else { return true };
+                let Some(spec) = &service.spec else { return false };
+                spec.grants.iter().any(|grant| grant.secret_id == *secret_id)
             }
             _ => true,
         }
+    }
+
+    fn matches_service(&self, id: &str) -> bool {
+        self.service_id.as_ref().is_none_or(|service_id| service_id == id)
+    }
+
+    fn matches_secret(&self, id: &str) -> bool {
+        self.secret_id.as_ref().is_none_or(|secret_id| secret_id == id)
+    }
+
+    fn matches_node(&self, id: &str) -> bool {
+        self.node_id.as_ref().is_none_or(|node_id| node_id == id)
     }
 }
 
@@ -270,36 +343,40 @@ mod tests {
         Ok(names)
     }
 
-    fn of(kind: v1::Kind) -> v1::ListRequest {
+    fn list_request(kind: v1::Kind) -> v1::ListRequest {
         v1::ListRequest { kind: kind.into(), ..Default::default() }
     }
 
     #[test]
     fn references_are_resolved_as_in_docker() {
         let cluster = cluster();
-        let by =
-            |text: &str| names(&cluster, &v1::ListRequest { references: vec![text.into()], ..of(v1::Kind::Secret) });
+        let by = |text: &str| {
+            names(&cluster, &v1::ListRequest { references: vec![text.into()], ..list_request(v1::Kind::Secret) })
+        };
         assert_eq!(by("ALPHA"), Ok(vec!["alpha".into()]));
         assert_eq!(by("nope"), Err("secret nope not found".into()));
-        assert_eq!(names(&cluster, &of(v1::Kind::Node)).unwrap().len(), 3);
+        assert_eq!(names(&cluster, &list_request(v1::Kind::Node)).unwrap().len(), 3);
     }
 
     #[test]
     fn tasks_and_file_records_can_be_filtered() {
         let cluster = cluster();
-        let tasks = names(&cluster, &v1::ListRequest { service: "web".into(), ..of(v1::Kind::Task) });
+        let tasks = names(&cluster, &v1::ListRequest { service: "web".into(), ..list_request(v1::Kind::Task) });
         assert_eq!(tasks, Ok(vec!["web.1".into(), "web.2".into()]));
-        let file_records = names(&cluster, &v1::ListRequest { secret: "beta".into(), ..of(v1::Kind::FileRecord) });
+        let file_records =
+            names(&cluster, &v1::ListRequest { secret: "beta".into(), ..list_request(v1::Kind::FileRecord) });
         assert_eq!(file_records, Ok(vec!["beta db.1".into()]));
-        let on_node =
-            names(&cluster, &v1::ListRequest { node: "w1".into(), service: "web".into(), ..of(v1::Kind::Task) });
+        let on_node = names(
+            &cluster,
+            &v1::ListRequest { node: "w1".into(), service: "web".into(), ..list_request(v1::Kind::Task) },
+        );
         assert_eq!(on_node.unwrap().len(), 1);
     }
 
     #[test]
     fn a_filter_for_a_missing_object_is_an_error() {
         let cluster = cluster();
-        let tasks = names(&cluster, &v1::ListRequest { service: "nope".into(), ..of(v1::Kind::Task) });
+        let tasks = names(&cluster, &v1::ListRequest { service: "nope".into(), ..list_request(v1::Kind::Task) });
         assert_eq!(tasks, Err("service nope not found".into()));
     }
 
@@ -307,18 +384,18 @@ mod tests {
     fn pages_have_every_object_once_while_others_change() {
         for kind in [v1::Kind::Secret, v1::Kind::Service, v1::Kind::Node, v1::Kind::Task, v1::Kind::FileRecord] {
             let mut cluster = cluster();
-            let mut all = names(&cluster, &of(kind)).unwrap();
+            let mut all = names(&cluster, &list_request(kind)).unwrap();
             let mut after = String::new();
             let mut read = Vec::new();
             loop {
-                let page = list(&cluster.state, &v1::ListRequest { limit: 1, after, ..of(kind) }, 0).unwrap();
+                let page = list(&cluster.state, &v1::ListRequest { limit: 1, after, ..list_request(kind) }, 0).unwrap();
                 assert!(page.objects.len() <= 1);
                 read.extend(page.objects.into_iter().map(name));
                 if page.next.is_empty() {
                     break;
                 }
                 after = page.next;
-                // Before the place where the next page begins.
+                // This name sorts before the cursor, so it must not appear on a later page.
                 cluster.secret(&format!("aaa-{}", read.len()));
             }
             read.sort();
@@ -333,8 +410,11 @@ mod tests {
         cluster.secret("Alpha-2");
         let named = |prefix: &str, parts: &[&str]| {
             let name_parts = parts.iter().map(|&part| part.to_owned()).collect();
-            names(&cluster, &v1::ListRequest { name_prefix: prefix.into(), name_parts, ..of(v1::Kind::Secret) })
-                .unwrap()
+            names(
+                &cluster,
+                &v1::ListRequest { name_prefix: prefix.into(), name_parts, ..list_request(v1::Kind::Secret) },
+            )
+            .unwrap()
         };
         assert_eq!(named("AL", &[]), ["Alpha-2", "alpha"]);
         assert_eq!(named("", &["-2", "ET"]), ["Alpha-2", "beta"]);
@@ -348,14 +428,15 @@ mod tests {
         current_secrets: usize,
     }
 
-    /// What a client finds: what needs attention, and how many secrets there are.
+    /// The findings and the numbers of secrets that a client computes, from either the full list or the summary.
     fn findings(cluster: &TestCluster, summary: bool, now_ms: i64) -> Findings {
         use wardroom_api::v1::watch_message::Body::Snapshot;
 
         let mut snapshot = v1::Snapshot::default();
-        let facts = [v1::Kind::Rotation, v1::Kind::FileRecord];
-        for kind in [v1::Kind::Node, v1::Kind::Secret, v1::Kind::Service, v1::Kind::Task].into_iter().chain(facts) {
-            let answer = list(&cluster.state, &v1::ListRequest { summary, ..of(kind) }, now_ms).unwrap();
+        let other_kinds = [v1::Kind::Rotation, v1::Kind::FileRecord];
+        for kind in [v1::Kind::Node, v1::Kind::Secret, v1::Kind::Service, v1::Kind::Task].into_iter().chain(other_kinds)
+        {
+            let answer = list(&cluster.state, &v1::ListRequest { summary, ..list_request(kind) }, now_ms).unwrap();
             snapshot.objects.extend(answer.objects);
             snapshot.left_out = snapshot.left_out.or(answer.left_out);
         }
@@ -410,7 +491,7 @@ mod tests {
     #[test]
     fn an_object_that_is_named_twice_is_listed_once() {
         let references = vec!["alpha".into(), "ALPHA".into(), "beta".into()];
-        let listed = names(&cluster(), &v1::ListRequest { references, ..of(v1::Kind::Secret) });
+        let listed = names(&cluster(), &v1::ListRequest { references, ..list_request(v1::Kind::Secret) });
         assert_eq!(listed.unwrap().len(), 2);
     }
 }

@@ -1,8 +1,8 @@
 //! Serves the calls of operators and nodes: validates, plans, encrypts and proposes.
 //!
-//! `control_service` passes each call to the folder of its noun. Writes go through `forward`, so that every manager
-//! accepts them, `plan/` previews them, and `rehearsal` tries them on a copy of the state. `list` and `watch` answer
-//! reads from this manager's replica.
+//! `control_service` passes each call to the directory for its kind of object. Writes go through `forward`, so that
+//! every manager accepts them. `plan/` previews them, and `rehearsal` tries them on a copy of the state. `list` and
+//! `watch` answer reads from this manager's replica.
 
 mod admin_settings;
 mod call;
@@ -44,10 +44,10 @@ pub(crate) fn service(context: &Context) -> ControlServer<impl Control> {
 
 /// The service for machines that want to join.
 pub(crate) fn join_service(context: &Context) -> JoinServer<impl Join> {
-    JoinServer::new(JoinHandler(context.clone())).max_decoding_message_size(JOIN_BYTES_MAX)
+    JoinServer::new(JoinHandler { context: context.clone() }).max_decoding_message_size(JOIN_BYTES_MAX)
 }
 
 /// The service for nodes that renew their certificates, or leave.
 pub(crate) fn ca_service(context: &Context) -> CaServer<impl Ca> {
-    CaServer::new(CaHandler(context.clone())).max_decoding_message_size(JOIN_BYTES_MAX)
+    CaServer::new(CaHandler { context: context.clone() }).max_decoding_message_size(JOIN_BYTES_MAX)
 }

@@ -11,7 +11,7 @@ use wardroom_state::State;
 use wardroom_state::model::constraint::Constraint;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::operator::OperatorRole;
-use wardroom_state::model::service::{Grant, RunSpec, ServiceSpec};
+use wardroom_state::model::service::{Grant, ServiceSpec};
 use wardroom_state::validate::CONFIG;
 
 use crate::auth::authorize;
@@ -24,119 +24,123 @@ use crate::placement::satisfies;
 use crate::wire;
 use crate::wire::error::Failure;
 
-/// Restricts a service to workers if it needs that. `before` is its current spec.
-pub(super) fn check(call: &Call, spec: ServiceSpec, before: Option<&ServiceSpec>) -> Result<ServiceSpec, Failure> {
-    let limited = call.replica.read(|state| limited(state, &call.caller, spec, before));
-    limited.map_err(|reason| call.denied(reason))
+/// Returns the spec with the placement constraints that the caller's role or team requires, or denies the call.
+/// `before` is the service's current spec.
+pub(super) fn restrict(call: &Call, spec: ServiceSpec, before: Option<&ServiceSpec>) -> Result<ServiceSpec, Failure> {
+    let result = call.replica.read(|state| restrict_spec(state, &call.caller, spec, before));
+    result.map_err(|reason| call.deny(reason))
 }
 
 /// Refuses a member's rollback to a spec that the member could not set, such as one with a secret that an admin has
 /// taken away.
 pub(super) fn check_rollback(call: &Call, previous: &ServiceSpec, current: &ServiceSpec) -> Result<(), Failure> {
-    let checked = call.replica.read(|state| {
-        check_swarm(&call.caller, previous, Some(current))?;
+    let result = call.replica.read(|state| {
+        check_swarm_executor(&call.caller, previous, Some(current))?;
         let Some(member) = Member::of(state, &call.caller) else { return Ok(()) };
-        if service_limits::limited(member, previous.clone(), Some(current))? == *previous {
-            return service_limits::check_rollback_keeps_shares(member, previous, current);
+        let needs_restriction = service_limits::restrict_spec(member, previous.clone(), Some(current))? != *previous;
+        if needs_restriction {
+            let reason = "its previous spec could reach the workers of other teams; update it instead";
+            return Err(member.denial(format!("roll back service {}", current.name), reason));
         }
-        let reason = "its previous spec could reach the workers of other teams; update it instead";
-        Err(member.denial(format!("roll back service {}", current.name), reason))
+        service_limits::check_rollback_keeps_shares(member, previous, current)
     });
-    checked.map_err(|reason| call.denied(reason))
+    result.map_err(|reason| call.deny(reason))
 }
 
 /// Refuses to let an operator change a config that a program on a manager reads.
 pub(super) fn check_config(call: &Call, secret: &SecretId) -> Result<(), Failure> {
-    let checked = call.replica.read(|state| may_change_config(state, &call.caller, secret));
-    checked.map_err(|reason| call.denied(reason))
+    let result = call.replica.read(|state| may_change_config(state, &call.caller, secret));
+    result.map_err(|reason| call.deny(reason))
 }
 
 fn may_change_config(state: &State, caller: &Caller, secret: &SecretId) -> Result<(), Denial> {
-    Member::of(state, caller).map_or(Ok(()), |member| service_limits::check_config(member, secret))?;
-    let config = state.secret_name(secret).strip_prefix(CONFIG);
-    let Some(config) = config.filter(|_| is_limited(state, caller)) else { return Ok(()) };
-    let controls_manager = |spec: &&ServiceSpec| {
-        spec.grants.iter().any(|grant| grant.secret == *secret)
-            && wire::controls_machine(&spec.run)
-            && state.managers().any(|node| node.runs_tasks && satisfies(state, node, spec))
-    };
-    // A rollback brings the previous spec back.
-    let mut specs =
-        state.services_with(secret).flat_map(|service| std::iter::once(&service.spec).chain(&service.previous));
-    match specs.find(controls_manager) {
-        Some(spec) => {
-            let action = format!("change config {config}, because service {} may run it on a manager", spec.name);
-            Err(denial(caller, &action))
-        }
-        None => Ok(()),
+    if let Some(member) = Member::of(state, caller) {
+        service_limits::check_config(member, secret)?;
     }
+    let Some(config) = state.secret_name(secret).strip_prefix(CONFIG) else { return Ok(()) };
+    if !is_limited_to_workers(state, caller) {
+        return Ok(());
+    }
+
+    for spec in service_limits::specs_with_grant(state, secret) {
+        let controls_manager = wire::controls_machine(&spec.run)
+            && state.managers().any(|node| node.runs_tasks && satisfies(state, node, spec));
+        if controls_manager {
+            let action = format!("change config {config}, because service {} may run it on a manager", spec.name);
+            return Err(manager_denial(caller, &action));
+        }
+    }
+    Ok(())
 }
 
-/// A service of the swarm executor can replace or remove any secret of a Docker Swarm, whoever owns it.
-fn check_swarm(caller: &Caller, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
+/// Lets only admins create or change a service of the swarm executor, because such a service can replace or remove any
+/// secret of a Docker Swarm, whoever owns it.
+fn check_swarm_executor(caller: &Caller, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
     let is_admin = matches!(caller.identity, Identity::Local(_) | Identity::Operator(OperatorRole::Admin, _));
-    if is_admin || !std::iter::once(spec).chain(before).any(|spec| spec.run.executor.is_swarm()) {
+    let uses_swarm = spec.run.executor.is_swarm() || before.is_some_and(|before| before.run.executor.is_swarm());
+    if is_admin || !uses_swarm {
         return Ok(());
     }
     Err(authorize::not_an_admin(caller, "create or change a service of the swarm executor"))
 }
 
-fn is_limited(state: &State, caller: &Caller) -> bool {
+fn is_limited_to_workers(state: &State, caller: &Caller) -> bool {
     matches!(caller.identity, Identity::Operator(OperatorRole::Operator, _)) && !state.operators_on_managers()
 }
 
-fn denial(caller: &Caller, action: &str) -> Denial {
+fn manager_denial(caller: &Caller, action: &str) -> Denial {
     Denial::OperatorOnManager(Box::new(authorize::not_an_admin(caller, action)))
 }
 
-fn configs<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Grant> {
+fn config_grants<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Grant> {
     spec.grants.iter().filter(|grant| state.secret_name(&grant.secret).starts_with(CONFIG))
 }
 
-pub(super) fn limited(
+/// Adds a constraint to the spec if it could control a machine that the caller must not control. Fails if that
+/// constraint leaves the service without a node. `before` is the service's current spec.
+pub(super) fn restrict_spec(
     state: &State,
     caller: &Caller,
     mut spec: ServiceSpec,
     before: Option<&ServiceSpec>,
 ) -> Result<ServiceSpec, Denial> {
-    check_swarm(caller, &spec, before)?;
+    check_swarm_executor(caller, &spec, before)?;
     if let Some(member) = Member::of(state, caller) {
-        // The nodes of a team are workers.
-        return service_limits::limited(member, spec, before);
+        // A team's own nodes are never managers, so the limits for members include those for operators.
+        return service_limits::restrict_spec(member, spec, before);
     }
-    let is_for_workers = |spec: &ServiceSpec| spec.constraints.iter().any(Constraint::is_for_workers);
-    // An administrator, or an earlier version, has allowed this program on managers.
-    let is_allowed = |before: &ServiceSpec| {
-        runs_the_same(&before.run, &spec.run)
-            && configs(state, before).eq(configs(state, &spec))
-            && !is_for_workers(before)
-    };
-    if !is_limited(state, caller)
-        || !wire::controls_machine(&spec.run)
-        || is_for_workers(&spec)
-        || before.is_some_and(is_allowed)
-    {
+    let needs_constraint =
+        is_limited_to_workers(state, caller) && wire::controls_machine(&spec.run) && !is_for_workers_only(&spec);
+    if !needs_constraint || before.is_some_and(|before| was_allowed_on_managers(state, before, &spec)) {
         return Ok(spec);
     }
-    let has_node = |spec: &ServiceSpec| {
-        let mut nodes = state.nodes().values().filter(|node| node.runs_tasks);
-        nodes.any(|node| satisfies(state, node, spec))
-    };
-    let could_run = has_node(&spec);
+
+    let had_suitable_node = has_suitable_node(state, &spec);
     spec.constraints.push(Constraint::for_workers());
-    if could_run && !has_node(&spec) {
+    if had_suitable_node && !has_suitable_node(state, &spec) {
         let action = format!(
             "run a process, or a container with access to its machine, on a manager, and no worker fits service {}",
             spec.name
         );
-        return Err(denial(caller, &action));
+        return Err(manager_denial(caller, &action));
     }
     Ok(spec)
 }
 
-/// A forced restart does not change what runs.
-fn runs_the_same(before: &RunSpec, after: &RunSpec) -> bool {
-    RunSpec { force: after.force, ..before.clone() } == *after
+fn is_for_workers_only(spec: &ServiceSpec) -> bool {
+    spec.constraints.iter().any(Constraint::is_for_workers)
+}
+
+/// Whether the service already runs the same program with the same configs, and may do so on managers. An admin or an
+/// earlier release has then allowed that.
+fn was_allowed_on_managers(state: &State, before: &ServiceSpec, after: &ServiceSpec) -> bool {
+    service_limits::runs_the_same(&before.run, &after.run)
+        && config_grants(state, before).eq(config_grants(state, after))
+        && !is_for_workers_only(before)
+}
+
+fn has_suitable_node(state: &State, spec: &ServiceSpec) -> bool {
+    state.nodes().values().any(|node| node.runs_tasks && satisfies(state, node, spec))
 }
 
 #[cfg(test)]
@@ -170,16 +174,16 @@ mod tests {
     }
 
     fn is_limited(cluster: &TestCluster, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> bool {
-        let limited = limited(&cluster.state, &caller(OperatorRole::Operator), spec.clone(), before).unwrap();
+        let limited = restrict_spec(&cluster.state, &caller(OperatorRole::Operator), spec.clone(), before).unwrap();
         limited != *spec
     }
 
     #[test]
     fn programs_of_operators_that_control_their_machine_run_on_workers_only() {
         let mut cluster = TestCluster::with_workers(1);
-        let limited_spec = limited(&cluster.state, &caller(OperatorRole::Operator), process("a"), None).unwrap();
+        let limited_spec = restrict_spec(&cluster.state, &caller(OperatorRole::Operator), process("a"), None).unwrap();
         assert_eq!(limited_spec.constraints, [Constraint::for_workers()]);
-        assert_eq!(limited(&cluster.state, &caller(OperatorRole::Admin), process("a"), None), Ok(process("a")));
+        assert_eq!(restrict_spec(&cluster.state, &caller(OperatorRole::Admin), process("a"), None), Ok(process("a")));
 
         let mount = |kind: v1::MountKind, options: &[&str]| v1::Mount {
             kind: kind.into(),
@@ -225,7 +229,7 @@ mod tests {
     fn without_a_suitable_worker_the_call_is_denied() {
         let cluster = TestCluster::with_workers_that(0, |node| node.runs_tasks = true);
         let denied =
-            limited(&cluster.state, &caller(OperatorRole::Operator), process("a"), None).unwrap_err().to_string();
+            restrict_spec(&cluster.state, &caller(OperatorRole::Operator), process("a"), None).unwrap_err().to_string();
         assert!(denied.starts_with("Permission denied: operator ada may not run a process,"), "{denied}");
         assert!(denied.ends_with("`wardroom swarm update --operators-on-managers`"), "{denied}");
     }

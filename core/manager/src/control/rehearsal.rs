@@ -1,7 +1,7 @@
 //! Rehearses calls for a plan, so that it fails exactly as its command would.
 //!
 //! The call's own handler runs with the caller's rights until it proposes its change or would act outside the state,
-//! and is dropped there. The change is applied to a copy of the state, which later calls of the rehearsal change too.
+//! and is dropped there. The change is applied to a copy of the state, which all calls of one rehearsal share.
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -21,15 +21,16 @@ use crate::control::secrets::{self, rotations};
 use crate::control::{forward, operators, services, teams};
 use crate::wire::error::Failure;
 
+/// Rehearses the calls in order, and fails with the first refusal. The response says whether all were fully checked.
 pub(super) async fn rehearse(
     context: &Context,
     caller: Caller,
     request: v1::RehearseRequest,
 ) -> Result<v1::RehearseResponse, Status> {
-    let mut rehearsal = Rehearsal { context, caller, copy: None };
+    let mut rehearsal = Rehearsal { context, caller, state_copy: None };
     let mut complete = true;
     for call in &request.calls {
-        complete &= rehearsal.call(call).await?;
+        complete &= rehearsal.rehearse_call(call).await?;
         tokio::task::yield_now().await;
     }
     Ok(v1::RehearseResponse { complete })
@@ -38,20 +39,21 @@ pub(super) async fn rehearse(
 struct Rehearsal<'a> {
     context: &'a Context,
     caller: Caller,
-    /// The state with the changes so far. Made when it is first needed, because some calls work without a leader.
-    copy: Option<State>,
+    /// A copy of the state with the changes of the calls so far. It is created on first use, because that needs a
+    /// leader, and some calls work without one.
+    state_copy: Option<State>,
 }
 
 impl Rehearsal<'_> {
-    /// Returns whether everything that could refuse the call has been checked.
-    async fn call(&mut self, call: &v1::RehearsedCall) -> Result<bool, Status> {
+    /// Rehearses one call. Returns whether everything that could refuse the call has been checked.
+    async fn rehearse_call(&mut self, call: &v1::RehearsedCall) -> Result<bool, Status> {
         let Some(rpc) = call.rpc() else { return Ok(false) };
         if let Err(denial) = authorize::check(rpc.path(), &self.caller) {
             let reason = denial.to_string();
             self.context.tables.refusals.note(&self.caller, rpc.path(), &reason, 1);
             return Err(Status::permission_denied(reason));
         }
-        // A handler belongs here only if it changes nothing before `Call::propose` or `Call::end_rehearsal`.
+        // A handler belongs here only if it changes nothing before `Call::propose` or `Call::stop_if_rehearsal`.
         match rpc {
             Rpc::AddOperator => self.run(call, operators::add).await,
             Rpc::AddReceiver => self.run(call, receivers::add).await,
@@ -78,14 +80,15 @@ impl Rehearsal<'_> {
                 if request.recipients.is_empty() {
                     return Ok(false);
                 }
-                let checked = BackupEncryption::to_recipients(&request.recipients);
-                checked.map_err(|error| Failure::invalid(error.to_string()))?;
+                let encryption = BackupEncryption::to_recipients(&request.recipients);
+                encryption.map_err(|error| Failure::invalid(error.to_string()))?;
                 Ok(true)
             }
             _ => Ok(false),
         }
     }
 
+    /// Decodes the request of a call and rehearses its handler. Returns whether the call was fully checked.
     fn run<'a, R, H, A>(
         &'a mut self,
         call: &'a v1::RehearsedCall,
@@ -97,38 +100,39 @@ impl Rehearsal<'_> {
     {
         Box::pin(async move {
             let request: R = call.decode_request()?;
-            if self.copy.is_none() {
+            if self.state_copy.is_none() {
                 forward::check_current(self.context).await?;
             }
-            let copy = self.copy.get_or_insert_with(|| self.context.replica.read(State::clone));
+            let state_copy = self.state_copy.get_or_insert_with(|| self.context.replica.read(State::clone));
             let call = Call::new(self.context.clone(), self.caller.clone(), &request)?;
-            let (sender, ends) = mpsc::unbounded_channel();
-            let handling = handler(call.rehearsed(sender), request).map(|answer| answer.map(drop)).boxed();
-            Ok(finish(&call, handling, ends, copy).await?)
+            let (sender, receiver) = mpsc::unbounded_channel();
+            let handler_future = handler(call.for_rehearsal(sender), request).map(|answer| answer.map(drop)).boxed();
+            Ok(run_until_stopped(&call, handler_future, receiver, state_copy).await?)
         })
     }
 }
 
-/// Runs a handler until its rehearsal ends, and applies its change to the copy.
-async fn finish(
+/// Runs a handler until it returns or stops, and applies the command that it would propose to the copy of the state.
+/// Returns whether the call was fully checked.
+async fn run_until_stopped(
     call: &Call,
-    handling: BoxFuture<'static, CallResult<()>>,
-    mut ends: mpsc::UnboundedReceiver<RehearsalEnd>,
-    copy: &mut State,
+    handler_future: BoxFuture<'static, CallResult<()>>,
+    mut receiver: mpsc::UnboundedReceiver<RehearsalEnd>,
+    state_copy: &mut State,
 ) -> CallResult<bool> {
     let end = tokio::select! {
-        // It has refused the call, or has found nothing to change.
-        handled = handling => return handled.map(|()| true),
-        Some(end) = ends.recv() => end,
+        // The handler returns only if it has refused the call, or has found nothing to change.
+        result = handler_future => return result.map(|()| true),
+        Some(end) = receiver.recv() => end,
     };
     match end {
-        RehearsalEnd::Proposes(command) => call.try_on(copy, *command).map(|()| true),
+        RehearsalEnd::Proposes(command) => call.apply_to_copy(state_copy, *command).map(|()| true),
         RehearsalEnd::ActsOutside => Ok(false),
     }
 }
 
-/// For a call of which only the caller's rights and the quorum can be checked.
+/// Stands in for a handler that cannot be rehearsed, so that only the caller's rights and the quorum are checked.
 async fn without_handler<R: Send>(call: Call, _: R) -> CallResult<()> {
-    call.end_rehearsal().await;
+    call.stop_if_rehearsal().await;
     Ok(())
 }

@@ -16,30 +16,31 @@ use wardroom_state::event::Event;
 
 use crate::auth::caller::Caller;
 use crate::cluster_time::ClusterTime;
-use crate::control::teams::hidden::for_caller;
+use crate::control::teams::hidden::adapt_for_caller;
 use crate::replica::Replica;
 use crate::status_table::{StatusEntry, StatusTable};
 use crate::wire;
 
 /// Number of audit records in a snapshot. Clients read older ones with `List`.
 const AUDIT_IN_SNAPSHOT: u64 = 1_000;
-/// From this number of secrets on, a summary comes noticeably sooner than the snapshot.
+/// With at least this many secrets, a summary reaches the client noticeably sooner than the full snapshot.
 const MANY_SECRETS: usize = if cfg!(test) { 50 } else { 5_000 };
-/// How long a client has the summary before the snapshot is made. A client that does not need it ends the watch by
-/// then.
+/// The delay between the summary and the full snapshot. It gives a client that needs only the summary time to
+/// disconnect.
 const SNAPSHOT_DELAY: Duration = Duration::from_millis(300);
 
+/// Produces the messages of one client's `Watch` stream.
 pub(crate) struct Watcher {
     replica: Replica,
     caller: Caller,
-    moving: watch::Receiver<Option<u64>>,
+    applied_index: watch::Receiver<Option<u64>>,
     kinds: Kinds,
     /// The last index that the client has received. `None` before its snapshot.
     cursor: Option<u64>,
-    /// For a client that wants a summary first, until it has it.
-    summary: Option<ClusterTime>,
-    /// Whether the client has got only the summary so far.
-    has_summary: bool,
+    /// Set while the client is waiting for the summary that it has asked for. The summary depends on the cluster time.
+    summary_clock: Option<ClusterTime>,
+    /// Whether the client has received the summary, but not yet the full snapshot.
+    has_only_summary: bool,
     managers: Option<watch::Receiver<StatusTable>>,
     /// The last revision of the managers' status table that the client has received.
     sent_revision: u64,
@@ -54,79 +55,90 @@ impl Watcher {
         request: &v1::WatchRequest,
         managers: Option<watch::Receiver<StatusTable>>,
     ) -> Self {
-        // An index in the future belongs to another cluster, or to a log that was lost.
-        let resumable = request.resume_index != 0 && request.resume_index <= replica.index();
+        // A client cannot resume from an index that this manager has not reached. Such an index comes from another
+        // cluster, or from a log that was lost.
+        let can_resume = request.resume_index != 0 && request.resume_index <= replica.index();
         Self {
-            moving: replica.indices(),
+            applied_index: replica.indices(),
             replica,
             caller,
-            kinds: Kinds(request.kinds.iter().copied().collect()),
-            cursor: resumable.then_some(request.resume_index),
-            summary: (request.summary_first && !resumable).then_some(time),
-            has_summary: false,
+            kinds: Kinds { requested: request.kinds.iter().copied().collect() },
+            cursor: if can_resume { Some(request.resume_index) } else { None },
+            summary_clock: if request.summary_first && !can_resume { Some(time) } else { None },
+            has_only_summary: false,
             managers,
             sent_revision: 0,
             pending: VecDeque::new(),
         }
     }
 
+    /// Waits for the next message. Returns `None` if the caller has been removed or this manager has stopped.
     pub(crate) async fn next(&mut self) -> Option<v1::WatchMessage> {
         loop {
             if let Some(message) = self.pending.pop_front() {
-                return self.replica.read(|state| for_caller(state, &self.caller, message));
+                return self.replica.read(|state| adapt_for_caller(state, &self.caller, message));
             }
-            if std::mem::take(&mut self.has_summary) {
+            if std::mem::take(&mut self.has_only_summary) {
                 tokio::time::sleep(SNAPSHOT_DELAY).await;
             }
-            self.moving.mark_unchanged();
+            self.applied_index.mark_unchanged();
             self.queue_changes().await;
-            self.hear();
+            self.queue_manager_statuses();
             if !self.pending.is_empty() {
                 continue;
             }
             tokio::select! {
                 biased;
-                moved = self.moving.changed() => if moved.is_err() { return None },
-                heard = changed(self.managers.as_mut()) => if !heard { return None },
+                result = self.applied_index.changed() => if result.is_err() { return None },
+                is_running = wait_for_manager_status(self.managers.as_mut()) => if !is_running { return None },
             }
         }
     }
 
-    /// Queues the changes that were applied after the cursor. All objects in a message are from its index.
+    /// Queues what the client needs next: a summary, a snapshot, or the changes after its cursor. All objects in one
+    /// message are from the same index.
     async fn queue_changes(&mut self) {
-        let kinds = &self.kinds;
-        let is_large = |state: &State| kinds.has(v1::Kind::Secret.into()) && state.secrets().len() >= MANY_SECRETS;
-        if let Some(time) = self.summary.take() {
-            let summary = |state: &State| (state.index(), kinds.snapshot(state, Some(time.now_ms(state))));
-            if let Some((index, summary)) = self.replica.read(|state| is_large(state).then(|| summary(state))) {
-                // The cursor stays, so the whole snapshot comes next.
-                self.has_summary = true;
-                let body = Some(v1::watch_message::Body::Snapshot(summary));
-                return self.pending.push_back(v1::WatchMessage { index, body });
-            }
+        if let Some(summary) = self.take_summary() {
+            // The cursor stays unset, so that the full snapshot comes next.
+            self.has_only_summary = true;
+            self.pending.push_back(summary);
+            return;
         }
-        let changes = self.replica.read_since(self.cursor, |state, events| match events {
-            Some(events) => Ok((state.index(), kinds.changes(state, &events).map(v1::watch_message::Body::Changes))),
-            None if is_large(state) => Err(Box::new(state.clone())),
-            None => Ok((state.index(), Some(v1::watch_message::Body::Snapshot(kinds.snapshot(state, None))))),
+
+        let kinds = &self.kinds;
+        let converted = self.replica.read_since(self.cursor, |state, events| match events {
+            Some(events) => Ok(kinds.changes_message(state, &events)),
+            None if kinds.includes_many_secrets(state) => Err(TooLargeToConvert(Box::new(state.clone()))),
+            None => Ok(kinds.snapshot_message(state, None)),
         });
-        let (index, body) = match changes {
+        let message = match converted {
             Ok(message) => message,
-            // Neither the next entries nor other clients wait while many objects are converted.
-            Err(state) => {
+            Err(TooLargeToConvert(state)) => {
                 let kinds = kinds.clone();
-                let make = move || (state.index(), kinds.snapshot(&state, None));
-                let Ok((index, snapshot)) = tokio::task::spawn_blocking(make).await else { return };
-                (index, Some(v1::watch_message::Body::Snapshot(snapshot)))
+                let conversion = tokio::task::spawn_blocking(move || kinds.snapshot_message(&state, None));
+                let Ok(message) = conversion.await else { return };
+                message
             }
         };
-        self.cursor = Some(index);
-        if body.is_some() {
-            self.pending.push_back(v1::WatchMessage { index, body });
+        self.cursor = Some(message.index);
+        if message.body.is_some() {
+            self.pending.push_back(message);
         }
     }
 
-    fn hear(&mut self) {
+    /// Returns the summary once, if the client has asked for one and there are enough secrets to make it worthwhile.
+    fn take_summary(&mut self) -> Option<v1::WatchMessage> {
+        let clock = self.summary_clock.take()?;
+        self.replica.read(|state| {
+            if !self.kinds.includes_many_secrets(state) {
+                return None;
+            }
+            Some(self.kinds.snapshot_message(state, Some(clock.now_ms(state))))
+        })
+    }
+
+    /// Queues the managers' statuses that the client has not received yet, if it has asked for them.
+    fn queue_manager_statuses(&mut self) {
         let Some(managers) = &mut self.managers else { return };
         let table = managers.borrow_and_update();
         let index = self.cursor.unwrap_or(0);
@@ -144,19 +156,30 @@ impl Watcher {
     }
 }
 
-/// The kinds of objects that a client wants. Empty means all.
+/// A copy of a state that is too large to convert while the state is locked. It is converted on a blocking thread
+/// instead, so that neither new entries nor other clients have to wait.
+struct TooLargeToConvert(Box<State>);
+
+/// The kinds of objects that a client wants.
 #[derive(Clone)]
-struct Kinds(BTreeSet<i32>);
+struct Kinds {
+    /// Values of [`v1::Kind`]. An empty set stands for all kinds.
+    requested: BTreeSet<i32>,
+}
 
 impl Kinds {
-    fn changes(&self, state: &State, events: &[Event]) -> Option<v1::Changes> {
-        let mut changes = wire::changes(state, events);
-        changes.retain(|change| self.wants(change));
-        (!changes.is_empty()).then_some(v1::Changes { changes })
+    /// Converts the events that concern the requested kinds. The message has no body if there are none.
+    fn changes_message(&self, state: &State, events: &[Event]) -> v1::WatchMessage {
+        let mut changes = wire::changes_to_proto(state, events);
+        changes.retain(|change| self.includes_change(change));
+        let body =
+            if changes.is_empty() { None } else { Some(v1::watch_message::Body::Changes(v1::Changes { changes })) };
+        v1::WatchMessage { index: state.index(), body }
     }
 
-    /// All objects of the wanted kinds. With the cluster's time, only a summary of the secrets.
-    fn snapshot(&self, state: &State, summary_ms: Option<i64>) -> v1::Snapshot {
+    /// Converts all objects of the requested kinds. If `summary_at_ms` is set, the secrets are replaced by their
+    /// summary at that cluster time.
+    fn snapshot_message(&self, state: &State, summary_at_ms: Option<i64>) -> v1::WatchMessage {
         let from_audit = state.audit_length().saturating_sub(AUDIT_IN_SNAPSHOT);
         let kinds = [
             v1::Kind::Cluster,
@@ -171,37 +194,40 @@ impl Kinds {
             v1::Kind::Teams,
             v1::Kind::Audit,
         ];
-        let wanted = kinds.into_iter().filter(|kind| self.has(*kind as i32));
         let mut snapshot = v1::Snapshot::default();
-        for kind in wanted {
-            match summary_ms.filter(|_| kind == v1::Kind::Secret) {
-                Some(now_ms) => {
+        for kind in kinds.into_iter().filter(|kind| self.includes(*kind as i32)) {
+            match summary_at_ms {
+                Some(now_ms) if kind == v1::Kind::Secret => {
                     let (secrets, left_out) = wire::secret_summary(state, now_ms);
                     snapshot.objects.extend(secrets);
                     snapshot.left_out = Some(left_out);
                 }
-                None => snapshot.objects.extend(wire::objects(state, kind, from_audit)),
+                _ => snapshot.objects.extend(wire::objects(state, kind, from_audit)),
             }
         }
-        snapshot
+        v1::WatchMessage { index: state.index(), body: Some(v1::watch_message::Body::Snapshot(snapshot)) }
     }
 
-    fn wants(&self, change: &v1::Change) -> bool {
-        let kind = match &change.action {
-            Some(v1::change::Action::Put(object)) => object.key().map(|key| key.kind),
-            Some(v1::change::Action::Removed(key)) => Some(key.kind),
-            None => None,
-        };
-        kind.is_some_and(|kind| self.has(kind))
+    fn includes_many_secrets(&self, state: &State) -> bool {
+        self.includes(v1::Kind::Secret.into()) && state.secrets().len() >= MANY_SECRETS
     }
 
-    fn has(&self, kind: i32) -> bool {
-        self.0.is_empty() || self.0.contains(&kind)
+    fn includes_change(&self, change: &v1::Change) -> bool {
+        match &change.action {
+            Some(v1::change::Action::Put(object)) => object.key().is_some_and(|key| self.includes(key.kind)),
+            Some(v1::change::Action::Removed(key)) => self.includes(key.kind),
+            None => false,
+        }
+    }
+
+    fn includes(&self, kind: i32) -> bool {
+        self.requested.is_empty() || self.requested.contains(&kind)
     }
 }
 
-/// Waits for a new status of any manager. Never returns if the client did not ask for statuses.
-async fn changed(managers: Option<&mut watch::Receiver<StatusTable>>) -> bool {
+/// Waits for a new status of any manager. Returns `false` if this manager has stopped. Never returns if the client did
+/// not ask for statuses.
+async fn wait_for_manager_status(managers: Option<&mut watch::Receiver<StatusTable>>) -> bool {
     match managers {
         Some(managers) => managers.changed().await.is_ok(),
         None => std::future::pending().await,

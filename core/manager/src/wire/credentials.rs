@@ -1,13 +1,14 @@
-//! Converts credentials for clients, and puts the reasons why they wait into words.
+//! Converts credentials for clients, and explains why a credential cannot be withdrawn yet.
 
 use wardroom_api::v1::{self, CredentialUseEnd};
 use wardroom_state::State;
 use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Program, Stage, Use};
 use wardroom_view::time;
 
+// RENAME: credential_to_proto
 pub(crate) fn credential(state: &State, key: &CredentialKey, credential: &Credential) -> v1::Credential {
-    let hook = state.retire_hooks().get(&key.secret).filter(|_| key.kind == Kind::Key);
-    let reached = match credential.stage {
+    let hook = if key.kind == Kind::Key { state.retire_hooks().get(&key.secret) } else { None };
+    let proto_stage = match credential.stage {
         Stage::InUse => v1::CredentialStage::InUse,
         Stage::Unused => v1::CredentialStage::Unused,
         Stage::Disabled => v1::CredentialStage::Disabled,
@@ -28,7 +29,7 @@ pub(crate) fn credential(state: &State, key: &CredentialKey, credential: &Creden
         version: key.version,
         accounts: credential.identity.issued_accounts().into_iter().map(str::to_owned).collect(),
         hook: hook.map(|hook| hook.name.clone()).unwrap_or_default(),
-        stage: reached.into(),
+        stage: proto_stage.into(),
         since_ms: credential.since_ms,
         revoked: credential.is_revoked,
         uses: credential.uses.iter().map(|reason| described(reason, name, key.version, key.kind)).collect(),
@@ -37,62 +38,80 @@ pub(crate) fn credential(state: &State, key: &CredentialKey, credential: &Creden
     }
 }
 
-/// The credentials of removed secrets.
-pub(super) fn removed(state: &State) -> Vec<v1::Credential> {
-    let removed = state.credentials_of_removed_secrets();
-    removed.map(|(key, found)| credential(state, key, found)).collect()
+pub(super) fn credentials_of_removed_secrets(state: &State) -> Vec<v1::Credential> {
+    state.credentials_of_removed_secrets().map(|(key, stored)| credential(state, key, stored)).collect()
 }
 
+/// Explains one reason why the credential in a secret's version must keep working: what uses it, how that use will end,
+/// and which command helps.
+// RENAME: describe_use
 pub(crate) fn described(reason: &Use, secret: &str, version: u32, kind: Kind) -> v1::CredentialUse {
     use CredentialUseEnd::{ByPerson, NextRotation, Soon, Timed};
-    // wardroom cannot restart the programs of a host or of `run`. Once their owner has, only a revoke says so.
-    let restart = |program: &Program, otherwise: String| {
-        if program.is_restartable { format!("service update --force {}", program.service) } else { otherwise }
-    };
-    let holders = format!("secret holders {secret}");
-    let (end, text, command) = match reason {
+    let list_holders = format!("secret holders {secret}");
+    match reason {
         Use::Current { version: current } => {
-            let what = if kind == Kind::Account { "account" } else { "key" };
-            (NextRotation, format!("the current v{current} has the same {what}"), format!("secret rotate {secret}"))
+            let noun = if kind == Kind::Account { "account" } else { "key" };
+            let text = format!("the current v{current} has the same {noun}");
+            credential_use(NextRotation, text, &format!("secret rotate {secret}"))
         }
         Use::OldCluster => {
             let text = "the cluster was restored, and the old one may still run and use it";
-            (ByPerson, text.to_owned(), "swarm update --old-cluster-gone".to_owned())
+            credential_use(ByPerson, text, "swarm update --old-cluster-gone")
         }
-        Use::Rotation => (Soon, "the rotation has not finished".to_owned(), format!("rotation inspect {secret}")),
+        Use::Rotation => credential_use(Soon, "the rotation has not finished", &format!("rotation inspect {secret}")),
         Use::FailedRotation => {
             let text = "no rotation has succeeded since, so it may be the only value that works";
-            (ByPerson, text.to_owned(), format!("rotation inspect {secret}"))
+            credential_use(ByPerson, text, &format!("rotation inspect {secret}"))
         }
-        Use::Pin { service } => (ByPerson, format!("{service} pins it"), format!("service inspect {service}")),
+        Use::Pin { service } => {
+            credential_use(ByPerson, format!("{service} pins it"), &format!("service inspect {service}"))
+        }
         Use::PreviousPin { service } => {
             let text = format!("a rollback of {service} would return to it");
-            (ByPerson, text, format!("service update --force {service}"))
+            credential_use(ByPerson, text, &format!("service update --force {service}"))
         }
         Use::NodeDown { hostname } => {
-            (ByPerson, format!("{hostname} is unreachable, and its programs may use it"), "node ls".to_owned())
+            credential_use(ByPerson, format!("{hostname} is unreachable, and its programs may use it"), "node ls")
         }
-        Use::Task { service } => (Soon, format!("a task of {service} still has it"), format!("service ps {service}")),
+        Use::Task { service } => {
+            credential_use(Soon, format!("a task of {service} still has it"), &format!("service ps {service}"))
+        }
         Use::Read(program) => {
             let text = format!("{} has read it, and has not read a newer value or restarted", program.service);
-            (ByPerson, text, restart(program, holders))
+            credential_use(ByPerson, text, &restart_command(program).unwrap_or(list_holders))
         }
         Use::MaybeRead(program) => {
             let text = format!("{} may have read it, and has not restarted since", program.service);
-            (ByPerson, text, restart(program, holders))
+            credential_use(ByPerson, text, &restart_command(program).unwrap_or(list_holders))
         }
         Use::Connections { program, until_ms } => {
             let until = time::day_and_minute(*until_ms);
             let text = format!("{} has not restarted, so it may use the account until {until} UTC", program.service);
-            (Timed, text, restart(program, format!("secret revoke {secret}@{version}")))
+            // If the program's owner has to restart it, wardroom cannot see that. The owner revokes the version
+            // instead.
+            let command = restart_command(program).unwrap_or_else(|| format!("secret revoke {secret}@{version}"));
+            credential_use(Timed, text, &command)
         }
-        Use::RenderedFile { place } => {
-            (ByPerson, format!("it was rendered into {place}; render that again, or write it off"), holders)
+        Use::RenderedFile { place: location } => {
+            let text = format!("it was rendered into {location}; render that again, or write it off");
+            credential_use(ByPerson, text, &list_holders)
         }
-        Use::SwarmService { name } => (ByPerson, format!("Docker Swarm service {name} still has it"), holders),
+        Use::SwarmService { name } => {
+            credential_use(ByPerson, format!("Docker Swarm service {name} still has it"), &list_holders)
+        }
         Use::SwarmNode { hostname } => {
-            (ByPerson, format!("Docker Swarm node {hostname} is unreachable, and its containers may use it"), holders)
+            let text = format!("Docker Swarm node {hostname} is unreachable, and its containers may use it");
+            credential_use(ByPerson, text, &list_holders)
         }
-    };
-    v1::CredentialUse { text, command: format!("wardroom {command}"), end: end.into() }
+    }
+}
+
+fn credential_use(end: CredentialUseEnd, text: impl Into<String>, subcommand: &str) -> v1::CredentialUse {
+    v1::CredentialUse { text: text.into(), command: format!("wardroom {subcommand}"), end: end.into() }
+}
+
+/// The subcommand that restarts a program. Returns `None` for the programs of a host or of `wardroom run`, which
+/// wardroom cannot restart.
+fn restart_command(program: &Program) -> Option<String> {
+    if program.is_restartable { Some(format!("service update --force {}", program.service)) } else { None }
 }

@@ -19,10 +19,11 @@ pub(crate) trait SameNames: Sized {
 
     fn wire(&self) -> Self::Proto;
 
-    /// `None` for a value that the state does not have.
+    /// Returns `None` for a value that only the protos have, such as `Unspecified`.
     fn from_wire(proto: Self::Proto) -> Option<Self>;
 }
 
+/// Implements [`SameNames`] for each `Enum: Variant Variant ...;` line.
 macro_rules! same_names {
     ($($kind:ident: $($value:ident)+;)+) => {$(
         impl SameNames for $kind {
@@ -64,28 +65,30 @@ same_names!(
     RollOrder: StopFirst StartFirst;
 );
 
-pub(crate) fn requested_role(given: i32) -> Result<Role, Failure> {
-    let role = v1::Role::try_from(given).ok().and_then(Role::from_wire);
-    role.ok_or_else(|| Failure::invalid(format!("unknown role {given}; use worker or manager")))
+pub(crate) fn requested_role(number: i32) -> Result<Role, Failure> {
+    let role = v1::Role::try_from(number).ok().and_then(Role::from_wire);
+    role.ok_or_else(|| Failure::invalid(format!("unknown role {number}; use worker or manager")))
 }
 
 /// The role in a request, or `None` if the request has none.
-pub(crate) fn requested_role_if_any(given: i32) -> Result<Option<Role>, Failure> {
-    if given == 0 { Ok(None) } else { requested_role(given).map(Some) }
+pub(crate) fn requested_role_if_any(number: i32) -> Result<Option<Role>, Failure> {
+    if number == 0 { Ok(None) } else { requested_role(number).map(Some) }
 }
 
-pub(crate) fn requested_operator_role(given: i32) -> Result<OperatorRole, Failure> {
-    let role = v1::OperatorRole::try_from(given).ok().and_then(OperatorRole::from_wire);
-    role.ok_or_else(|| Failure::invalid(format!("unknown role {given}; use viewer, operator, admin or runner")))
+pub(crate) fn requested_operator_role(number: i32) -> Result<OperatorRole, Failure> {
+    let role = v1::OperatorRole::try_from(number).ok().and_then(OperatorRole::from_wire);
+    role.ok_or_else(|| Failure::invalid(format!("unknown role {number}; use viewer, operator, admin or runner")))
 }
 
 /// The availability in a request, or `None` if the request has none.
-pub(crate) fn requested_availability(given: i32) -> Result<Option<Availability>, Failure> {
-    let unknown = |_| Failure::invalid(format!("unknown availability {given}; use active, pause or drain"));
-    Ok(Availability::from_wire(v1::Availability::try_from(given).map_err(unknown)?))
+pub(crate) fn requested_availability(number: i32) -> Result<Option<Availability>, Failure> {
+    match v1::Availability::try_from(number) {
+        Ok(availability) => Ok(Availability::from_wire(availability)),
+        Err(_) => Err(Failure::invalid(format!("unknown availability {number}; use active, pause or drain"))),
+    }
 }
 
-pub(crate) fn executor(executor: &Executor) -> v1::Executor {
+pub(crate) fn executor_to_proto(executor: &Executor) -> v1::Executor {
     match executor {
         Executor::Process => v1::Executor::Process,
         Executor::Files => v1::Executor::Files,
@@ -94,7 +97,8 @@ pub(crate) fn executor(executor: &Executor) -> v1::Executor {
     }
 }
 
-pub(super) fn on_change(on_change: &OnChange) -> (v1::OnChange, String) {
+/// Also returns the name of the signal, which is empty for all other settings.
+pub(super) fn on_change_to_proto(on_change: &OnChange) -> (v1::OnChange, String) {
     match on_change {
         OnChange::Swap => (v1::OnChange::Swap, String::new()),
         OnChange::Restart => (v1::OnChange::Restart, String::new()),

@@ -7,11 +7,11 @@ use wardroom_api::NO_LEADER;
 use wardroom_api::NOT_LEADER;
 use wardroom_state::refusal::{Refusal, RefusalKind};
 
-/// Metadata of an error from a manager that does not lead: the leader's address.
+/// The metadata key under which a manager that does not lead returns the leader's address with its error.
 pub(crate) const LEADER: &str = "wardroom-leader";
 
-/// A failed call as its client will see it: a variant decides the gRPC code, and its text is the message. The errors of
-/// the other parts are converted to it last.
+/// A failed call as its client will see it. The variant decides the gRPC code, and its text is the message. The errors
+/// of the manager's other modules are converted to this type just before they are returned.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The state machine, or a check before it, refused the call.
@@ -20,8 +20,8 @@ pub(crate) enum Failure {
     /// The proposal was based on an object that changed before the proposal was applied.
     #[error("{}", Refusal::OutOfSequence)]
     Overtaken,
-    /// The source of a value did not do what was asked. The text begins with `source NAME: `. A script can tell from
-    /// the code whether to try again.
+    /// A request to a source has failed. The text begins with `source NAME: `. `kind` decides the gRPC code, from which
+    /// a script can tell whether to try again.
     #[error("{text}")]
     Source { kind: io::ErrorKind, text: String },
     #[error("{NO_LEADER} `wardroom raft status` shows which managers are reachable.")]

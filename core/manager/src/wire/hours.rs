@@ -1,4 +1,4 @@
-//! Reads hours as operators write them, `mon-fri 07:00-19:00 Europe/Berlin`, and fits a rotation into them.
+//! Parses weekly hours such as `mon-fri 07:00-19:00 Europe/Berlin`, and delays scheduled rotations until those hours.
 
 use jiff::Timestamp;
 use jiff::civil::Time;
@@ -19,9 +19,10 @@ pub(crate) enum HoursError {
     Zone(String),
 }
 
+/// A time span that recurs on certain days of the week.
 #[derive(Debug)]
 pub(crate) struct Hours {
-    /// From Monday on: whether the hours begin on that day.
+    /// For each day of the week, starting with Monday, whether the span begins on that day.
     days: [bool; 7],
     from: Time,
     until: Time,
@@ -30,26 +31,26 @@ pub(crate) struct Hours {
 
 impl Hours {
     pub(crate) fn parse(text: &str) -> Result<Self, HoursError> {
-        let words: Vec<&str> = text.split_whitespace().collect();
-        let (days, times, zone) = match words[..] {
+        let fields: Vec<&str> = text.split_whitespace().collect();
+        let (days, times, zone) = match fields[..] {
             [times] => ("mon-sun", times, "UTC"),
             [times, zone] if times.contains(':') => ("mon-sun", times, zone),
             [days, times] => (days, times, "UTC"),
             [days, times, zone] => (days, times, zone),
             _ => return Err(HoursError::Form),
         };
-        let time = |text: &str| Time::strptime("%H:%M", if text == "24:00" { "00:00" } else { text }).ok();
-        let (from, until) =
-            times.split_once('-').and_then(|(from, until)| time(from).zip(time(until))).ok_or(HoursError::Form)?;
+        let (from, until) = times.split_once('-').ok_or(HoursError::Form)?;
+        let from = parse_time(from)?;
+        let until = parse_time(until)?;
         let zone = match zone {
-            // Known also on a machine without a time zone database.
+            // UTC must also work on a machine without a time zone database.
             "UTC" => TimeZone::UTC,
             name => TimeZone::get(name).map_err(|_| HoursError::Zone(name.escape_default().take(64).collect()))?,
         };
         Ok(Self { days: parse_days(&days.to_lowercase()).ok_or(HoursError::Form)?, from, until, zone })
     }
 
-    /// Hours that end no later than they begin go on into the next day.
+    /// Whether a time is within the hours. If `until` is not later than `from`, the span continues into the next day.
     pub(crate) fn contain(&self, at_ms: i64) -> bool {
         let Ok(at) = Timestamp::from_millisecond(at_ms) else { return true };
         let at = self.zone.to_datetime(at);
@@ -58,7 +59,8 @@ impl Hours {
         if self.from < self.until {
             return has_begun && at.time() < self.until;
         }
-        has_begun || (self.days[(today + 6) % 7] && at.time() < self.until)
+        let yesterday = (today + 6) % 7;
+        has_begun || (self.days[yesterday] && at.time() < self.until)
     }
 
     /// The first time within the hours that is not before `at_ms`.
@@ -67,7 +69,7 @@ impl Hours {
             return Some(at_ms);
         }
         let today = self.zone.to_datetime(Timestamp::from_millisecond(at_ms).ok()?).date();
-        // Two weeks, because a change to summer time can skip the hours once.
+        // Search two weeks, because the change to daylight saving time can skip the hours in one of them.
         for day in today.series(jiff::Span::new().days(1)).take(15) {
             let begin_ms = self.zone.to_timestamp(day.to_datetime(self.from)).ok()?.as_millisecond();
             if begin_ms >= at_ms && self.contain(begin_ms) {
@@ -78,8 +80,8 @@ impl Hours {
     }
 }
 
-/// When the secret's schedule creates the next value. A rotation that has missed its hours waits for the next ones,
-/// unless the value is close to its expiry.
+/// Returns when the secret's schedule creates the next value. A rotation that is due outside the secret's hours waits
+/// for them, but only until the value is close to its expiry.
 pub(crate) fn rotation_time_ms(state: &State, secret: &Secret, now_ms: i64) -> Option<i64> {
     let due_ms = state.renewal_due_ms(secret)?;
     let Some(Ok(hours)) = state.rotate_hours(&secret.id).map(Hours::parse) else { return Some(due_ms) };
@@ -90,17 +92,28 @@ pub(crate) fn rotation_time_ms(state: &State, secret: &Secret, now_ms: i64) -> O
     }
 }
 
-/// Reads `mon-fri` or `mon,wed-fri`.
+fn parse_time(text: &str) -> Result<Time, HoursError> {
+    let text = if text == "24:00" { "00:00" } else { text };
+    Time::strptime("%H:%M", text).map_err(|_| HoursError::Form)
+}
+
+/// Parses days such as `mon-fri` or `mon,wed-fri`. A range may wrap around the end of the week, as `sat-tue` does.
 fn parse_days(text: &str) -> Option<[bool; 7]> {
-    let number = |day: &str| DAYS.iter().position(|known| *known == day);
     let mut days = [false; 7];
     for range in text.split(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let first = number(first)?;
-        let further = (number(last)? + 7 - first) % 7;
-        (first..=first + further).for_each(|day| days[day % 7] = true);
+        let first = day_index(first)?;
+        let last = day_index(last)?;
+        let days_after_first = (last + 7 - first) % 7;
+        for day in first..=first + days_after_first {
+            days[day % 7] = true;
+        }
     }
     Some(days)
+}
+
+fn day_index(name: &str) -> Option<usize> {
+    DAYS.iter().position(|day| *day == name)
 }
 
 #[cfg(test)]

@@ -10,67 +10,69 @@ use wardroom_state::model::ids::ID_LENGTH;
 
 use crate::wire::error::Failure;
 
-const TARGET_BYTES: usize = 255;
+const TARGET_BYTES_MAX: usize = 255;
 /// Total size of the labels of one object, keys and values, in bytes.
-const LABELS_BYTES: usize = 64 * 1024;
-const LABELS: usize = 1_000;
+const LABELS_BYTES_MAX: usize = 64 * 1024;
+const LABELS_MAX: usize = 1_000;
 /// Total size of a command's arguments with one byte between them. Linux has the same limit for a single argument.
-const COMMAND_BYTES: usize = 128 * 1024;
-/// Total size of a run spec. An update may contain several specs, and each service keeps the specs that
-/// its tasks still use.
-const RUN_BYTES: usize = 192 * 1024;
-const GRANTS: usize = 1_000;
-const CONSTRAINTS: usize = 100;
+const COMMAND_BYTES_MAX: usize = 128 * 1024;
+/// Total size of a run spec. The limit is low because one update may contain several specs, and each service keeps the
+/// old specs that its tasks still use.
+const RUN_BYTES_MAX: usize = 192 * 1024;
+const GRANTS_MAX: usize = 1_000;
+const CONSTRAINTS_MAX: usize = 100;
 /// Maximum number of task reports, and also of receipts, in one report. A worker sends more of them in the next report.
+// RENAME: REPORT_ITEMS_MAX
 pub(crate) const REPORTED: usize = 2_000;
-/// The same limit for an inventory, which must be complete in one message.
-const INVENTORIED: usize = 8_000;
+/// Maximum number of task reports, and also of receipts, in an inventory. It is higher, because an inventory must be
+/// complete in one message.
+const INVENTORY_ITEMS_MAX: usize = 8_000;
 
-pub(super) fn id(what: &str, text: &str) -> Result<(), Failure> {
-    at_most(text.len(), ID_LENGTH, &format!("a {what} id"), "bytes")
+pub(super) fn check_id(what: &str, text: &str) -> Result<(), Failure> {
+    check_at_most(text.len(), ID_LENGTH, &format!("a {what} id"), "bytes")
 }
 
-pub(super) fn target(text: &str) -> Result<(), Failure> {
-    at_most(text.len(), TARGET_BYTES, "a secret's target", "bytes")
+pub(super) fn check_target(text: &str) -> Result<(), Failure> {
+    check_at_most(text.len(), TARGET_BYTES_MAX, "a secret's target", "bytes")
 }
 
-pub(crate) fn labels(labels: &BTreeMap<String, String>) -> Result<(), Failure> {
-    at_most(labels.len(), LABELS, "the labels", "entries")?;
+pub(crate) fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), Failure> {
+    check_at_most(labels.len(), LABELS_MAX, "the labels", "entries")?;
     let bytes = labels.iter().map(|(key, value)| key.len() + value.len()).sum();
-    at_most(bytes, LABELS_BYTES, "the labels", "bytes in total")
+    check_at_most(bytes, LABELS_BYTES_MAX, "the labels", "bytes in total")
 }
 
 /// Checks the total size of a run spec, and its command.
-pub(super) fn run(run: &v1::RunSpec) -> Result<(), Failure> {
-    command(&run.command)?;
-    at_most(run.encoded_len(), RUN_BYTES, "the run spec of a service", "bytes in total")
+pub(super) fn check_run_spec(run: &v1::RunSpec) -> Result<(), Failure> {
+    check_command(&run.command)?;
+    check_at_most(run.encoded_len(), RUN_BYTES_MAX, "the run spec of a service", "bytes in total")
 }
 
-fn command(arguments: &[String]) -> Result<(), Failure> {
+fn check_command(arguments: &[String]) -> Result<(), Failure> {
     let bytes = arguments.iter().map(|argument| argument.len() + 1).sum();
-    at_most(bytes, COMMAND_BYTES, "the command", "bytes in total")
+    check_at_most(bytes, COMMAND_BYTES_MAX, "the command", "bytes in total")
 }
 
-pub(crate) fn grants(count: usize) -> Result<(), Failure> {
-    at_most(count, GRANTS, "the grants of a service", "entries")
+pub(crate) fn check_grant_count(count: usize) -> Result<(), Failure> {
+    check_at_most(count, GRANTS_MAX, "the grants of a service", "entries")
 }
 
-pub(super) fn constraints(count: usize) -> Result<(), Failure> {
-    at_most(count, CONSTRAINTS, "the placement constraints of a service", "entries")
+pub(super) fn check_constraint_count(count: usize) -> Result<(), Failure> {
+    check_at_most(count, CONSTRAINTS_MAX, "the placement constraints of a service", "entries")
 }
 
-pub(super) fn report(report: &v1::ReportRequest) -> Result<(), Failure> {
-    let (what, most) = if report.inventory { ("an inventory", INVENTORIED) } else { ("a report", REPORTED) };
-    at_most(report.tasks.len(), most, what, "tasks")?;
-    at_most(report.receipts.len(), most, what, "receipts")?;
-    at_most(report.reads.len(), most, what, "read receipts")
+pub(super) fn check_report(report: &v1::ReportRequest) -> Result<(), Failure> {
+    let (what, limit) = if report.inventory { ("an inventory", INVENTORY_ITEMS_MAX) } else { ("a report", REPORTED) };
+    check_at_most(report.tasks.len(), limit, what, "tasks")?;
+    check_at_most(report.receipts.len(), limit, what, "receipts")?;
+    check_at_most(report.reads.len(), limit, what, "read receipts")
 }
 
-fn at_most(found: usize, most: usize, what: &str, unit: &str) -> Result<(), Failure> {
-    if found <= most {
+fn check_at_most(actual: usize, limit: usize, what: &str, unit: &str) -> Result<(), Failure> {
+    if actual <= limit {
         return Ok(());
     }
-    Err(Failure::invalid(format!("{what} may have at most {most} {unit}, not {found}; send less")))
+    Err(Failure::invalid(format!("{what} may have at most {limit} {unit}, not {actual}; send less")))
 }
 
 #[cfg(test)]

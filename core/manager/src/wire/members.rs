@@ -10,14 +10,15 @@ use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::keys::{DekOrder, DekOrderReason, ManagerKeys};
 use wardroom_state::model::node::{Certificate, Node, Role};
 use wardroom_state::model::operator::Operator;
-use wardroom_state::model::unconfirmed_copy::{SecretValues, SuspectMachine};
+use wardroom_state::model::runner::JobIdentity;
+use wardroom_state::model::unconfirmed_copy::SuspectMachine;
 
 use super::enums::SameNames;
-use super::networks::network;
+use super::networks::network_to_proto;
 
-pub(super) fn cluster(state: &State) -> Option<v1::Object> {
+pub(super) fn cluster_to_proto(state: &State) -> Option<v1::Object> {
     let cluster: &Cluster = state.cluster()?;
-    let shown = copied!(cluster => v1::Cluster [
+    let proto = copied!(cluster => v1::Cluster [
         name created_at_ms root_fingerprint root_not_after_ms autolock heartbeat_ms version_index root_certificate
         certificate_lifetime_ms task_history snapshot_every refuse_env
     ] {
@@ -25,46 +26,51 @@ pub(super) fn cluster(state: &State) -> Option<v1::Object> {
         audit_length: state.audit_length(),
         audit_head: hex(&state.audit_head()),
         master_key_check: hex(&cluster.master_key_check),
-        retiring: cluster.retiring.iter().map(|root| retiring(state, root)).collect(),
-        join_tokens: [Role::Worker, Role::Manager].map(|role| token_facts(role, cluster.token(role))).into(),
-        keys: Some(keys(state)),
+        retiring: cluster.retiring.iter().map(|root| retiring_root_to_proto(state, root)).collect(),
+        join_tokens: [Role::Worker, Role::Manager].map(|role| join_token_info(role, cluster.token(role))).into(),
+        keys: Some(cluster_keys_to_proto(state)),
         format: state.format().into(),
-        networks: state.networks().values().map(network).collect(),
+        networks: state.networks().values().map(network_to_proto).collect(),
         outside_held_since_ms: state.outside_held_since_ms().unwrap_or(0),
         operators_on_managers: state.operators_on_managers(),
         refuses_runners: state.refuses_runners(),
         audit_kept: u32::try_from(AUDIT_KEPT).unwrap_or(u32::MAX),
         earlier_changes_base: hex(&state.earlier_changes().base),
         earlier_changes_head: hex(&state.earlier_changes().head),
-        held_secrets: held_secrets(state),
+        held_secrets: secrets_held_after_restore(state),
         refusals: state.refusals(),
-        removed_credentials: super::credentials::removed(state),
+        removed_credentials: super::credentials::credentials_of_removed_secrets(state),
         refuses_group_admins: state.teams().refuses_group_admins,
-        suspect_machines: state.suspect_machines().iter().map(|(id, machine)| suspect_machine(id, machine)).collect(),
+        suspect_machines: state.suspect_machines().iter().map(suspect_machine_to_proto).collect(),
     });
-    Some(shown.into())
+    Some(proto.into())
 }
 
-fn suspect_machine(id: &NodeId, machine: &SuspectMachine) -> v1::SuspectMachine {
-    let values =
-        |it: &SecretValues| v1::SecretValues { secret_id: it.secret.to_string(), version: it.version.unwrap_or(0) };
+fn suspect_machine_to_proto((id, machine): (&NodeId, &SuspectMachine)) -> v1::SuspectMachine {
+    let written_off = machine
+        .written_off
+        .iter()
+        .map(|values| v1::SecretValues { secret_id: values.secret.to_string(), version: values.version.unwrap_or(0) });
     copied!(machine => v1::SuspectMachine [hostname since_ms] {
         node_id: id.to_string(),
         place: machine.place(),
-        written_off: machine.written_off.iter().map(values).collect(),
+        written_off: written_off.collect(),
     })
 }
 
-fn held_secrets(state: &State) -> Vec<String> {
+/// The names of the secrets whose schedules are paused until an admin confirms that the original cluster is shut down.
+fn secrets_held_after_restore(state: &State) -> Vec<String> {
     if state.outside_held_since_ms().is_none() {
         return Vec::new();
     }
-    let is_held = |schedule| state.held_since_ms(schedule).is_some();
-    let held = state.scheduled_secrets().filter(|secret| secret.schedule.as_deref().is_some_and(is_held));
-    held.map(|secret| secret.name.to_string()).collect()
+    state
+        .scheduled_secrets()
+        .filter(|secret| secret.schedule.as_deref().is_some_and(|schedule| state.held_since_ms(schedule).is_some()))
+        .map(|secret| secret.name.to_string())
+        .collect()
 }
 
-fn retiring(state: &State, root: &RetiringRoot) -> v1::RetiringRoot {
+fn retiring_root_to_proto(state: &State, root: &RetiringRoot) -> v1::RetiringRoot {
     // Use the time in the state, so that every manager gets the same number.
     let remaining = state.holders_of_certificates_from(&root.key_id, state.at_ms()).len();
     v1::RetiringRoot {
@@ -74,14 +80,14 @@ fn retiring(state: &State, root: &RetiringRoot) -> v1::RetiringRoot {
     }
 }
 
-/// When a token was created, and its remaining uses and time.
-pub(crate) fn token_facts(of: Role, token: &JoinToken) -> v1::JoinTokenInfo {
+/// Describes a join token without its secret: its creation time, its expiry and its uses.
+pub(crate) fn join_token_info(role: Role, token: &JoinToken) -> v1::JoinTokenInfo {
     copied!(token => v1::JoinTokenInfo [created_at_ms expires_at_ms max_uses uses] {
-        role: of.wire().into(),
+        role: role.wire().into(),
     })
 }
 
-pub(crate) fn node(state: &State, node: &Node) -> v1::Object {
+pub(crate) fn node_to_proto(state: &State, node: &Node) -> v1::Object {
     let operator = state.operator_of_runner(&node.id).map(|(operator, _)| &operator.name);
     let hostname = match operator {
         Some(operator) => RunnerHostname { operator, machine: &node.hostname }.to_string(),
@@ -100,41 +106,58 @@ pub(crate) fn node(state: &State, node: &Node) -> v1::Object {
         certificate_not_before_ms: node.certificate.not_before_ms,
         certificate_not_after_ms: node.certificate.not_after_ms,
         desired_role: node.desired_role.wire().into(),
-        certificate_issuer: issuer(state, &node.certificate),
+        certificate_issuer: issuer_fingerprint(state, &node.certificate),
         facts: state.node_facts(&node.id).clone(),
     })
     .into()
 }
 
-pub(crate) fn operator(state: &State, operator: &Operator) -> v1::Object {
+pub(crate) fn operator_to_proto(state: &State, operator: &Operator) -> v1::Object {
     let runner = state.runner(&operator.id);
+    let token_expires_at_ms = match runner {
+        Some(runner) if runner.ends_at_ms != i64::MAX => runner.ends_at_ms,
+        _ => 0,
+    };
     copied!(operator => v1::Operator [name created_at_ms created_by version_index] {
         id: operator.id.to_string(),
         role: operator.role.wire().into(),
         certificate_fingerprint: operator.certificate.fingerprint.clone(),
-        certificate_issuer: issuer(state, &operator.certificate),
+        certificate_issuer: issuer_fingerprint(state, &operator.certificate),
         certificate_not_before_ms: operator.certificate.not_before_ms,
         certificate_not_after_ms: operator.certificate.not_after_ms,
         team: state.teams().members.get(&operator.id).cloned().unwrap_or_default(),
         unix_user: state.teams().unix_user_of(&operator.id).unwrap_or_default().to_owned(),
         secrets: runner.map(|runner| runner.secrets.clone()).unwrap_or_default(),
-        ends_at_ms: runner.map(|runner| runner.ends_at_ms).filter(|at_ms| *at_ms != i64::MAX).unwrap_or(0),
-        identity: runner.and_then(|runner| runner.identity.clone()).map(|identity| v1::JobIdentity {
-            issuer: identity.issuer,
-            audience: identity.audience,
-            claims: identity.claims,
-        }),
+        ends_at_ms: token_expires_at_ms,
+        identity: runner.and_then(|runner| runner.identity.clone()).map(job_identity_to_proto),
     })
     .into()
 }
 
-pub(super) fn teams(state: &State) -> Option<v1::Object> {
-    let team = |(name, patterns): (&String, &Vec<String>)| v1::Team { name: name.clone(), patterns: patterns.clone() };
-    let teams = state.teams().patterns.iter().map(team).collect();
-    (state.format() >= 6).then(|| v1::Teams { teams, history: access_history(state) }.into())
+pub(crate) fn job_identity_to_proto(identity: JobIdentity) -> v1::JobIdentity {
+    v1::JobIdentity { issuer: identity.issuer, audience: identity.audience, claims: identity.claims }
 }
 
+/// Returns `None` while the state's format has no teams.
+pub(super) fn teams_to_proto(state: &State) -> Option<v1::Object> {
+    if state.format() < 6 {
+        return None;
+    }
+    let teams = state
+        .teams()
+        .patterns
+        .iter()
+        .map(|(name, patterns)| v1::Team { name: name.clone(), patterns: patterns.clone() });
+    Some(v1::Teams { teams: teams.collect(), history: access_history(state) }.into())
+}
+
+/// Converts the past and current periods in which operators had access and secrets were shared. Returns `None` while
+/// the state's format has no such history.
+// RENAME: access_history_to_proto
 pub(crate) fn access_history(state: &State) -> Option<v1::AccessHistory> {
+    if state.format() < 7 {
+        return None;
+    }
     let AccessHistory { open, ended, complete_since_ms } = state.access_history();
     let mut history = v1::AccessHistory { complete_since_ms: *complete_since_ms, ..Default::default() };
     for period in ended.values().chain(open.values().flatten()) {
@@ -153,39 +176,41 @@ pub(crate) fn access_history(state: &State) -> Option<v1::AccessHistory> {
             }
         }
     }
-    (state.format() >= 7).then_some(history)
+    Some(history)
 }
 
 /// The fingerprint of the root that issued a certificate. If that root is no longer known, the id of its key.
-fn issuer(state: &State, certificate: &Certificate) -> String {
-    let issued_by = |key_id: &str| key_id == certificate.issuer;
-    let known = state.cluster().and_then(|cluster| {
-        let retiring = || cluster.retiring.iter().find(|root| issued_by(&root.key_id));
-        if issued_by(&cluster.root_key_id) {
-            Some(&cluster.root_fingerprint)
-        } else {
-            retiring().map(|root| &root.fingerprint)
-        }
-    });
-    known.unwrap_or(&certificate.issuer).clone()
-}
-
-pub(super) fn keys(state: &State) -> v1::ClusterKeys {
-    let keys = state.keys();
-    let record = keys.unlock_key.as_ref();
-    v1::ClusterKeys {
-        unlock_key_epoch: keys.unlock_epoch(),
-        unlock_key_check: record.map(|record| hex(&record.check)).unwrap_or_default(),
-        unlock_key_since_ms: record.map_or(0, |record| record.since_ms),
-        unlock_key_kept_at_ms: record.map_or(0, |record| record.kept_at_ms),
-        unlock_key_by: record.map(|record| record.by.clone()).unwrap_or_default(),
-        earlier_epochs: keys.earlier.keys().copied().collect(),
-        managers: keys.managers.iter().map(|(node, keys)| manager(node, keys)).collect(),
-        orders: keys.orders.iter().map(|given| order(state, given)).collect(),
+fn issuer_fingerprint(state: &State, certificate: &Certificate) -> String {
+    let key_id = &certificate.issuer;
+    let Some(cluster) = state.cluster() else { return key_id.clone() };
+    if cluster.root_key_id == *key_id {
+        return cluster.root_fingerprint.clone();
+    }
+    match cluster.retiring.iter().find(|root| root.key_id == *key_id) {
+        Some(root) => root.fingerprint.clone(),
+        None => key_id.clone(),
     }
 }
 
-fn manager(node: &NodeId, keys: &ManagerKeys) -> v1::ManagerKeys {
+pub(super) fn cluster_keys_to_proto(state: &State) -> v1::ClusterKeys {
+    let keys = state.keys();
+    let mut proto = v1::ClusterKeys {
+        unlock_key_epoch: keys.unlock_epoch(),
+        earlier_epochs: keys.earlier.keys().copied().collect(),
+        managers: keys.managers.iter().map(|(node, keys)| manager_keys_to_proto(node, keys)).collect(),
+        orders: keys.orders.iter().map(|dek_order| dek_order_to_proto(state, dek_order)).collect(),
+        ..Default::default()
+    };
+    if let Some(unlock_key) = &keys.unlock_key {
+        proto.unlock_key_check = hex(&unlock_key.check);
+        proto.unlock_key_since_ms = unlock_key.since_ms;
+        proto.unlock_key_kept_at_ms = unlock_key.kept_at_ms;
+        proto.unlock_key_by.clone_from(&unlock_key.by);
+    }
+    proto
+}
+
+fn manager_keys_to_proto(node: &NodeId, keys: &ManagerKeys) -> v1::ManagerKeys {
     copied!(keys => v1::ManagerKeys [locks dek_epoch dek_created_at_ms order at_ms] {
         node_id: node.to_string(),
         unlock_key_epoch: keys.kek_epoch,
@@ -193,13 +218,17 @@ fn manager(node: &NodeId, keys: &ManagerKeys) -> v1::ManagerKeys {
     })
 }
 
-fn order(state: &State, order: &DekOrder) -> v1::DekOrder {
-    let mut wire = v1::DekOrder {
+fn dek_order_to_proto(state: &State, order: &DekOrder) -> v1::DekOrder {
+    let mut proto = v1::DekOrder {
         number: order.number,
         at_ms: order.at_ms,
         index: order.index,
         by: order.by.clone(),
-        done: order.done.iter().map(|(node, at_ms)| done(node, *at_ms)).collect(),
+        done: order
+            .done
+            .iter()
+            .map(|(node, at_ms)| v1::DekOrderDone { node_id: node.to_string(), at_ms: *at_ms })
+            .collect(),
         owing: state.owing(order.number).iter().map(ToString::to_string).collect(),
         ..Default::default()
     };
@@ -207,19 +236,15 @@ fn order(state: &State, order: &DekOrder) -> v1::DekOrder {
         DekOrderReason::Autolock => v1::DekReason::Autolock,
         DekOrderReason::UnlockKey => v1::DekReason::UnlockKey,
         DekOrderReason::Shred { secret, name, versions } => {
-            wire.secret_id = secret.to_string();
-            wire.secret_name.clone_from(name);
-            wire.versions.clone_from(versions);
+            proto.secret_id = secret.to_string();
+            proto.secret_name.clone_from(name);
+            proto.versions.clone_from(versions);
             v1::DekReason::Shred
         }
         DekOrderReason::Demand => v1::DekReason::Demand,
     };
-    wire.set_reason(reason);
-    wire
-}
-
-fn done(node: &NodeId, at_ms: i64) -> v1::DekOrderDone {
-    v1::DekOrderDone { node_id: node.to_string(), at_ms }
+    proto.set_reason(reason);
+    proto
 }
 
 #[cfg(test)]
@@ -233,7 +258,7 @@ mod tests {
     #[test]
     fn a_client_sees_which_managers_still_need_a_new_dek_but_no_key() {
         let mut cluster = TestCluster::with_managers(2);
-        let before = keys(&cluster.state);
+        let before = cluster_keys_to_proto(&cluster.state);
         assert_eq!((before.unlock_key_epoch, before.unlock_key_check.as_str()), (1, ""));
         for (epoch, byte) in [(2, 0xaa), (3, 0xbb)] {
             cluster.apply(Command::SetLock {
@@ -255,7 +280,7 @@ mod tests {
             at_ms: 0,
         };
         cluster.apply(Command::RecordKeys { node: node_id("m1"), keys: keys_after(2) });
-        let seen = keys(&cluster.state);
+        let seen = cluster_keys_to_proto(&cluster.state);
         assert_eq!((seen.unlock_key_epoch, seen.unlock_key_check.as_str()), (3, "bbbbbbbb"));
         assert_eq!((seen.unlock_key_by.as_str(), seen.unlock_key_since_ms), ("test", 1_000));
         assert_eq!(seen.earlier_epochs, [2]);

@@ -1,6 +1,10 @@
-//! Converts between the state's types and the protos. No other code uses both.
+//! Converts between the state's types and the protos.
+//!
+//! Functions named `*_to_proto` convert objects for clients and workers. Functions named `requested_*` check and
+//! convert the parts of a request.
 
-/// Builds a struct whose fields in brackets have the same names and values as those of another one.
+/// Builds a struct from another one. `copied!(from => To [a b] { c: 1, })` expands to
+/// `To { a: from.a.clone(), b: from.b.clone(), c: 1 }`.
 macro_rules! copied {
     ($from:ident => $($to:ident)::+ [$($same:ident)+] { $($field:ident $(: $value:expr)?,)* }) => {
         $($to)::+ { $($same: $from.$same.clone(),)+ $($field $(: $value)?,)* }
@@ -26,14 +30,17 @@ pub(crate) mod value_origin;
 pub(crate) use enums::{
     SameNames, requested_availability, requested_operator_role, requested_role, requested_role_if_any,
 };
-pub(crate) use members::{access_history, node, operator, token_facts};
+pub(crate) use members::{access_history, job_identity_to_proto, join_token_info, node_to_proto, operator_to_proto};
 pub(crate) use monitoring::{former_operator, monitoring};
-pub(crate) use networks::{complete_networks, network_settings};
-pub(crate) use objects::{audit, changes, objects, secret_summary};
+pub(crate) use networks::{complete_networks, encode_network_settings};
+pub(crate) use objects::{audit_record_to_proto, changes_to_proto, objects, secret_summary};
 pub(crate) use requests::{
-    Reported, check_on_change, checked, grant, granted_reference, report, schedule, service_spec, template,
+    Reported, check_on_change, granted_reference, report, requested_grant, requested_schedule, requested_template,
+    service_spec, validate_spec,
 };
 pub(crate) use run_spec::{controls_machine, own_networks, registry_credentials, run, way_out_of_container};
-pub(crate) use secrets::{file_record, rotation, secret, secret_without_ends, template_driver, version_named};
-pub(crate) use services::{secret_file, service, task};
+pub(crate) use secrets::{
+    file_record_to_proto, rotation_to_proto, secret_to_proto, secret_without_ends, template_driver, version_named,
+};
+pub(crate) use services::{secret_file, service_to_proto, task_to_proto};
 pub(crate) use swarm_copies::assigned_swarm_values;

@@ -6,35 +6,43 @@ use wardroom_state::model::monitoring::{Backup, BackupSchedule, Finding, FormerO
 
 use super::enums::SameNames;
 
+/// Returns `None` while the state's format has no monitoring.
+// RENAME: monitoring_to_proto
 pub(crate) fn monitoring(state: &State) -> Option<v1::Monitoring> {
+    if u32::from(state.format()) < MONITORING_FORMAT {
+        return None;
+    }
     let monitoring = state.monitoring();
-    let shown = v1::Monitoring {
+    Some(v1::Monitoring {
         delay_ms: monitoring.delay_ms(),
         hours: monitoring.settings.hours.clone().unwrap_or_default(),
         networks: monitoring.settings.networks.clone().unwrap_or_default(),
-        findings: monitoring.findings.values().map(finding).collect(),
-        mutes: monitoring.mutes.iter().map(mute).collect(),
-        receivers: monitoring.receivers.iter().map(|(name, it)| receiver(state, name, it)).collect(),
-        forwarders: monitoring.forwarders.iter().map(forwarder).collect(),
-        backup_schedule: monitoring.backup_schedule.as_ref().map(schedule),
-        backups: monitoring.backups.iter().map(backup).collect(),
+        findings: monitoring.findings.values().map(finding_to_proto).collect(),
+        mutes: monitoring.mutes.iter().map(mute_to_proto).collect(),
+        receivers: monitoring
+            .receivers
+            .iter()
+            .map(|(name, receiver)| receiver_to_proto(state, name, receiver))
+            .collect(),
+        forwarders: monitoring.forwarders.iter().map(forwarder_to_proto).collect(),
+        backup_schedule: monitoring.backup_schedule.as_ref().map(backup_schedule_to_proto),
+        backups: monitoring.backups.iter().map(backup_to_proto).collect(),
         former_operators: monitoring.former_operators.iter().map(former_operator).collect(),
-    };
-    (u32::from(state.format()) >= MONITORING_FORMAT).then_some(shown)
+    })
 }
 
-fn finding(finding: &Finding) -> v1::Finding {
+fn finding_to_proto(finding: &Finding) -> v1::Finding {
     copied!(finding => v1::Finding [name since_ms what why command] {
         severity: finding.severity.wire().into(),
         secret_ids: finding.secrets.iter().map(ToString::to_string).collect(),
     })
 }
 
-fn mute((name, mute): (&String, &Mute)) -> v1::Mute {
+fn mute_to_proto((name, mute): (&String, &Mute)) -> v1::Mute {
     copied!(mute => v1::Mute [reason by until_ms] { name: name.clone(), })
 }
 
-fn receiver(state: &State, name: &str, receiver: &Receiver) -> v1::Receiver {
+fn receiver_to_proto(state: &State, name: &str, receiver: &Receiver) -> v1::Receiver {
     let (delivered_at_ms, delivered) = receiver.delivered.clone().unwrap_or_default();
     let (failing_since_ms, error) = receiver.failure.clone().unwrap_or_default();
     let destination = &receiver.destination;
@@ -52,16 +60,16 @@ fn receiver(state: &State, name: &str, receiver: &Receiver) -> v1::Receiver {
     })
 }
 
-fn forwarder((name, forwarder): (&String, &Forwarder)) -> v1::Forwarder {
+fn forwarder_to_proto((name, forwarder): (&String, &Forwarder)) -> v1::Forwarder {
     copied!(forwarder => v1::Forwarder [sequence at_ms] { name: name.clone(), })
 }
 
-fn schedule(schedule: &BackupSchedule) -> v1::BackupSchedule {
+fn backup_schedule_to_proto(schedule: &BackupSchedule) -> v1::BackupSchedule {
     let (failed_at_ms, error) = schedule.failure.clone().unwrap_or_default();
     copied!(schedule => v1::BackupSchedule [every_ms recipients folder keep since_ms] { failed_at_ms, error, })
 }
 
-fn backup(backup: &Backup) -> v1::BackupRecord {
+fn backup_to_proto(backup: &Backup) -> v1::BackupRecord {
     copied!(backup => v1::BackupRecord [index bytes at_ms by] {
         hostname: backup.file.hostname.clone(),
         file: backup.file.path.clone(),
@@ -70,6 +78,7 @@ fn backup(backup: &Backup) -> v1::BackupRecord {
     })
 }
 
+// RENAME: former_operator_to_proto
 pub(crate) fn former_operator(former: &FormerOperator) -> v1::FormerOperator {
     copied!(former => v1::FormerOperator [name actor removed_at_ms patterns] {
         shared_ids: former.shared.iter().map(ToString::to_string).collect(),

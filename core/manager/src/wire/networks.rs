@@ -8,50 +8,54 @@ use wardroom_state::validate::OF_EVERY_ENGINE;
 
 use super::run_spec;
 
-pub(crate) fn network(network: &Network) -> v1::ClusterNetwork {
-    // This cannot fail, because `network_settings` has encoded the settings.
+pub(crate) fn network_to_proto(network: &Network) -> v1::ClusterNetwork {
+    // This cannot fail, because `encode_network_settings` has encoded the settings.
     let settings = v1::ClusterNetwork::decode(network.settings.as_slice()).unwrap_or_default();
     v1::ClusterNetwork { name: network.name.clone(), created_at_ms: network.created_at_ms, ..settings }
 }
 
-/// The settings as the state stores them, without the fields that it has itself.
-pub(crate) fn network_settings(network: v1::ClusterNetwork) -> Vec<u8> {
+/// Encodes a network for the state. The name and the creation time are left out, because the state has fields for them.
+pub(crate) fn encode_network_settings(network: v1::ClusterNetwork) -> Vec<u8> {
     v1::ClusterNetwork { name: String::new(), created_at_ms: 0, ..network }.encode_to_vec()
 }
 
-/// Adds the settings of the networks that a service only names, so that its workers can create them. A network that the
-/// cluster does not know may be one of the engines, which only the workers know.
+/// Adds to a run spec the settings of the networks that it only refers to by name, so that workers can create them. A
+/// name that the cluster does not know is left alone, because a worker's Docker Engine may have such a network.
 pub(crate) fn complete_networks(state: &State, run: &mut v1::RunSpec) {
     if state.format() < 5 || run.executor() != v1::Executor::Container {
         return;
     }
     for name in run.networks.clone() {
-        let settings = run.options.as_mut().map_or(&mut [][..], |options| &mut options.networks[..]);
-        let used = settings.iter_mut().find(|used| used.name == name);
-        let is_defined = used.as_ref().is_some_and(|used| used.own.is_some());
-        if is_defined || OF_EVERY_ENGINE.contains(&name.as_str()) || name.starts_with("container:") {
+        if OF_EVERY_ENGINE.contains(&name.as_str()) || name.starts_with("container:") {
             continue;
         }
-        match (known(state, &name), used) {
-            (Some(own), Some(used)) => (used.own, used.external) = (Some(own), true),
-            (Some(own), None) => run.options.get_or_insert_default().networks.push(v1::NetworkUse {
-                name,
-                own: Some(own),
-                external: true,
-                ..Default::default()
-            }),
-            (None, _) => {}
+        let entry = match &mut run.options {
+            Some(options) => options.networks.iter_mut().find(|entry| entry.name == name),
+            None => None,
+        };
+        let has_settings = entry.as_ref().is_some_and(|entry| entry.own.is_some());
+        if has_settings {
+            continue;
+        }
+
+        let Some(settings) = find_network_settings(state, &name) else { continue };
+        if let Some(entry) = entry {
+            entry.own = Some(settings);
+            entry.external = true;
+        } else {
+            let entry = v1::NetworkUse { name, own: Some(settings), external: true, ..Default::default() };
+            run.options.get_or_insert_default().networks.push(entry);
         }
     }
 }
 
 /// The settings of a network that a user has created, or that another service defines.
-fn known(state: &State, name: &str) -> Option<v1::Network> {
-    if let Some(found) = state.networks().get(name) {
-        return Some(network(found).network.unwrap_or_default());
+fn find_network_settings(state: &State, name: &str) -> Option<v1::Network> {
+    if let Some(network) = state.networks().get(name) {
+        return Some(network_to_proto(network).network.unwrap_or_default());
     }
     let mut services = state.services().values();
-    services.find_map(|service| run_spec::own_network(&service.spec.run, name))
+    services.find_map(|service| run_spec::own_network_settings(&service.spec.run, name))
 }
 
 #[cfg(test)]
@@ -78,7 +82,7 @@ mod tests {
             attachable: true,
             created_at_ms: 7,
         };
-        cluster.apply(Command::CreateNetwork { name: "edge".into(), settings: network_settings(edge) });
+        cluster.apply(Command::CreateNetwork { name: "edge".into(), settings: encode_network_settings(edge) });
         cluster
     }
 
@@ -95,7 +99,7 @@ mod tests {
     #[test]
     fn a_network_comes_back_as_it_was_created() {
         let cluster = cluster();
-        let shown = network(&cluster.state.networks()["edge"]);
+        let shown = network_to_proto(&cluster.state.networks()["edge"]);
         assert_eq!((shown.name.as_str(), shown.driver.as_str(), shown.attachable), ("edge", "overlay", true));
         assert_eq!((shown.network, shown.created_at_ms), (Some(internal()), cluster.state.at_ms()));
     }
@@ -111,7 +115,7 @@ mod tests {
             let spec = v1::ServiceSpec { name: "web".into(), run: Some(run), ..Default::default() };
             let stored = wire::service_spec(&cluster.state, spec, &[]).unwrap().run;
             assert_eq!(wire::own_networks(&stored), ["edge"]);
-            let shown = run_spec::shown_run(&stored);
+            let shown = run_spec::run_spec_for_clients(&stored);
             let sent_options = sent.options.filter(|options| !options.networks.is_empty());
             assert_eq!((shown.networks, shown.options), (sent.networks, sent_options));
         }

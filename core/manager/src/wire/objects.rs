@@ -1,4 +1,4 @@
-//! Converts objects and changes of the state for clients, without sealed values.
+//! Converts objects and changes of the state for clients, without encrypted values.
 
 use std::borrow::Borrow;
 
@@ -8,62 +8,68 @@ use wardroom_state::State;
 use wardroom_state::event::{Event, ObjectKey};
 use wardroom_state::model::audit::AuditRecord;
 
-use super::members::{cluster, node, operator, teams};
+use super::members::{cluster_to_proto, node_to_proto, operator_to_proto, teams_to_proto};
 use super::monitoring::monitoring;
-use super::secrets::{file_record, rotation, secret};
-use super::services::{service, task};
+use super::secrets::{file_record_to_proto, rotation_to_proto, secret_to_proto};
+use super::services::{service_to_proto, task_to_proto};
 
-/// The changes for a client that has the state of the previous index: the current versions of all objects that the
-/// events name. The cluster object is included with audit records, because it names the newest one. It is also included
-/// with nodes and operators, because it counts those that still need an older root.
-pub(crate) fn changes(state: &State, events: &[Event]) -> Vec<v1::Change> {
-    let mut changes: Vec<v1::Change> = events.iter().map(|event| change(state, event)).collect();
-    let touched = events.iter().any(|event| {
+/// Converts events into changes for a watching client. Each change has the current version of its object.
+pub(crate) fn changes_to_proto(state: &State, events: &[Event]) -> Vec<v1::Change> {
+    let mut changes: Vec<v1::Change> = events.iter().map(|event| event_to_change(state, event)).collect();
+
+    // The cluster object has the hash of the newest audit record, and counts the nodes and operators that still need an
+    // older root. So it changes with them, even without an event of its own.
+    let affects_cluster = events.iter().any(|event| {
         let (Event::Put(key) | Event::Removed(key)) = event;
         matches!(key, ObjectKey::Audit(_) | ObjectKey::Node(_) | ObjectKey::Operator(_))
     });
-    if touched && !events.contains(&Event::Put(ObjectKey::Cluster)) {
-        changes.extend(cluster(state).map(put));
+    if affects_cluster
+        && !events.contains(&Event::Put(ObjectKey::Cluster))
+        && let Some(cluster) = cluster_to_proto(state)
+    {
+        changes.push(put_change(cluster));
     }
     changes
 }
 
-fn change(state: &State, event: &Event) -> v1::Change {
+fn event_to_change(state: &State, event: &Event) -> v1::Change {
     match event {
-        Event::Put(key) => match object(state, key) {
-            Some(found) => put(found),
-            None => removed(key),
+        Event::Put(key) => match find_object(state, key) {
+            Some(object) => put_change(object),
+            None => removal_change(key),
         },
-        Event::Removed(key) => removed(key),
+        Event::Removed(key) => removal_change(key),
     }
 }
 
-fn put(object: v1::Object) -> v1::Change {
+fn put_change(object: v1::Object) -> v1::Change {
     v1::Change { action: Some(v1::change::Action::Put(object)) }
 }
 
-fn removed(key: &ObjectKey) -> v1::Change {
-    v1::Change { action: Some(v1::change::Action::Removed(object_key(key))) }
+fn removal_change(key: &ObjectKey) -> v1::Change {
+    v1::Change { action: Some(v1::change::Action::Removed(object_key_to_proto(key))) }
 }
 
-fn object(state: &State, key: &ObjectKey) -> Option<v1::Object> {
+fn find_object(state: &State, key: &ObjectKey) -> Option<v1::Object> {
     match key {
-        ObjectKey::Cluster => cluster(state),
+        ObjectKey::Cluster => cluster_to_proto(state),
         ObjectKey::Monitoring => monitoring(state).map(Into::into),
-        ObjectKey::Teams => teams(state),
-        ObjectKey::Node(id) => state.nodes().get(id).map(|found| node(state, found)),
-        ObjectKey::Operator(id) => state.operators().get(id).map(|found| operator(state, found)),
-        ObjectKey::Secret(id) => state.secrets().get(id).map(|found| secret(state, found)),
-        ObjectKey::Service(id) => state.services().get(id).map(|found| service(state, found)),
-        ObjectKey::Task(id) => state.tasks().get(id).map(|found| task(state, found)),
-        ObjectKey::Rotation(id) => state.rotations().get(id).map(|found| rotation(state, found)),
-        ObjectKey::FileRecord(key) => state.file_records().get(key).map(|found| file_record(state, key, found)),
-        ObjectKey::Audit(sequence) => state.audit_record(*sequence).map(audit),
+        ObjectKey::Teams => teams_to_proto(state),
+        ObjectKey::Node(id) => state.nodes().get(id).map(|node| node_to_proto(state, node)),
+        ObjectKey::Operator(id) => state.operators().get(id).map(|operator| operator_to_proto(state, operator)),
+        ObjectKey::Secret(id) => state.secrets().get(id).map(|secret| secret_to_proto(state, secret)),
+        ObjectKey::Service(id) => state.services().get(id).map(|service| service_to_proto(state, service)),
+        ObjectKey::Task(id) => state.tasks().get(id).map(|task| task_to_proto(state, task)),
+        ObjectKey::Rotation(id) => state.rotations().get(id).map(|rotation| rotation_to_proto(state, rotation)),
+        ObjectKey::FileRecord(key) => {
+            state.file_records().get(key).map(|record| file_record_to_proto(state, key, record))
+        }
+        ObjectKey::Audit(sequence) => state.audit_record(*sequence).map(audit_record_to_proto),
     }
 }
 
-/// Kind and id of an object. The id of a holding is `node/task/secret/version/target`.
-fn object_key(key: &ObjectKey) -> v1::ObjectKey {
+/// Returns the kind and the id of an object. The id of a file record is `node/task/secret/version/target`.
+fn object_key_to_proto(key: &ObjectKey) -> v1::ObjectKey {
     let (kind, id) = match key {
         ObjectKey::Cluster => (v1::Kind::Cluster, String::new()),
         ObjectKey::Monitoring => (v1::Kind::Monitoring, String::new()),
@@ -84,45 +90,50 @@ fn object_key(key: &ObjectKey) -> v1::ObjectKey {
 
 /// All objects of a kind, ordered by id. Audit records are ordered by sequence, and only those after `after_sequence`
 /// are included.
+// RENAME: objects_of_kind
 pub(crate) fn objects(state: &State, kind: v1::Kind, after_sequence: u64) -> Box<dyn Iterator<Item = v1::Object> + '_> {
     match kind {
         v1::Kind::Unspecified => Box::new(std::iter::empty()),
-        v1::Kind::Cluster => Box::new(cluster(state).into_iter()),
+        v1::Kind::Cluster => Box::new(cluster_to_proto(state).into_iter()),
         v1::Kind::Monitoring => Box::new(monitoring(state).into_iter().map(Into::into)),
-        v1::Kind::Teams => Box::new(teams(state).into_iter()),
-        v1::Kind::Node => Box::new(state.nodes().values().map(|found| node(state, found))),
-        v1::Kind::Operator => Box::new(state.operators().values().map(|found| operator(state, found))),
-        v1::Kind::Secret => Box::new(state.secrets().values().map(|found| secret(state, found))),
-        v1::Kind::Service => Box::new(state.services().values().map(|found| service(state, found))),
-        v1::Kind::Task => Box::new(state.tasks().values().map(|found| task(state, found))),
-        v1::Kind::Rotation => Box::new(state.rotations().values().map(|found| rotation(state, found))),
+        v1::Kind::Teams => Box::new(teams_to_proto(state).into_iter()),
+        v1::Kind::Node => Box::new(state.nodes().values().map(|node| node_to_proto(state, node))),
+        v1::Kind::Operator => Box::new(state.operators().values().map(|operator| operator_to_proto(state, operator))),
+        v1::Kind::Secret => Box::new(state.secrets().values().map(|secret| secret_to_proto(state, secret))),
+        v1::Kind::Service => Box::new(state.services().values().map(|service| service_to_proto(state, service))),
+        v1::Kind::Task => Box::new(state.tasks().values().map(|task| task_to_proto(state, task))),
+        v1::Kind::Rotation => Box::new(state.rotations().values().map(|rotation| rotation_to_proto(state, rotation))),
         v1::Kind::FileRecord => {
-            Box::new(state.file_records().iter().map(|(key, found)| file_record(state, key, found)))
+            Box::new(state.file_records().iter().map(|(key, record)| file_record_to_proto(state, key, record)))
         }
         v1::Kind::Audit => {
-            // Newest first, because each record has to be decoded.
-            let newer = state.audit().rev().take_while(|record| record.sequence > after_sequence);
-            let mut records: Vec<v1::Object> = newer.map(audit).collect();
+            // Read backwards from the newest record, so that the older ones do not have to be decoded.
+            let newest_first = state.audit().rev().take_while(|record| record.sequence > after_sequence);
+            let mut records: Vec<v1::Object> = newest_first.map(audit_record_to_proto).collect();
             records.reverse();
             Box::new(records.into_iter())
         }
     }
 }
 
-/// The secrets that may need attention and the logins of sources, and the numbers of all other secrets.
+/// Returns the secrets that may need attention and those that hold the credentials of sources. All other secrets are
+/// only counted.
 pub(crate) fn secret_summary(state: &State, now_ms: i64) -> (Vec<v1::Object>, v1::SecretsLeftOut) {
-    let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
     let summary = state.secret_summary(now_ms);
     let left_out = v1::SecretsLeftOut {
-        all: count(summary.left_out),
-        current: count(summary.left_out_current),
-        alike: summary.alike.into_iter().map(|(id, others)| (id.to_string(), count(others))).collect(),
+        all: count_to_proto(summary.left_out),
+        current: count_to_proto(summary.left_out_current),
+        alike: summary.alike.into_iter().map(|(id, others)| (id.to_string(), count_to_proto(others))).collect(),
     };
-    let logins = state.secrets_by_name(SOURCE, "");
-    (summary.included.into_iter().chain(logins).map(|found| secret(state, found)).collect(), left_out)
+    let secrets = summary.included.into_iter().chain(state.secrets_by_name(SOURCE, ""));
+    (secrets.map(|secret| secret_to_proto(state, secret)).collect(), left_out)
 }
 
-pub(crate) fn audit(record: impl Borrow<AuditRecord>) -> v1::Object {
+fn count_to_proto(count: usize) -> u64 {
+    u64::try_from(count).unwrap_or(u64::MAX)
+}
+
+pub(crate) fn audit_record_to_proto(record: impl Borrow<AuditRecord>) -> v1::Object {
     let record = record.borrow();
     copied!(record => v1::AuditRecord [sequence index at_ms actor from action object outcome detail] {
         previous: hex(&record.previous),

@@ -18,26 +18,28 @@ use crate::wire::enums::SameNames;
 use crate::wire::error::Failure;
 use crate::wire::limits;
 use crate::wire::run_spec::{requested_restart, requested_roll, requested_run};
-use crate::wire::swarm_copies::{swarm_report, syncing};
+use crate::wire::swarm_copies::{swarm_report_from_proto, syncing_secrets};
 use crate::wire::version_named;
 
 const DEFAULT_MODE: u32 = 0o444;
 
 /// Converts a whole service spec, and resolves its grants against the state. Everything is checked here, so that no
 /// spec that the state would refuse gets into the Raft log. `before` contains the service's current grants.
+// RENAME: requested_service_spec
 pub(crate) fn service_spec(state: &State, spec: v1::ServiceSpec, before: &[Grant]) -> Result<ServiceSpec, Failure> {
-    limits::labels(&spec.labels)?;
+    limits::check_labels(&spec.labels)?;
     let run = spec.run.unwrap_or_default();
-    limits::run(&run)?;
+    limits::check_run_spec(&run)?;
     let run = requested_run(run)?;
-    limits::grants(spec.grants.len())?;
-    let grants = spec.grants.iter().map(|found| grant(state, found, before)).collect::<Result<Vec<_>, _>>()?;
-    limits::constraints(spec.constraints.len())?;
-    let constraints: Result<Vec<_>, _> = spec.constraints.iter().map(|text| Constraint::parse(text)).collect();
-    let mut constraints = constraints?;
+    limits::check_grant_count(spec.grants.len())?;
+    let grants =
+        spec.grants.iter().map(|grant| requested_grant(state, grant, before)).collect::<Result<Vec<_>, _>>()?;
+    limits::check_constraint_count(spec.constraints.len())?;
+    let mut constraints = spec.constraints.iter().map(|text| Constraint::parse(text)).collect::<Result<Vec<_>, _>>()?;
     if state.format() < 5 {
         constraints = constraints.iter().map(Constraint::plain).collect();
     }
+
     let spec = copied!(spec => ServiceSpec [name labels max_per_node one_off] {
         constraints,
         run,
@@ -47,20 +49,17 @@ pub(crate) fn service_spec(state: &State, spec: v1::ServiceSpec, before: &[Grant
         update: requested_roll(spec.update),
         rollback: requested_roll(spec.rollback),
     });
-    checked(state, spec)
+    validate_spec(state, spec)
 }
 
 /// Checks a spec as the state does, and sorts its grants.
-pub(crate) fn checked(state: &State, spec: ServiceSpec) -> Result<ServiceSpec, Failure> {
+pub(crate) fn validate_spec(state: &State, spec: ServiceSpec) -> Result<ServiceSpec, Failure> {
     validate::service_spec(&spec, state.format())?;
-    let grants = validate::grants(&spec.grants, |grant| {
-        let secret = state.secrets().get(&grant.secret);
-        secret.map_or_else(|| grant.secret.to_string(), |secret| secret.name.to_string())
-    })?;
+    let grants = validate::grants(&spec.grants, |grant| state.secret_name(&grant.secret).to_owned())?;
     Ok(ServiceSpec { grants, ..spec })
 }
 
-pub(crate) fn schedule(schedule: v1::Schedule) -> Result<Schedule, Failure> {
+pub(crate) fn requested_schedule(schedule: v1::Schedule) -> Result<Schedule, Failure> {
     let schedule = match schedule.source {
         Some(v1::schedule::Source::Generate(length)) => Schedule::Generate(length),
         Some(v1::schedule::Source::Hook(name)) => Schedule::Hook(name),
@@ -76,7 +75,7 @@ pub(crate) fn schedule(schedule: v1::Schedule) -> Result<Schedule, Failure> {
 }
 
 /// Parses the name of a template driver, with Docker's names and error texts.
-pub(crate) fn template(driver: &str) -> Result<Template, Failure> {
+pub(crate) fn requested_template(driver: &str) -> Result<Template, Failure> {
     match driver {
         "" => Ok(Template::None),
         "golang" => Ok(Template::Golang),
@@ -87,52 +86,31 @@ pub(crate) fn template(driver: &str) -> Result<Template, Failure> {
     }
 }
 
-/// The id or the name by which a grant finds its secret. An id comes first.
+/// Returns the reference by which a grant names its secret: the id, or the name if the grant has no id.
 pub(crate) fn granted_reference(grant: &v1::Grant) -> &str {
     if grant.secret_id.is_empty() { &grant.secret_name } else { &grant.secret_id }
 }
 
-/// Converts a grant by secret name or id. By default, the target is the secret's name and the mode is 0444. Without a
-/// setting for changes, the grant keeps that of the same grant in `before`, or gets `auto` if it is new.
-pub(crate) fn grant(state: &State, grant: &v1::Grant, before: &[Grant]) -> Result<Grant, Failure> {
+/// Converts a grant and resolves its secret. `before` contains the service's current grants.
+pub(crate) fn requested_grant(state: &State, grant: &v1::Grant, before: &[Grant]) -> Result<Grant, Failure> {
     let reference = granted_reference(grant);
-    limits::target(&grant.target)?;
-    let secret = granted_secret(state, reference)?;
+    limits::check_target(&grant.target)?;
+    let secret = find_granted_secret(state, reference)?;
     if secret.name.starts_with(validate::SOURCE) {
         let text = format!("{} holds the credentials of a source and cannot be granted to a service", secret.name);
         return Err(Failure::invalid(text));
     }
-    // As in Docker, each version has its own name, which refers to exactly that version.
-    let named = version_named(secret, reference);
-    let name = named.and_then(|number| secret.versions.get(&number)).map_or(&secret.name, |version| &version.name);
-    let usual = match name.strip_prefix(validate::CONFIG) {
-        Some(config) => format!("/{config}"),
-        None => name.to_string(),
-    };
-    let target = if grant.target.is_empty() { &usual } else { &grant.target };
-    let on_change = match grant.on_change() {
-        v1::OnChange::Unspecified => {
-            let mut same = before.iter().filter(|old| old.secret == secret.id && old.target == *target);
-            same.next().map_or_else(|| default_on_change(state), |old| old.on_change.clone())
-        }
-        v1::OnChange::Auto => {
-            check_on_change(state, [grant])?;
-            OnChange::Auto
-        }
-        v1::OnChange::Restart => OnChange::Restart,
-        v1::OnChange::Signal if grant.signal.is_empty() => {
-            return Err(Failure::invalid("on_change signal needs the signal's name, for example SIGHUP"));
-        }
-        v1::OnChange::Signal => {
-            validate::signal(&grant.signal)?;
-            OnChange::Signal(grant.signal.clone())
-        }
-        v1::OnChange::Swap => OnChange::Swap,
-    };
+
+    // As in Docker, each version has its own name. A grant by that name is pinned to that version.
+    let named_version = version_named(secret, reference);
+    let pinned = if grant.pinned == 0 { named_version } else { Some(grant.pinned) };
+    let target = if grant.target.is_empty() { default_target(secret, named_version) } else { grant.target.clone() };
+    let existing = before.iter().find(|old| old.secret == secret.id && old.target == target);
+    let on_change = requested_on_change(state, grant, existing)?;
     Ok(Grant {
-        target: target.clone(),
+        target,
         secret: secret.id.clone(),
-        pinned: (grant.pinned != 0).then_some(grant.pinned).or(named),
+        pinned,
         uid: grant.uid,
         gid: grant.gid,
         mode: if grant.mode == 0 { DEFAULT_MODE } else { grant.mode },
@@ -140,13 +118,49 @@ pub(crate) fn grant(state: &State, grant: &v1::Grant, before: &[Grant]) -> Resul
     })
 }
 
-/// Refuses `auto` while a manager is older, because a leader of the first release would treat it as `swap`.
+/// The target of a grant that specifies none: the name of the granted secret or version, or `/NAME` for a config.
+fn default_target(secret: &Secret, named_version: Option<u32>) -> String {
+    let name = match named_version.and_then(|number| secret.versions.get(&number)) {
+        Some(version) => &version.name,
+        None => &secret.name,
+    };
+    match name.strip_prefix(validate::CONFIG) {
+        Some(config) => format!("/{config}"),
+        None => name.to_string(),
+    }
+}
+
+/// Converts a grant's `on-change` setting. Without one, an `existing` grant keeps its setting, and a new grant gets the
+/// default.
+fn requested_on_change(state: &State, grant: &v1::Grant, existing: Option<&Grant>) -> Result<OnChange, Failure> {
+    match grant.on_change() {
+        v1::OnChange::Unspecified => match existing {
+            Some(existing) => Ok(existing.on_change.clone()),
+            None => Ok(default_on_change(state)),
+        },
+        v1::OnChange::Auto => {
+            check_on_change(state, [grant])?;
+            Ok(OnChange::Auto)
+        }
+        v1::OnChange::Restart => Ok(OnChange::Restart),
+        v1::OnChange::Signal => {
+            if grant.signal.is_empty() {
+                return Err(Failure::invalid("on_change signal needs the signal's name, for example SIGHUP"));
+            }
+            validate::signal(&grant.signal)?;
+            Ok(OnChange::Signal(grant.signal.clone()))
+        }
+        v1::OnChange::Swap => Ok(OnChange::Swap),
+    }
+}
+
+/// Refuses `on-change=auto` until all managers support it, because an older leader would treat it as `swap`.
 pub(crate) fn check_on_change<'a>(
     state: &State,
     grants: impl IntoIterator<Item = &'a v1::Grant>,
 ) -> Result<(), Failure> {
-    let is_new = grants.into_iter().any(|grant| grant.on_change() == v1::OnChange::Auto);
-    if is_new && !state.has_format_4() {
+    let uses_auto = grants.into_iter().any(|grant| grant.on_change() == v1::OnChange::Auto);
+    if uses_auto && !state.has_format_4() {
         return Err(Failure::precondition(
             "on-change=auto is not supported by all managers; upgrade the older ones, or use swap or restart",
         ));
@@ -159,7 +173,7 @@ fn default_on_change(state: &State) -> OnChange {
 }
 
 /// Finds the secret of a grant. The error for a missing secret has Docker's text.
-fn granted_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secret, Failure> {
+fn find_granted_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secret, Failure> {
     if reference.is_empty() {
         return Err(Failure::invalid("malformed secret reference: specify the secret to grant"));
     }
@@ -170,17 +184,24 @@ fn granted_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secret, F
 }
 
 /// Converts a worker's report. Its size is limited, because it goes into the Raft log.
+// RENAME: report_from_proto
 pub(crate) fn report(mut report: v1::ReportRequest, now_ms: i64) -> Result<Reported, Failure> {
-    limits::report(&report)?;
-    let syncing = syncing(&report.tasks)?;
-    let swarms = report.tasks.iter_mut().filter_map(|task| Some(swarm_report(&task.task_id, task.swarm.take()?)));
-    let swarms = swarms.collect::<Result<_, _>>()?;
-    let tasks: Result<_, _> = report.tasks.into_iter().map(task_report).collect();
-    let receipts: Result<_, _> = report.receipts.into_iter().map(receipt).collect();
-    let reads = report.reads.into_iter().map(|read| read_receipt(read, now_ms));
-    Ok(Reported { tasks: tasks?, receipts: receipts?, reads: reads.collect::<Result<_, _>>()?, swarms, syncing })
+    limits::check_report(&report)?;
+    let syncing = syncing_secrets(&report.tasks)?;
+    let mut swarms = Vec::new();
+    for task in &mut report.tasks {
+        if let Some(swarm) = task.swarm.take() {
+            swarms.push(swarm_report_from_proto(&task.task_id, swarm)?);
+        }
+    }
+    let tasks = report.tasks.into_iter().map(task_report_from_proto).collect::<Result<_, _>>()?;
+    let receipts = report.receipts.into_iter().map(receipt_from_proto).collect::<Result<_, _>>()?;
+    let reads = report.reads.into_iter().map(|read| read_receipt_from_proto(read, now_ms)).collect::<Result<_, _>>()?;
+    Ok(Reported { tasks, receipts, reads, swarms, syncing })
 }
 
+/// A worker's report, checked and converted to the state's types.
+// RENAME: WorkerReport
 pub(crate) struct Reported {
     pub(crate) tasks: Vec<TaskReport>,
     pub(crate) receipts: Vec<Receipt>,
@@ -191,10 +212,10 @@ pub(crate) struct Reported {
 
 /// Converts a read receipt. The time is computed from `now_ms`, because the worker sends only how long ago
 /// the read was.
-fn read_receipt(read: v1::ReadReceipt, now_ms: i64) -> Result<ReadReceipt, Failure> {
-    limits::id("task", &read.task_id)?;
-    limits::id("secret", &read.secret_id)?;
-    limits::target(&read.target)?;
+fn read_receipt_from_proto(read: v1::ReadReceipt, now_ms: i64) -> Result<ReadReceipt, Failure> {
+    limits::check_id("task", &read.task_id)?;
+    limits::check_id("secret", &read.secret_id)?;
+    limits::check_target(&read.target)?;
     let reading = match read.reading() {
         v1::Reading::Unknown => None,
         v1::Reading::Watched => Some(Reading::Watched),
@@ -209,26 +230,26 @@ fn read_receipt(read: v1::ReadReceipt, now_ms: i64) -> Result<ReadReceipt, Failu
     })
 }
 
-fn task_report(report: v1::TaskReport) -> Result<TaskReport, Failure> {
-    limits::id("task", &report.task_id)?;
+fn task_report_from_proto(report: v1::TaskReport) -> Result<TaskReport, Failure> {
+    limits::check_id("task", &report.task_id)?;
     let state = v1::TaskState::try_from(report.state).ok().and_then(TaskState::from_wire);
     let state = state.ok_or_else(|| Failure::invalid(format!("unknown task state {}", report.state)))?;
     Ok(TaskReport {
         task: TaskId::new(report.task_id),
         state,
-        message: bounded(report.message),
-        error: bounded(report.error),
+        message: truncate_text(report.message),
+        error: truncate_text(report.error),
         exit_code: report.exit_code,
         pid: report.pid,
-        secrets_dir: bounded(report.secrets_dir),
-        health: bounded(report.health),
+        secrets_dir: truncate_text(report.secrets_dir),
+        health: truncate_text(report.health),
     })
 }
 
-fn receipt(receipt: v1::Receipt) -> Result<Receipt, Failure> {
-    limits::id("task", &receipt.task_id)?;
-    limits::id("secret", &receipt.secret_id)?;
-    limits::target(&receipt.target)?;
+fn receipt_from_proto(receipt: v1::Receipt) -> Result<Receipt, Failure> {
+    limits::check_id("task", &receipt.task_id)?;
+    limits::check_id("secret", &receipt.secret_id)?;
+    limits::check_target(&receipt.target)?;
     let state = match receipt.state() {
         v1::FileRecordState::Present => FileRecordState::Present,
         v1::FileRecordState::Erased => FileRecordState::Erased,
@@ -237,15 +258,11 @@ fn receipt(receipt: v1::Receipt) -> Result<Receipt, Failure> {
             return Err(Failure::invalid("a receipt's state must be present, erased or failed"));
         }
     };
-    let digest = match receipt.digest.len() {
-        0 => None,
-        _ => Some(
-            receipt
-                .digest
-                .as_slice()
-                .try_into()
-                .map_err(|_| Failure::invalid("a receipt's digest must have 32 bytes"))?,
-        ),
+    let digest = if receipt.digest.is_empty() {
+        None
+    } else {
+        let digest = receipt.digest.as_slice().try_into();
+        Some(digest.map_err(|_| Failure::invalid("a receipt's digest must have 32 bytes"))?)
     };
     Ok(Receipt {
         task: TaskId::new(receipt.task_id),
@@ -254,12 +271,12 @@ fn receipt(receipt: v1::Receipt) -> Result<Receipt, Failure> {
         target: receipt.target,
         state,
         digest,
-        message: bounded(receipt.message),
+        message: truncate_text(receipt.message),
     })
 }
 
 /// Shortens text from a worker, because it goes into the replicated state.
-fn bounded(text: String) -> String {
+fn truncate_text(text: String) -> String {
     const LONGEST: usize = 1024;
     if text.len() <= LONGEST {
         return text;

@@ -8,32 +8,12 @@ use wardroom_state::model::service::{
     RollOrder, RollSettings, RunSpec, UpdateStatus,
 };
 
-use super::enums::{SameNames, executor};
+use super::enums::{SameNames, executor_to_proto};
+use super::networks::network_to_proto;
 use crate::wire::error::Failure;
 
 pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
-    let rest = rest(&run);
-    let executor = match run.executor() {
-        other if run.take_over && other != v1::Executor::Swarm => {
-            return Err(Failure::invalid(
-                "only a service with the swarm executor can take over secrets; omit that option",
-            ));
-        }
-        v1::Executor::Container if rest == v1::RunSpec::default() => Executor::Container,
-        v1::Executor::Container => Executor::ContainerWith(rest.encode_to_vec()),
-        _ if rest.options.as_ref().is_some_and(|options| options.job) => {
-            return Err(Failure::invalid(
-                "only a container can be a job; to run a process once, use the mode replicated or global with \
-                 --restart-condition on-failure",
-            ));
-        }
-        _ if rest != v1::RunSpec::default() => {
-            return Err(Failure::invalid(format!("only containers support {}; omit that setting", set_options(&rest))));
-        }
-        v1::Executor::Files => Executor::Files,
-        v1::Executor::Swarm => Executor::Swarm { take_over: run.take_over },
-        v1::Executor::Process | v1::Executor::Unspecified => Executor::Process,
-    };
+    let executor = requested_executor(&run)?;
     Ok(copied!(run => RunSpec [
         image entrypoint command env user groups dir hostname init read_only networks container_labels stop_grace_ms
         force
@@ -41,7 +21,7 @@ pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
         executor,
         mounts: run.mounts.into_iter().map(requested_mount).collect::<Result<_, _>>()?,
         ports: run.ports.iter().map(requested_port).collect::<Result<_, _>>()?,
-        stop_signal: signal_name(&run.stop_signal),
+        stop_signal: normalize_signal(&run.stop_signal),
         health: run.health.map(|check| copied!(check => HealthCheck [
             test interval_ms timeout_ms start_period_ms retries
         ] {})),
@@ -49,61 +29,104 @@ pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
     }))
 }
 
-/// The options that the state has no fields for. The state stores them in their encoded form, so that new options need
-/// no new fields.
-fn rest(run: &v1::RunSpec) -> v1::RunSpec {
-    let is_plain_mount = |mount: &v1::Mount| {
-        let plain = v1::Mount {
-            kind: mount.kind,
-            source: mount.source.clone(),
-            target: mount.target.clone(),
-            read_only: mount.read_only,
-            ..v1::Mount::default()
-        };
-        *mount == plain
-    };
-    v1::RunSpec {
-        mounts: if run.mounts.iter().all(is_plain_mount) { Vec::new() } else { run.mounts.clone() },
-        ports: if run.ports.iter().all(|port| port.address.is_empty() && !port.on_host) {
-            Vec::new()
-        } else {
-            run.ports.clone()
-        },
-        health: run.health.clone().filter(|check| check.start_interval_ms > 0),
-        options: run.options.clone().filter(|options| **options != v1::ContainerOptions::default()),
-        ..v1::RunSpec::default()
+/// Converts the executor of a run spec. A container's executor carries the options that the state has no fields for.
+/// All other executors refuse such options.
+fn requested_executor(run: &v1::RunSpec) -> Result<Executor, Failure> {
+    if run.take_over && run.executor() != v1::Executor::Swarm {
+        return Err(Failure::invalid("only a service with the swarm executor can take over secrets; omit that option"));
     }
+    let other_options = extract_other_options(run);
+    let has_other_options = other_options != v1::RunSpec::default();
+    let executor = match run.executor() {
+        v1::Executor::Container if has_other_options => {
+            return Ok(Executor::ContainerWith(other_options.encode_to_vec()));
+        }
+        v1::Executor::Container => return Ok(Executor::Container),
+        v1::Executor::Files => Executor::Files,
+        v1::Executor::Swarm => Executor::Swarm { take_over: run.take_over },
+        v1::Executor::Process | v1::Executor::Unspecified => Executor::Process,
+    };
+
+    if other_options.options.as_ref().is_some_and(|options| options.job) {
+        return Err(Failure::invalid(
+            "only a container can be a job; to run a process once, use the mode replicated or global with \
+             --restart-condition on-failure",
+        ));
+    }
+    if has_other_options {
+        let names = list_set_options(&other_options);
+        return Err(Failure::invalid(format!("only containers support {names}; omit that setting")));
+    }
+    Ok(executor)
 }
 
-/// The names of the options that [`rest`] separated, as in the API.
-fn set_options(rest: &v1::RunSpec) -> String {
+/// Returns a run spec with only the options that the state has no fields for. The state stores it as encoded bytes, so
+/// that new options need no new fields.
+fn extract_other_options(run: &v1::RunSpec) -> v1::RunSpec {
+    let mut other_options = v1::RunSpec::default();
+    if !run.mounts.iter().all(is_plain_mount) {
+        other_options.mounts.clone_from(&run.mounts);
+    }
+    if run.ports.iter().any(|port| !port.address.is_empty() || port.on_host) {
+        other_options.ports.clone_from(&run.ports);
+    }
+    if run.health.as_ref().is_some_and(|check| check.start_interval_ms > 0) {
+        other_options.health.clone_from(&run.health);
+    }
+    if run.options.as_deref().is_some_and(|options| *options != v1::ContainerOptions::default()) {
+        other_options.options.clone_from(&run.options);
+    }
+    other_options
+}
+
+/// Whether the state's [`Mount`] can hold all settings of this mount.
+fn is_plain_mount(mount: &v1::Mount) -> bool {
+    let plain = v1::Mount {
+        kind: mount.kind,
+        source: mount.source.clone(),
+        target: mount.target.clone(),
+        read_only: mount.read_only,
+        ..v1::Mount::default()
+    };
+    *mount == plain
+}
+
+/// Lists the options that are set in the result of [`extract_other_options`], by their names in the API.
+fn list_set_options(other_options: &v1::RunSpec) -> String {
     fn is_set<T: Default + PartialEq>(value: &T) -> bool {
         *value != T::default()
     }
-    // All fields are listed, so that a new one cannot be forgotten here.
-    macro_rules! set {
-        ($options:expr, $($field:ident)*) => {{
+    let mut names = Vec::new();
+    // The macro's pattern has no `..`, so that a new field cannot be forgotten here.
+    macro_rules! push_set_fields {
+        ($options:expr, $($field:ident)*) => {
             let v1::ContainerOptions { $($field),* } = $options;
-            [$((stringify!($field), is_set($field))),*]
-        }};
+            $(if is_set($field) {
+                names.push(stringify!($field));
+            })*
+        };
     }
-    let options = rest.options.as_deref().cloned().unwrap_or_default();
-    let options = set!(&options, networks nano_cpus memory_bytes memory_reserved_bytes pids log_driver log_options hosts
+    let options = other_options.options.as_deref().cloned().unwrap_or_default();
+    push_set_fields!(&options, networks nano_cpus memory_bytes memory_reserved_bytes pids log_driver log_options hosts
         dns dns_search dns_options cap_add cap_drop sysctls ulimits tty stdin shm_bytes privileged security devices
         platform pid_mode ipc_mode userns_mode cgroup_parent runtime domainname no_entrypoint job credentials tuning);
-    let others = [
-        ("mount options", is_set(&rest.mounts)),
-        ("port addresses", is_set(&rest.ports)),
-        ("start_interval_ms", is_set(&rest.health)),
-    ];
-    let names = options.into_iter().chain(others).filter(|(_, is_set)| *is_set).map(|(name, _)| name);
-    names.collect::<Vec<_>>().join(", ")
+    if is_set(&other_options.mounts) {
+        names.push("mount options");
+    }
+    if is_set(&other_options.ports) {
+        names.push("port addresses");
+    }
+    if is_set(&other_options.health) {
+        names.push("start_interval_ms");
+    }
+    names.join(", ")
 }
 
+/// Decodes the options that [`extract_other_options`] has separated from a container's run spec.
 fn decode_other_options(run: &RunSpec) -> v1::RunSpec {
     match &run.executor {
         // This cannot fail, because the same code encoded the options.
-        Executor::ContainerWith(rest) => v1::RunSpec::decode(rest.as_slice()).unwrap_or_default(),
+        Executor::ContainerWith(other_options) => v1::RunSpec::decode(other_options.as_slice()).unwrap_or_default(),
         _ => v1::RunSpec::default(),
     }
 }
@@ -111,17 +134,16 @@ fn decode_other_options(run: &RunSpec) -> v1::RunSpec {
 /// Names of the networks that workers create for a service.
 pub(crate) fn own_networks(run: &RunSpec) -> Vec<String> {
     let networks = decode_other_options(run).options.unwrap_or_default().networks;
-    let own = networks.into_iter().filter(|network| network.own.is_some());
-    own.map(|network| network.name).collect()
+    networks.into_iter().filter(|network| network.own.is_some()).map(|network| network.name).collect()
 }
 
-/// The settings of a network, if the service has them.
-pub(super) fn own_network(run: &RunSpec, name: &str) -> Option<v1::Network> {
-    if !run.networks.iter().any(|used| used == name) {
+/// Returns the settings of a network, if the service uses that network and defines it.
+pub(super) fn own_network_settings(run: &RunSpec, name: &str) -> Option<v1::Network> {
+    if !run.networks.iter().any(|network| network == name) {
         return None;
     }
     let networks = decode_other_options(run).options.unwrap_or_default().networks;
-    networks.into_iter().find(|used| used.name == name)?.own
+    networks.into_iter().find(|network| network.name == name)?.own
 }
 
 /// Whether the tasks can control the machine on which they run.
@@ -129,91 +151,122 @@ pub(crate) fn controls_machine(run: &RunSpec) -> bool {
     control_of_machine(run).is_some()
 }
 
-/// The setting that lets the tasks control their machine. Processes can, because they run as the worker's user, and so
-/// can reload hooks, and containers with access to the machine's files, devices or processes.
+/// Names the first setting that lets the tasks control their machine, if there is one. Processes and reload hooks can,
+/// because they run as the worker's user. So can containers with access to the machine's files, devices or processes.
 fn control_of_machine(run: &RunSpec) -> Option<&'static str> {
-    let rest = decode_other_options(run);
-    let options = rest.options.unwrap_or_default();
-    let modes = [&options.pid_mode, &options.ipc_mode, &options.userns_mode];
-    first_given([
-        ("the process executor", run.executor == Executor::Process),
-        ("a reload hook", run.reload.is_some()),
-        ("a bind mount", run.mounts.iter().any(|mount| mount.kind == MountKind::Bind)),
-        // They can name any directory.
-        ("driver options of a volume", rest.mounts.iter().any(|mount| !mount.driver_options.is_empty())),
-        ("privileged", options.privileged),
-        ("cap_add", !options.cap_add.is_empty()),
-        ("devices", !options.devices.is_empty()),
-        ("the host's pid, ipc or user namespace", modes.into_iter().any(|mode| mode == "host")),
-        ("security_opt", options.security.iter().any(|option| !option.starts_with("no-new-privileges"))),
-    ])
+    let other_options = decode_other_options(run);
+    let options = other_options.options.unwrap_or_default();
+    if run.executor == Executor::Process {
+        Some("the process executor")
+    } else if run.reload.is_some() {
+        Some("a reload hook")
+    } else if run.mounts.iter().any(|mount| mount.kind == MountKind::Bind) {
+        Some("a bind mount")
+    } else if other_options.mounts.iter().any(|mount| !mount.driver_options.is_empty()) {
+        // Driver options can make a volume refer to any directory of the machine.
+        Some("driver options of a volume")
+    } else if options.privileged {
+        Some("privileged")
+    } else if !options.cap_add.is_empty() {
+        Some("cap_add")
+    } else if !options.devices.is_empty() {
+        Some("devices")
+    } else if options.pid_mode == "host" || options.ipc_mode == "host" || options.userns_mode == "host" {
+        Some("the host's pid, ipc or user namespace")
+    } else if options.security.iter().any(|option| !option.starts_with("no-new-privileges")) {
+        Some("security_opt")
+    } else {
+        None
+    }
 }
 
-/// The setting that lets the tasks reach their machine or other containers on it. That is more than controlling the
-/// machine.
+/// Names the first setting that gives the tasks any access to their machine or to other containers on it, if there is
+/// one. This includes all settings that let them control the machine.
 pub(crate) fn way_out_of_container(state: &State, run: &RunSpec) -> Option<&'static str> {
-    let rest = decode_other_options(run);
-    let options = rest.options.unwrap_or_default();
-    let is_shared = |mode: &String| mode == "host" || mode.starts_with("container:");
-    let is_other = |driver: &str, plain: &[&str]| !driver.is_empty() && !plain.contains(&driver);
-    let networks = || options.networks.iter().filter_map(|used| Some((&used.name, used.own.as_ref()?)));
-    // A subnet becomes a route of the machine. No member can create a network of the cluster with one.
-    let has_own_subnet = |(name, own): (&String, &v1::Network)| {
-        let stored = state.networks().get(name).and_then(|stored| super::networks::network(stored).network);
-        !own.subnets.is_empty() && stored.is_none_or(|stored| stored.subnets != own.subnets)
-    };
-    control_of_machine(run).or(first_given([
-        ("the network of the host or of another container", run.networks.iter().any(is_shared)),
-        (
-            "the pid or ipc namespace of another container",
-            [&options.pid_mode, &options.ipc_mode].into_iter().any(is_shared),
-        ),
-        ("the driver of a network", networks().any(|(_, it)| is_other(&it.driver, &["bridge", "overlay"]))),
-        ("driver options of a network", networks().any(|(_, it)| !it.driver_options.is_empty())),
-        ("a subnet of its own", networks().any(has_own_subnet)),
-        ("the driver of a volume", rest.mounts.iter().any(|mount| is_other(&mount.driver, &["local"]))),
-        (
-            "a logging driver other than json-file, local or none",
-            is_other(&options.log_driver, &["json-file", "local", "none"]),
-        ),
-        ("a runtime", !options.runtime.is_empty()),
-        ("cgroup_parent", !options.cgroup_parent.is_empty()),
-    ]))
+    if let Some(setting) = control_of_machine(run) {
+        return Some(setting);
+    }
+    let other_options = decode_other_options(run);
+    let options = other_options.options.unwrap_or_default();
+    let own_networks: Vec<(&String, &v1::Network)> =
+        options.networks.iter().filter_map(|network| Some((&network.name, network.own.as_ref()?))).collect();
+
+    if run.networks.iter().any(|network| is_shared_namespace(network)) {
+        Some("the network of the host or of another container")
+    } else if is_shared_namespace(&options.pid_mode) || is_shared_namespace(&options.ipc_mode) {
+        Some("the pid or ipc namespace of another container")
+    } else if own_networks.iter().any(|(_, network)| is_other_driver(&network.driver, &["bridge", "overlay"])) {
+        Some("the driver of a network")
+    } else if own_networks.iter().any(|(_, network)| !network.driver_options.is_empty()) {
+        Some("driver options of a network")
+    } else if own_networks.iter().any(|(name, network)| has_own_subnet(state, name, network)) {
+        Some("a subnet of its own")
+    } else if other_options.mounts.iter().any(|mount| is_other_driver(&mount.driver, &["local"])) {
+        Some("the driver of a volume")
+    } else if is_other_driver(&options.log_driver, &["json-file", "local", "none"]) {
+        Some("a logging driver other than json-file, local or none")
+    } else if !options.runtime.is_empty() {
+        Some("a runtime")
+    } else if !options.cgroup_parent.is_empty() {
+        Some("cgroup_parent")
+    } else {
+        None
+    }
 }
 
-fn first_given<const N: usize>(settings: [(&'static str, bool); N]) -> Option<&'static str> {
-    settings.into_iter().find(|(_, is_given)| *is_given).map(|(name, _)| name)
+/// Whether a network, pid or ipc mode joins the namespace of the host or of another container.
+fn is_shared_namespace(mode: &str) -> bool {
+    mode == "host" || mode.starts_with("container:")
 }
 
-/// The encrypted login to the registry of the service's image, or nothing.
+/// Whether a driver is specified, and is not one of `safe_drivers`.
+fn is_other_driver(driver: &str, safe_drivers: &[&str]) -> bool {
+    !driver.is_empty() && !safe_drivers.contains(&driver)
+}
+
+/// Whether the service chooses the subnets of a network, each of which becomes a route on the machine. Subnets that
+/// come from the cluster's network with this name do not count, because team members cannot create such a network.
+fn has_own_subnet(state: &State, name: &str, network: &v1::Network) -> bool {
+    let cluster_network = state.networks().get(name).and_then(|stored| network_to_proto(stored).network);
+    !network.subnets.is_empty() && cluster_network.is_none_or(|stored| stored.subnets != network.subnets)
+}
+
+/// Returns the encrypted credentials for the registry of the service's image. They are empty if there are none.
 pub(crate) fn registry_credentials(run: &RunSpec) -> Vec<u8> {
     decode_other_options(run).options.unwrap_or_default().credentials
 }
 
 /// Normalizes `TERM` and `sigterm` to `SIGTERM`, as Docker does.
-fn signal_name(given: &str) -> String {
-    let name = given.to_ascii_uppercase();
+fn normalize_signal(signal: &str) -> String {
+    let name = signal.to_ascii_uppercase();
     if name.is_empty() || name.starts_with("SIG") { name } else { format!("SIG{name}") }
 }
 
 fn requested_mount(mount: v1::Mount) -> Result<Mount, Failure> {
-    let missing = || format!("mount {} has no type; use bind, volume or tmpfs", mount.target.escape_default());
-    let kind = MountKind::from_wire(mount.kind()).ok_or_else(|| Failure::invalid(missing()))?;
+    let Some(kind) = MountKind::from_wire(mount.kind()) else {
+        let target = mount.target.escape_default();
+        return Err(Failure::invalid(format!("mount {target} has no type; use bind, volume or tmpfs")));
+    };
     Ok(Mount { kind, source: mount.source, target: mount.target, read_only: mount.read_only })
 }
 
 fn requested_port(port: &v1::Port) -> Result<Port, Failure> {
-    let number = |given: u32| {
-        u16::try_from(given).map_err(|_| Failure::invalid(format!("port {given} is out of range; use 1 to 65535")))
-    };
     let protocol = Protocol::from_wire(port.protocol()).unwrap_or(Protocol::Tcp);
-    Ok(Port { published: number(port.published)?, target: number(port.target)?, protocol })
+    Ok(Port {
+        published: requested_port_number(port.published)?,
+        target: requested_port_number(port.target)?,
+        protocol,
+    })
+}
+
+fn requested_port_number(number: u32) -> Result<u16, Failure> {
+    u16::try_from(number).map_err(|_| Failure::invalid(format!("port {number} is out of range; use 1 to 65535")))
 }
 
 fn requested_reload(reload: v1::Reload) -> Result<Reload, Failure> {
     match reload.how {
         Some(v1::reload::How::Pidfile(pidfile)) => {
-            Ok(Reload::Pidfile { path: pidfile.path, signal: signal_name(&pidfile.signal) })
+            Ok(Reload::Pidfile { path: pidfile.path, signal: normalize_signal(&pidfile.signal) })
         }
         Some(v1::reload::How::Unit(unit)) => Ok(Reload::Unit(unit)),
         Some(v1::reload::How::Command(command)) => Ok(Reload::Command(command.words)),
@@ -242,44 +295,47 @@ pub(crate) fn requested_roll(settings: Option<v1::RollSettings>) -> RollSettings
     })
 }
 
-/// The run spec for clients, without the registry login, even in its encrypted form, and without the settings of
-/// networks that the user only named.
-pub(crate) fn shown_run(run: &RunSpec) -> v1::RunSpec {
-    let mut shown = self::run(run);
-    if let Some(options) = &mut shown.options {
+/// Converts a run spec for clients. It leaves out the registry credentials, even though they are encrypted, and the
+/// network settings that [`complete_networks`](super::complete_networks) has added.
+pub(crate) fn run_spec_for_clients(run: &RunSpec) -> v1::RunSpec {
+    let mut proto = self::run(run);
+    if let Some(options) = &mut proto.options {
         options.credentials.clear();
-        options.networks.retain_mut(|used| {
-            if !std::mem::take(&mut used.external) {
+        options.networks.retain_mut(|network| {
+            if !network.external {
                 return true;
             }
-            used.own = None;
-            *used != v1::NetworkUse { name: used.name.clone(), ..v1::NetworkUse::default() }
+            network.external = false;
+            network.own = None;
+            // Keep the entry only if the user has set something in it, such as aliases.
+            *network != v1::NetworkUse { name: network.name.clone(), ..v1::NetworkUse::default() }
         });
     }
-    shown.options.take_if(|options| **options == v1::ContainerOptions::default());
-    shown
+    proto.options.take_if(|options| **options == v1::ContainerOptions::default());
+    proto
 }
 
+/// Converts a complete run spec, as a worker needs it.
+// RENAME: run_spec_to_proto
 pub(crate) fn run(run: &RunSpec) -> v1::RunSpec {
-    let rest = decode_other_options(run);
-    let or = |rest: Vec<v1::Mount>| {
-        if rest.is_empty() { run.mounts.iter().map(mount).collect() } else { rest }
-    };
+    // If the encoded options contain the mounts, the ports or the health check, they have more details than the state's
+    // own fields.
+    let v1::RunSpec { mounts, ports, health, options, .. } = decode_other_options(run);
     copied!(run => v1::RunSpec [
         image entrypoint command env user groups dir hostname init read_only networks container_labels stop_signal
         stop_grace_ms force
     ] {
-        executor: executor(&run.executor).into(),
-        mounts: or(rest.mounts),
-        ports: if rest.ports.is_empty() { run.ports.iter().copied().map(port).collect() } else { rest.ports },
-        health: rest.health.or_else(|| run.health.as_ref().map(health)),
-        reload: run.reload.as_ref().map(reload),
-        options: rest.options,
+        executor: executor_to_proto(&run.executor).into(),
+        mounts: if mounts.is_empty() { run.mounts.iter().map(mount_to_proto).collect() } else { mounts },
+        ports: if ports.is_empty() { run.ports.iter().copied().map(port_to_proto).collect() } else { ports },
+        health: if health.is_none() { run.health.as_ref().map(health_check_to_proto) } else { health },
+        reload: run.reload.as_ref().map(reload_to_proto),
+        options,
         take_over: run.executor == Executor::Swarm { take_over: true },
     })
 }
 
-fn health(check: &HealthCheck) -> v1::HealthCheck {
+fn health_check_to_proto(check: &HealthCheck) -> v1::HealthCheck {
     v1::HealthCheck {
         test: check.test.clone(),
         interval_ms: check.interval_ms,
@@ -290,7 +346,7 @@ fn health(check: &HealthCheck) -> v1::HealthCheck {
     }
 }
 
-fn mount(mount: &Mount) -> v1::Mount {
+fn mount_to_proto(mount: &Mount) -> v1::Mount {
     v1::Mount {
         kind: mount.kind.wire().into(),
         source: mount.source.clone(),
@@ -300,7 +356,7 @@ fn mount(mount: &Mount) -> v1::Mount {
     }
 }
 
-fn port(port: Port) -> v1::Port {
+fn port_to_proto(port: Port) -> v1::Port {
     v1::Port {
         published: port.published.into(),
         target: port.target.into(),
@@ -309,31 +365,31 @@ fn port(port: Port) -> v1::Port {
     }
 }
 
-fn reload(reload: &Reload) -> v1::Reload {
+fn reload_to_proto(reload: &Reload) -> v1::Reload {
     let how = match reload {
         Reload::Pidfile { path, signal } => {
             v1::reload::How::Pidfile(v1::PidfileSignal { path: path.clone(), signal: signal.clone() })
         }
         Reload::Unit(unit) => v1::reload::How::Unit(unit.clone()),
-        Reload::Command(words) => v1::reload::How::Command(v1::ReloadCommand { words: words.clone() }),
+        Reload::Command(args) => v1::reload::How::Command(v1::ReloadCommand { words: args.clone() }),
     };
     v1::Reload { how: Some(how) }
 }
 
-pub(crate) fn restart(policy: &RestartPolicy) -> v1::RestartPolicy {
+pub(crate) fn restart_policy_to_proto(policy: &RestartPolicy) -> v1::RestartPolicy {
     copied!(policy => v1::RestartPolicy [delay_ms max_attempts window_ms] {
         condition: policy.condition.wire().into(),
     })
 }
 
-pub(crate) fn roll(settings: &RollSettings) -> v1::RollSettings {
+pub(crate) fn roll_settings_to_proto(settings: &RollSettings) -> v1::RollSettings {
     copied!(settings => v1::RollSettings [parallelism delay_ms monitor_ms max_failure_ppm] {
         on_failure: settings.on_failure.wire().into(),
         order: settings.order.wire().into(),
     })
 }
 
-pub(crate) fn update_status(status: &UpdateStatus) -> v1::UpdateStatus {
+pub(crate) fn update_status_to_proto(status: &UpdateStatus) -> v1::UpdateStatus {
     copied!(status => v1::UpdateStatus [started_at_ms completed_at_ms message] {
         state: status.state.wire().into(),
     })

@@ -1,4 +1,4 @@
-//! Converts secrets, rotations and holdings for clients, never a value.
+//! Converts secrets, rotations and file records for clients, never a value.
 
 use std::collections::BTreeMap;
 
@@ -16,30 +16,33 @@ use super::enums::SameNames;
 use super::{credentials, hours};
 use crate::wire::value_origin::ValueOrigin;
 
-pub(crate) fn secret(state: &State, secret: &Secret) -> v1::Object {
-    let mut shown = secret_without_ends(secret);
-    for version in &mut shown.versions {
-        if let Some(end) = state.value_end(&secret.id, version.number) {
-            version.ends_at_ms = end.at_ms;
-            version.certificate_names.clone_from(&end.names);
+pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
+    let mut proto = secret_without_ends(secret);
+    for version in &mut proto.versions {
+        if let Some(expiry) = state.value_end(&secret.id, version.number) {
+            version.ends_at_ms = expiry.at_ms;
+            version.certificate_names.clone_from(&expiry.names);
         }
     }
-    for (version, stored) in shown.versions.iter_mut().zip(secret.versions.values()) {
+
+    // Point each version to the first one whose value differs only in what `--trim` removes.
+    for (version, stored) in proto.versions.iter_mut().zip(secret.versions.values()) {
         let identity = state.value_identity(&secret.id, stored);
         if identity != stored.fingerprint {
             let first = secret.versions.values().find(|other| state.value_identity(&secret.id, other) == identity);
-            version.same_trimmed_as = first.map_or(0, |first| first.number);
+            version.same_trimmed_as = first.map(|first| first.number).unwrap_or_default();
         }
     }
-    shown.retire_hook = retire_hook(state, &secret.id);
+
+    proto.retire_hook = retire_hook_to_proto(state, &secret.id);
     let credentials = state.credentials_of(&secret.id);
-    shown.credentials = credentials.map(|(key, found)| credentials::credential(state, key, found)).collect();
-    state.rotate_hours(&secret.id).unwrap_or_default().clone_into(&mut shown.rotate_hours);
-    shown.due_at_ms = hours::rotation_time_ms(state, secret, state.at_ms()).unwrap_or(0);
-    shown.into()
+    proto.credentials = credentials.map(|(key, credential)| credentials::credential(state, key, credential)).collect();
+    state.rotate_hours(&secret.id).unwrap_or_default().clone_into(&mut proto.rotate_hours);
+    proto.due_at_ms = hours::rotation_time_ms(state, secret, state.at_ms()).unwrap_or(0);
+    proto.into()
 }
 
-fn retire_hook(state: &State, id: &SecretId) -> Option<v1::RetireHook> {
+fn retire_hook_to_proto(state: &State, id: &SecretId) -> Option<v1::RetireHook> {
     let hook = state.retire_hooks().get(id)?;
     let pending = state.unretired(id).into_iter().map(|number| {
         let error = match state.credential_of(id, number, Kind::Key) {
@@ -51,18 +54,22 @@ fn retire_hook(state: &State, id: &SecretId) -> Option<v1::RetireHook> {
     Some(v1::RetireHook { name: hook.name.clone(), pending: pending.collect() })
 }
 
+/// Converts only what the secret itself stores. Expiry dates, credentials, hours and the retire hook stay empty,
+/// because the state keeps them elsewhere.
+// RENAME: secret_basics_to_proto
 pub(crate) fn secret_without_ends(secret: &Secret) -> v1::Secret {
+    let (schedule_error_at_ms, schedule_error) = secret.schedule_failure.as_deref().cloned().unwrap_or_default();
     copied!(secret => v1::Secret [
         labels max_age_ms keep_versions created_at_ms updated_at_ms version_index lease_ms keep_ms
     ] {
         id: secret.id.as_str().to_owned(),
         name: secret.name.as_str().to_owned(),
         current: secret.current.unwrap_or(0),
-        versions: versions(secret),
+        versions: versions_to_proto(secret),
         template_driver: template_driver(secret.template).to_owned(),
-        schedule: secret.schedule.as_deref().map(schedule),
-        schedule_error: secret.schedule_failure.as_deref().map(|(_, reason)| reason.clone()).unwrap_or_default(),
-        schedule_error_at_ms: secret.schedule_failure.as_deref().map_or(0, |(at_ms, _)| *at_ms),
+        schedule: secret.schedule.as_deref().map(schedule_to_proto),
+        schedule_error,
+        schedule_error_at_ms,
         driver: String::new(),
         retire_hook: None,
         credentials: Vec::new(),
@@ -78,7 +85,7 @@ pub(crate) fn template_driver(template: Template) -> &'static str {
     }
 }
 
-fn schedule(schedule: &Schedule) -> v1::Schedule {
+fn schedule_to_proto(schedule: &Schedule) -> v1::Schedule {
     let source = match schedule {
         Schedule::Generate(length) => v1::schedule::Source::Generate(*length),
         Schedule::Hook(name) => v1::schedule::Source::Hook(name.clone()),
@@ -89,20 +96,23 @@ fn schedule(schedule: &Schedule) -> v1::Schedule {
     v1::Schedule { source: Some(source) }
 }
 
-fn versions(secret: &Secret) -> Vec<v1::Version> {
+fn versions_to_proto(secret: &Secret) -> Vec<v1::Version> {
     // Most secrets have one version, and a long list must not allocate a map for each.
     if secret.versions.len() == 1 {
-        return secret.versions.values().map(|only| version(only, 0)).collect();
+        return secret.versions.values().map(|version| version_to_proto(version, 0)).collect();
     }
-    let mut first_with = BTreeMap::new();
-    let convert = |it: &Version| {
-        let first = *first_with.entry(it.fingerprint).or_insert(it.number);
-        version(it, if first == it.number { 0 } else { first })
-    };
-    secret.versions.values().map(convert).collect()
+    let mut first_by_fingerprint = BTreeMap::new();
+    let mut versions = Vec::with_capacity(secret.versions.len());
+    for version in secret.versions.values() {
+        let first = *first_by_fingerprint.entry(version.fingerprint).or_insert(version.number);
+        let same_as = if first == version.number { 0 } else { first };
+        versions.push(version_to_proto(version, same_as));
+    }
+    versions
 }
 
-fn version(version: &Version, same_as: u32) -> v1::Version {
+/// `same_as` is the number of the first earlier version with the same value, or 0 if there is none.
+fn version_to_proto(version: &Version, same_as: u32) -> v1::Version {
     copied!(version => v1::Version [number size created_at_ms state_since_ms] {
         id: version.id.as_str().to_owned(),
         same_as,
@@ -117,8 +127,17 @@ fn version(version: &Version, same_as: u32) -> v1::Version {
     })
 }
 
-pub(crate) fn rotation(state: &State, rotation: &Rotation) -> v1::Object {
-    let service_name = |id| state.services().get(id).map(|service| service.spec.name.clone()).unwrap_or_default();
+pub(crate) fn rotation_to_proto(state: &State, rotation: &Rotation) -> v1::Object {
+    let services = rotation.progress.iter().map(|progress| {
+        let service = state.services().get(&progress.service);
+        v1::RotationProgress {
+            service_id: progress.service.to_string(),
+            service_name: service.map(|service| service.spec.name.clone()).unwrap_or_default(),
+            tasks: progress.tasks,
+            verified: progress.verified,
+            settled: progress.settled,
+        }
+    });
     copied!(rotation => v1::Rotation [
         to actor message started_at_ms finished_at_ms version_index paused
     ] {
@@ -128,24 +147,14 @@ pub(crate) fn rotation(state: &State, rotation: &Rotation) -> v1::Object {
         secret_name: secret_name(state, &rotation.secret),
         from: rotation.from.unwrap_or(0),
         phase: rotation.phase.wire().into(),
-        services: rotation
-            .progress
-            .iter()
-            .map(|progress| v1::RotationProgress {
-                service_id: progress.service.to_string(),
-                service_name: service_name(&progress.service),
-                tasks: progress.tasks,
-                verified: progress.verified,
-                settled: progress.settled,
-            })
-            .collect(),
+        services: services.collect(),
         cause: rotation.cause.wire().into(),
     })
     .into()
 }
 
-pub(crate) fn file_record(state: &State, key: &FileRecordKey, file_record: &FileRecord) -> v1::Object {
-    let held = match file_record.state {
+pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_record: &FileRecord) -> v1::Object {
+    let record_state = match file_record.state {
         FileRecordState::Pending => v1::FileRecordState::Pending,
         FileRecordState::Present => v1::FileRecordState::Present,
         FileRecordState::Erased => v1::FileRecordState::Erased,
@@ -157,7 +166,8 @@ pub(crate) fn file_record(state: &State, key: &FileRecordKey, file_record: &File
         Some(Reading::Watched) => (v1::Reading::Watched, 0),
         Some(Reading::Read(at_ms)) => (v1::Reading::Read, at_ms),
     };
-    let copy = (file_record.state == FileRecordState::Unconfirmed).then(|| unconfirmed_copy(state, key));
+    let is_unconfirmed = file_record.state == FileRecordState::Unconfirmed;
+    let copy = if is_unconfirmed { Some(unconfirmed_copy_to_proto(state, key)) } else { None };
     copied!(file_record => v1::FileRecord [since_ms verified message erasure_pending] {
         node_id: key.node.to_string(),
         task_id: key.task.to_string(),
@@ -165,38 +175,53 @@ pub(crate) fn file_record(state: &State, key: &FileRecordKey, file_record: &File
         secret_name: state.name_of_held_secret(key).unwrap_or_default().to_owned(),
         version: key.version,
         target: key.target.clone(),
-        state: held.into(),
+        state: record_state.into(),
         task_name: task_name(state, key),
         reading: reading.into(),
         read_at_ms,
         told: false,
-        never_confirmed: copy.is_some(),
+        never_confirmed: is_unconfirmed,
         copy,
     })
     .into()
 }
 
+/// Returns the name of a file record's task. If the task is gone, uses the name that was recorded with its unconfirmed
+/// copy, or else an empty text.
 fn task_name(state: &State, key: &FileRecordKey) -> String {
-    let recorded = || state.unconfirmed_copy(key).map(|copy| &copy.task_name);
-    state.tasks().get(&key.task).map(|task| &task.name).or_else(recorded).cloned().unwrap_or_default()
+    if let Some(task) = state.tasks().get(&key.task) {
+        return task.name.clone();
+    }
+    state.unconfirmed_copy(key).map(|copy| copy.task_name.clone()).unwrap_or_default()
 }
 
-fn unconfirmed_copy(state: &State, key: &FileRecordKey) -> v1::UnconfirmedCopy {
-    // Before format 6, and past the limit of records, a lost file is known only as long as its task.
-    let of_task = || UnconfirmedCopy {
-        secret_name: String::new(),
-        hostname: state.removed().get(key.node.as_str()).map_or_else(|| key.node.to_string(), |it| it.name.clone()),
-        task_name: task_name(state, key),
-        holder: Holder::RemovedNode,
+fn unconfirmed_copy_to_proto(state: &State, key: &FileRecordKey) -> v1::UnconfirmedCopy {
+    let copy = match state.unconfirmed_copy(key) {
+        Some(copy) => copy.clone(),
+        None => copy_on_removed_node(state, key),
     };
-    let copy = state.unconfirmed_copy(key).cloned().unwrap_or_else(of_task);
-    let place = copy.place();
-    let swarm = copy.swarm().map(super::swarm_copies::swarm_copy);
+    let location = copy.place();
+    let swarm = copy.swarm().map(super::swarm_copies::swarm_copy_to_proto);
     let rendered_files = match copy.holder {
         Holder::RenderedFiles { paths } => paths,
         _ => String::new(),
     };
-    v1::UnconfirmedCopy { hostname: copy.hostname, place, rendered_files, swarm }
+    v1::UnconfirmedCopy { hostname: copy.hostname, place: location, rendered_files, swarm }
+}
+
+/// Describes a file on a removed node for which the state has no separate record of an unconfirmed copy. That happens
+/// before format 6, and once the limit of such records is reached.
+fn copy_on_removed_node(state: &State, key: &FileRecordKey) -> UnconfirmedCopy {
+    let hostname = match state.removed().get(key.node.as_str()) {
+        Some(node) => node.name.clone(),
+        None => key.node.to_string(),
+    };
+    UnconfirmedCopy {
+        secret_name: String::new(),
+        hostname,
+        task_name: task_name(state, key),
+        holder: Holder::RemovedNode,
+    }
 }
 
 pub(super) fn secret_name(state: &State, id: &SecretId) -> String {
@@ -205,9 +230,8 @@ pub(super) fn secret_name(state: &State, id: &SecretId) -> String {
 
 /// The number of the version that the reference names, or `None` if it names the secret.
 pub(crate) fn version_named(secret: &Secret, reference: &str) -> Option<u32> {
-    let names = |name: &str| name.eq_ignore_ascii_case(reference);
-    if names(&secret.name) {
+    if secret.name.eq_ignore_ascii_case(reference) {
         return None;
     }
-    secret.versions.values().find(|version| names(&version.name)).map(|version| version.number)
+    secret.versions.values().find(|version| version.name.eq_ignore_ascii_case(reference)).map(|version| version.number)
 }

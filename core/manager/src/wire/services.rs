@@ -5,22 +5,22 @@ use wardroom_state::State;
 use wardroom_state::model::service::{Grant, Mode, Service, ServiceSpec};
 use wardroom_state::model::task::{SecretFile, Task};
 
-use super::enums::{SameNames, on_change};
+use super::enums::{SameNames, on_change_to_proto};
 use super::run_spec;
 use super::secrets::secret_name;
 
-pub(crate) fn service(state: &State, service: &Service) -> v1::Object {
+pub(crate) fn service_to_proto(state: &State, service: &Service) -> v1::Object {
     copied!(service => v1::Service [created_at_ms updated_at_ms version_index generation] {
         id: service.id.to_string(),
         hidden: false,
-        spec: Some(spec(state, &service.spec)),
-        previous_spec: service.previous.as_ref().map(|previous| spec(state, previous)),
-        update_status: service.update_status.as_ref().map(run_spec::update_status),
+        spec: Some(spec_to_proto(state, &service.spec)),
+        previous_spec: service.previous.as_ref().map(|previous| spec_to_proto(state, previous)),
+        update_status: service.update_status.as_ref().map(run_spec::update_status_to_proto),
     })
     .into()
 }
 
-fn spec(state: &State, spec: &ServiceSpec) -> v1::ServiceSpec {
+fn spec_to_proto(state: &State, spec: &ServiceSpec) -> v1::ServiceSpec {
     let (global, replicas) = match spec.mode {
         Mode::Replicated(replicas) => (false, replicas),
         Mode::Global => (true, 0),
@@ -28,17 +28,17 @@ fn spec(state: &State, spec: &ServiceSpec) -> v1::ServiceSpec {
     copied!(spec => v1::ServiceSpec [name labels max_per_node one_off] {
         global,
         replicas,
-        grants: spec.grants.iter().map(|found| grant(state, found)).collect(),
+        grants: spec.grants.iter().map(|grant| grant_to_proto(state, grant)).collect(),
         constraints: spec.constraints.iter().map(ToString::to_string).collect(),
-        run: Some(run_spec::shown_run(&spec.run)),
-        restart: Some(run_spec::restart(&spec.restart)),
-        update: Some(run_spec::roll(&spec.update)),
-        rollback: Some(run_spec::roll(&spec.rollback)),
+        run: Some(run_spec::run_spec_for_clients(&spec.run)),
+        restart: Some(run_spec::restart_policy_to_proto(&spec.restart)),
+        update: Some(run_spec::roll_settings_to_proto(&spec.update)),
+        rollback: Some(run_spec::roll_settings_to_proto(&spec.rollback)),
     })
 }
 
-fn grant(state: &State, grant: &Grant) -> v1::Grant {
-    let (on_change, signal) = on_change(&grant.on_change);
+fn grant_to_proto(state: &State, grant: &Grant) -> v1::Grant {
+    let (on_change, signal) = on_change_to_proto(&grant.on_change);
     copied!(grant => v1::Grant [target uid gid mode] {
         secret_id: grant.secret.to_string(),
         secret_name: secret_name(state, &grant.secret),
@@ -48,7 +48,8 @@ fn grant(state: &State, grant: &Grant) -> v1::Grant {
     })
 }
 
-pub(crate) fn task(state: &State, task: &Task) -> v1::Object {
+pub(crate) fn task_to_proto(state: &State, task: &Task) -> v1::Object {
+    let run = state.services().get(&task.service).and_then(|service| service.run_of(task.generation));
     copied!(task => v1::Task [name slot created_at_ms version_index generation] {
         id: task.id.to_string(),
         hidden: false,
@@ -64,18 +65,14 @@ pub(crate) fn task(state: &State, task: &Task) -> v1::Object {
         files: task.files.iter().map(|file| secret_file(state, file)).collect(),
         state_since_ms: task.status.since_ms,
         health: task.status.health.clone(),
-        image: state
-            .services()
-            .get(&task.service)
-            .and_then(|service| service.run_of(task.generation))
-            .map(|run| run.image.clone())
-            .unwrap_or_default(),
+        image: run.map(|run| run.image.clone()).unwrap_or_default(),
     })
     .into()
 }
 
+// RENAME: secret_file_to_proto
 pub(crate) fn secret_file(state: &State, file: &SecretFile) -> v1::SecretFile {
-    let (on_change, signal) = on_change(&file.on_change);
+    let (on_change, signal) = on_change_to_proto(&file.on_change);
     copied!(file => v1::SecretFile [version target uid gid mode] {
         secret_id: file.secret.to_string(),
         secret_name: secret_name(state, &file.secret),

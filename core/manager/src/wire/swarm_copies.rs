@@ -13,55 +13,70 @@ use super::limits;
 
 const PROGRESS_CHARS_MAX: usize = 400;
 
-pub(super) fn swarm_copy(copy: &SwarmCopy) -> v1::SwarmCopy {
-    let service = |it: &SwarmService| copied!(it => v1::SwarmService [name tasks hostnames reverted_at_ms problem] {});
+pub(super) fn swarm_copy_to_proto(copy: &SwarmCopy) -> v1::SwarmCopy {
+    let services = copy.services.iter().map(|service| {
+        copied!(service => v1::SwarmService [
+        name tasks hostnames reverted_at_ms problem
+    ] {})
+    });
     copied!(copy => v1::SwarmCopy [service swarm_id names ids unreachable revoked] {
-        services: copy.services.iter().map(service).collect(),
+        services: services.collect(),
     })
 }
 
-/// The copies of a service for its task. It reads the rest from the Swarm itself, but would miss the nodes that were
-/// removed before it started.
+/// Returns the recorded copies of a syncing service, for the assignment of its task. The task reads most details from
+/// the Swarm itself, but needs the recorded hostnames to know about nodes that were removed before it started.
 pub(crate) fn assigned_swarm_values(state: &State, service: &str) -> Vec<v1::SwarmValue> {
     let copies = state.swarm_copies().filter(|(_, copy)| copy.service == service);
     let values = copies.map(|(key, copy)| v1::SwarmValue {
         secret_id: key.secret.to_string(),
         version: key.version,
-        copy: Some(v1::SwarmCopy { names: Vec::new(), services: vec![all_hostnames(copy)], ..swarm_copy(copy) }),
+        copy: Some(v1::SwarmCopy {
+            names: Vec::new(),
+            services: vec![all_hostnames(copy)],
+            ..swarm_copy_to_proto(copy)
+        }),
         destroyed: state.version_with_value(&key.secret, key.version).is_none(),
     });
     values.collect()
 }
 
+/// Merges the hostnames of all Swarm services that use the copy into one entry without a name.
 fn all_hostnames(copy: &SwarmCopy) -> v1::SwarmService {
     let hostnames: BTreeSet<&String> = copy.services.iter().flat_map(|service| &service.hostnames).collect();
     v1::SwarmService { hostnames: hostnames.into_iter().cloned().collect(), ..v1::SwarmService::default() }
 }
 
-/// The secrets that each task is still syncing. A task that names none is left out.
-pub(super) fn syncing(tasks: &[v1::TaskReport]) -> Result<BTreeMap<TaskId, Syncing>, Failure> {
-    let mut all: BTreeMap<TaskId, Syncing> = BTreeMap::new();
+/// Collects the secrets that each task is still syncing, with their progress. Tasks without such secrets are left out.
+pub(super) fn syncing_secrets(tasks: &[v1::TaskReport]) -> Result<BTreeMap<TaskId, Syncing>, Failure> {
+    let mut by_task: BTreeMap<TaskId, Syncing> = BTreeMap::new();
     for task in tasks {
-        for secret in task.swarm.iter().flat_map(|report| &report.syncing) {
-            limits::id("secret", &secret.secret_id)?;
+        let Some(report) = &task.swarm else { continue };
+        for secret in &report.syncing {
+            limits::check_id("secret", &secret.secret_id)?;
             let text = secret.text.chars().take(PROGRESS_CHARS_MAX).collect();
             let progress = SwarmProgress { text, needs_operator: secret.needs_operator };
-            all.entry(TaskId::new(&task.task_id)).or_default().insert(SecretId::new(&secret.secret_id), progress);
+            by_task.entry(TaskId::new(&task.task_id)).or_default().insert(SecretId::new(&secret.secret_id), progress);
         }
     }
-    Ok(all)
+    Ok(by_task)
 }
 
-pub(super) fn swarm_report(task: &str, report: v1::SwarmReport) -> Result<SwarmReport, Failure> {
-    limits::id("swarm", &report.swarm_id)?;
-    let service = |it: v1::SwarmService| copied!(it => SwarmService [name tasks hostnames reverted_at_ms problem] {});
-    let copy = |value: v1::SwarmValue| {
-        limits::id("secret", &value.secret_id)?;
-        let v1::SwarmCopy { names, ids, services, unreachable, .. } = value.copy.unwrap_or_default();
-        let services = services.into_iter().map(service).collect();
-        let copy = SwarmCopy { names, ids, services, unreachable, ..SwarmCopy::default() };
-        Ok(((SecretId::new(value.secret_id), value.version), copy))
-    };
-    let copies = report.values.into_iter().map(copy).collect::<Result<_, Failure>>()?;
+pub(super) fn swarm_report_from_proto(task: &str, report: v1::SwarmReport) -> Result<SwarmReport, Failure> {
+    limits::check_id("swarm", &report.swarm_id)?;
+    let copies = report.values.into_iter().map(swarm_value_from_proto).collect::<Result<_, _>>()?;
     Ok(SwarmReport { task: TaskId::new(task), swarm_id: report.swarm_id, copies, is_complete: report.is_complete })
+}
+
+/// Converts one reported copy, and returns it with the secret and the version whose value it has.
+fn swarm_value_from_proto(value: v1::SwarmValue) -> Result<((SecretId, u32), SwarmCopy), Failure> {
+    limits::check_id("secret", &value.secret_id)?;
+    let v1::SwarmCopy { names, ids, services, unreachable, .. } = value.copy.unwrap_or_default();
+    let services = services.into_iter().map(|service| {
+        copied!(service => SwarmService [
+        name tasks hostnames reverted_at_ms problem
+    ] {})
+    });
+    let copy = SwarmCopy { names, ids, services: services.collect(), unreachable, ..SwarmCopy::default() };
+    Ok(((SecretId::new(value.secret_id), value.version), copy))
 }

@@ -1,18 +1,19 @@
 //! Records in the id of a version whether the managers have generated its value.
 //!
-//! Clients offer a random value first only in place of such a value. The proposer chooses the id, so every released
-//! format of the state can store this fact.
+//! Clients suggest a random value for a rotation only if the current value was generated too. The origin is kept in the
+//! id because the proposer is free to choose it, so this works with every format of the state.
 
 use wardroom_api::v1;
 use wardroom_state::model::ids::VersionId;
 
-/// The end of the id of a generated version. One in two billion random ids has it by chance.
+/// The suffix of the id of a generated version. One in two billion random ids has it by chance.
 const GENERATED: &str = "random";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueOrigin {
     Generated,
     /// From the caller, a hook or a source.
+    // RENAME: Manual
     Given,
 }
 
@@ -28,7 +29,7 @@ impl ValueOrigin {
         if id.as_str().ends_with(GENERATED) { Self::Generated } else { Self::Given }
     }
 
-    /// Makes the id of a new version from a random id.
+    /// Turns a random id into the id of a new version with this origin.
     pub(crate) fn version_id(self, mut random: String) -> VersionId {
         if self == Self::Generated {
             random.replace_range(random.len().saturating_sub(GENERATED.len()).., GENERATED);

@@ -23,28 +23,30 @@ use crate::auth::caller::Caller;
 use crate::backup::{self, BackupEncryption, BackupError, Content};
 use crate::context::Context;
 use crate::control::forward;
-use crate::control::issuer::cluster;
+use crate::control::issuer::read_cluster;
 use crate::wire::error::Failure;
 
 type Chunks = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 
-const CHUNK: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Number of chunks that may wait for a slow reader.
-const WAITING: usize = 4;
+const QUEUED_CHUNKS_MAX: usize = 4;
 /// How long a reader may take to accept the next chunk.
 const READER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the leader may take to start. It derives a key from the passphrase first, which is slow by design, and
 /// slower on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The leader makes the backup, because its state is the newest, and records in the audit chain who receives it.
-/// Without a leader, this manager makes the backup from its own state, because that is when backups are needed most.
-/// Only this manager's log then records who took it. Each chunk contains the index of the state.
+/// Streams a backup to the caller. Each chunk contains the Raft index of the state in the backup.
+///
+/// Normally the leader creates the backup, because its state is the newest, and records the caller in the audit log.
+/// Without a leader, this manager uses its own state, because that is when backups are needed most. The caller is then
+/// recorded only in this manager's log.
 pub(crate) async fn backup(context: &Context, request: Request<v1::BackupRequest>) -> Result<Chunks, Status> {
     let caller = Caller::of(&request);
     let mut request = request.into_inner();
     let open = |mut leader: ControlClient<Channel>, request| async move { leader.backup(request).await };
-    let led = match forward::stream_of_leader(context, &caller, &request, START_TIMEOUT, open).await {
+    let is_leader = match forward::open_leader_stream(context, &caller, &request, START_TIMEOUT, open).await {
         Ok(Some(chunks)) => return Ok(chunks),
         Ok(None) => true,
         Err(status) if CallError::from(status.clone()).cause() == Some(Cause::NoLeader) => false,
@@ -53,85 +55,108 @@ pub(crate) async fn backup(context: &Context, request: Request<v1::BackupRequest
     if caller.forwarded {
         forward::decrypt_plaintext(context, &mut request)?;
     }
-    made_here(context, &caller, request, led).await
+    create_backup(context, &caller, request, is_leader).await
 }
 
-async fn made_here(
+/// Creates a backup of this manager's state. A blocking thread writes it while the caller reads the stream.
+async fn create_backup(
     context: &Context,
     caller: &Caller,
     request: v1::BackupRequest,
-    led: bool,
+    is_leader: bool,
 ) -> Result<Chunks, Status> {
-    let busy =
-        || Failure::Unavailable("another backup is already running; wait until it finishes, then try again".into());
-    let permit = context.tables.backup_permit.clone().try_acquire_owned().map_err(|_| busy())?;
-    let opens = opens(&request);
-    let lock = blocking(move || lock(request)).await?;
-    let lock = lock.map_err(|error| Failure::invalid(error.to_string()))?;
-    note(context, caller, opens, led).await?;
+    let Ok(permit) = context.tables.backup_permit.clone().try_acquire_owned() else {
+        let text = "another backup is already running; wait until it finishes, then try again";
+        return Err(Failure::Unavailable(text.into()).into());
+    };
+    let recipients = describe_recipients(&request);
+    let encryption = run_blocking(move || requested_encryption(request)).await?;
+    let encryption = encryption.map_err(|error| Failure::invalid(error.to_string()))?;
+    record_backup_access(context, caller, recipients, is_leader).await?;
+
     let state = context.replica.read(State::clone);
     let index = state.index();
     let cluster_id = context.config.cluster_id.clone();
     let created_at_ms = context.clock.now_ms();
     let master_key = context.keyring.master_key().danger_expose();
-    let (sender, chunks) = mpsc::channel(WAITING);
+    let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let runtime = Handle::current();
-    let (result_sender, is_whole) = oneshot::channel();
+    let (result_sender, is_complete) = oneshot::channel();
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let whole = Content { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
-        let out = ChunkSender { index, runtime, sender, waiting: Vec::with_capacity(CHUNK) };
+        let backup_content = Content { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
+        let writer = ChunkSender { index, runtime, sender, buffer: Vec::with_capacity(CHUNK_BYTES) };
+        let result = backup::write(&backup_content, encryption, writer);
         // Ignore the error: the reader may have disconnected.
-        let _ = result_sender.send(backup::write(&whole, lock, out).is_ok());
+        let _ = result_sender.send(result.is_ok());
     });
+
     let file = ReceiverStream::new(chunks).take_until(context.stop.clone().cancelled_owned());
-    Ok(file.map(Ok).chain(stream::once(is_whole).filter_map(error_if_incomplete)).boxed())
+    Ok(file.map(Ok).chain(stream::once(is_complete).filter_map(error_if_incomplete)).boxed())
 }
 
-fn opens(request: &v1::BackupRequest) -> String {
+/// Says who can decrypt the backup, for the audit log.
+fn describe_recipients(request: &v1::BackupRequest) -> String {
     match request.recipients.len() {
         0 => "for a passphrase".to_owned(),
         1 => "for 1 recipient".to_owned(),
-        several => format!("for {several} recipients"),
+        count => format!("for {count} recipients"),
     }
 }
 
-/// With a leader, the access is recorded in the audit chain, and thus in the backup, before the first byte is sent.
-async fn note(context: &Context, caller: &Caller, opens: String, led: bool) -> Result<(), Failure> {
+/// Records who receives the backup. The leader writes an audit record before it sends the first byte, so the backup
+/// contains its own record. Any other manager can only log a warning.
+async fn record_backup_access(
+    context: &Context,
+    caller: &Caller,
+    recipients: String,
+    is_leader: bool,
+) -> Result<(), Failure> {
     let actor = caller.actor();
-    if !led {
+    if !is_leader {
         tracing::warn!(
             actor = actor.name,
             from = actor.from,
-            opens,
+            opens = recipients,
             "creating a backup without a leader; it is not recorded in the audit log"
         );
         return Ok(());
     }
-    let command =
-        Command::NoteAccess { action: "backup.read".to_owned(), object: cluster(context)?.name, detail: opens };
+    let command = Command::NoteAccess {
+        action: "backup.read".to_owned(),
+        object: read_cluster(context)?.name,
+        detail: recipients,
+    };
     context.proposer.propose(actor, command).await?;
     Ok(())
 }
 
 /// Ends an incomplete backup with an error, so that it cannot be mistaken for a complete one.
-async fn error_if_incomplete(is_whole: Result<bool, RecvError>) -> Option<Result<v1::BackupChunk, Status>> {
-    let short = "the backup is incomplete because the client read it too slowly or this manager is stopping; try again";
-    (is_whole != Ok(true)).then(|| Err(Status::unavailable(short)))
-}
-
-fn lock(mut request: v1::BackupRequest) -> Result<BackupEncryption, BackupError> {
-    let passphrase = request.passphrase.take().map(|mut passphrase| SecretBytes::new(passphrase.take()));
-    match passphrase.filter(|passphrase| !passphrase.is_empty()) {
-        Some(_) if !request.recipients.is_empty() => Err(BackupError::NoKey),
-        Some(passphrase) => BackupEncryption::to_passphrase(&passphrase),
-        None => BackupEncryption::to_recipients(&request.recipients),
+async fn error_if_incomplete(is_complete: Result<bool, RecvError>) -> Option<Result<v1::BackupChunk, Status>> {
+    if is_complete == Ok(true) {
+        return None;
     }
+    let text = "the backup is incomplete because the client read it too slowly or this manager is stopping; try again";
+    Some(Err(Status::unavailable(text)))
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|_| Failure::Unavailable("the backup was cancelled because this manager is stopping".into()))
+/// Sets up the encryption to either the passphrase or the recipients of the request. Specifying both is an error.
+fn requested_encryption(mut request: v1::BackupRequest) -> Result<BackupEncryption, BackupError> {
+    let passphrase = request.passphrase.take().map(|mut passphrase| SecretBytes::new(passphrase.take()));
+    if let Some(passphrase) = passphrase
+        && !passphrase.is_empty()
+    {
+        if !request.recipients.is_empty() {
+            return Err(BackupError::NoKey);
+        }
+        return BackupEncryption::to_passphrase(&passphrase);
+    }
+    BackupEncryption::to_recipients(&request.recipients)
+}
+
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|_| Failure::Unavailable("the backup was cancelled because this manager is stopping".into()))
 }
 
 /// Splits the written bytes into chunks and sends them.
@@ -139,26 +164,26 @@ struct ChunkSender {
     index: u64,
     runtime: Handle,
     sender: mpsc::Sender<v1::BackupChunk>,
-    waiting: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl Write for ChunkSender {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(CHUNK - self.waiting.len());
-        self.waiting.extend_from_slice(&bytes[..taken]);
-        if self.waiting.len() == CHUNK {
+        let count = bytes.len().min(CHUNK_BYTES - self.buffer.len());
+        self.buffer.extend_from_slice(&bytes[..count]);
+        if self.buffer.len() == CHUNK_BYTES {
             self.flush()?;
         }
-        Ok(taken)
+        Ok(count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.waiting.is_empty() {
+        if self.buffer.is_empty() {
             return Ok(());
         }
-        let chunk = v1::BackupChunk { index: self.index, data: std::mem::take(&mut self.waiting) };
-        // A stalled reader must not keep the copy of the state and the sealing root in memory, nor block other backups.
-        let sent = self.runtime.block_on(self.sender.send_timeout(chunk, READER_TIMEOUT));
-        sent.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))
+        let chunk = v1::BackupChunk { index: self.index, data: std::mem::take(&mut self.buffer) };
+        // A stalled reader must not keep the copy of the state and the master key in memory, nor block other backups.
+        let result = self.runtime.block_on(self.sender.send_timeout(chunk, READER_TIMEOUT));
+        result.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))
     }
 }

@@ -12,43 +12,43 @@ use crate::control::call::{Call, CallResult};
 use crate::control::plan;
 use crate::wire::error::Failure;
 
+/// The cluster's autolock settings, as they were when a call read them.
 pub(crate) struct AutolockSettings {
-    on: bool,
+    is_on: bool,
+    /// The epoch of the newest unlock key.
     epoch: u32,
+    /// The version of the cluster object from which these settings were read.
     version_index: u64,
 }
 
 impl AutolockSettings {
-    pub(crate) fn of(context: &Context) -> Result<Self, Failure> {
-        let known = context.replica.read(|state| {
-            let cluster = state.cluster()?;
-            Some(Self {
-                on: cluster.autolock,
+    pub(crate) fn read(context: &Context) -> Result<Self, Failure> {
+        context.replica.read(|state| {
+            let Some(cluster) = state.cluster() else {
+                return Err(Failure::precondition("this cluster is not initialized yet; initialize it first"));
+            };
+            Ok(Self {
+                is_on: cluster.autolock,
                 epoch: state.keys().unlock_epoch(),
                 version_index: cluster.version_index,
             })
-        });
-        known.ok_or_else(|| Failure::precondition("this cluster is not initialized yet; initialize it first"))
+        })
     }
 
-    /// Turns autolock off, or on with a new unlock key. If the caller confirmed a plan, the command fails if the
-    /// cluster has changed since.
-    pub(crate) fn turn(&self, context: &Context, on: bool, confirmed: bool) -> Command {
-        let key = (on && !self.on).then(|| self.next(context));
-        let bound = confirmed || key.is_some();
-        self.command(on, key, bound)
-    }
-
-    fn command(&self, autolock: bool, unlock_key: Option<NewUnlockKey>, bound: bool) -> Command {
-        Command::SetLock { autolock, unlock_key, expected: bound.then_some(self.version_index) }
+    /// Returns the command that turns autolock off, or on with a new unlock key. If the command contains a new key, or
+    /// if the caller has confirmed a plan, the state refuses it after any other change to the cluster object.
+    pub(crate) fn switch_command(&self, context: &Context, autolock: bool, is_confirmed: bool) -> Command {
+        let unlock_key = if autolock && !self.is_on { Some(self.generate_next_key(context)) } else { None };
+        let expected = if is_confirmed || unlock_key.is_some() { Some(self.version_index) } else { None };
+        Command::SetLock { autolock, unlock_key, expected }
     }
 
     fn next_epoch(&self) -> u32 {
         self.epoch.saturating_add(1)
     }
 
-    /// Generates the next unlock key. The plain key exists only here. Every manager decrypts it with the sealing root.
-    fn next(&self, context: &Context) -> NewUnlockKey {
+    /// Generates the next unlock key, and returns it encrypted with the master key, which every manager has.
+    fn generate_next_key(&self, context: &Context) -> NewUnlockKey {
         let key = UnlockKey::generate(&*context.random);
         let epoch = self.next_epoch();
         let master_key = context.keyring.master_key();
@@ -58,11 +58,13 @@ impl AutolockSettings {
 }
 
 /// The number of the DEK rotation that the change at this index started, or 0 if there is none.
-pub(crate) fn order_at(context: &Context, index: u64) -> u64 {
+pub(crate) fn dek_order_at(context: &Context, index: u64) -> u64 {
     context.replica.read(|state| {
         let mut newest_first = state.keys().orders.iter().rev();
-        let given = newest_first.find(|order| order.index == index);
-        given.map_or(0, |order| order.number)
+        match newest_first.find(|dek_order| dek_order.index == index) {
+            Some(dek_order) => dek_order.number,
+            None => 0,
+        }
     })
 }
 
@@ -70,28 +72,31 @@ pub(crate) async fn rotate_unlock_key(
     call: Call,
     request: v1::RotateUnlockKeyRequest,
 ) -> CallResult<v1::RotateUnlockKeyResponse> {
-    let lock = AutolockSettings::of(&call)?;
-    let plan = call.plan(&request.plan_basis, plan::unlock_key_rotation)?;
-    // Bound to the cluster's version. If autolock was turned off meanwhile, the new key would turn it on again.
-    let command = lock.command(true, Some(lock.next(&call)), true);
+    let settings = AutolockSettings::read(&call)?;
+    let plan = call.make_plan(&request.plan_basis, plan::unlock_key_rotation)?;
+    let command = Command::SetLock {
+        autolock: true,
+        unlock_key: Some(settings.generate_next_key(&call)),
+        // If someone has turned autolock off in the meantime, this command must fail instead of turning it on again.
+        expected: Some(settings.version_index),
+    };
     let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
-    Ok(v1::RotateUnlockKeyResponse { plan: Some(plan.0), epoch: lock.next_epoch(), index })
+    Ok(v1::RotateUnlockKeyResponse { plan: Some(plan.proto), epoch: settings.next_epoch(), index })
 }
 
-/// Records that an operator has stored the unlock key safely. Only now do the managers' disks need it, so a key that
-/// was lost before it reached its reader locks nobody out.
+/// Records that an operator has stored the unlock key safely. The managers start to use the key only after this call,
+/// so a key that never reached the operator cannot lock anyone out.
 pub(crate) async fn keep_unlock_key(
     call: Call,
     request: v1::KeepUnlockKeyRequest,
 ) -> CallResult<v1::KeepUnlockKeyResponse> {
-    let keep = Command::KeepUnlockKey { epoch: request.epoch };
-    let index = call.propose(keep).await?.index;
-    Ok(v1::KeepUnlockKeyResponse { order: order_at(&call, index), index })
+    let index = call.propose(Command::KeepUnlockKey { epoch: request.epoch }).await?.index;
+    Ok(v1::KeepUnlockKeyResponse { order: dek_order_at(&call, index), index })
 }
 
 pub(crate) async fn rotate_dek(call: Call, request: v1::RotateDekRequest) -> CallResult<v1::RotateDekResponse> {
-    let plan = call.plan(&request.plan_basis, plan::dek_rotation)?;
+    let plan = call.make_plan(&request.plan_basis, plan::dek_rotation)?;
     let index = call.carry_out(&plan, request.plan_only, vec![Command::OrderDek]).await?;
-    let order = if request.plan_only { 0 } else { order_at(&call, index) };
-    Ok(v1::RotateDekResponse { plan: Some(plan.0), order, index })
+    let order = if request.plan_only { 0 } else { dek_order_at(&call, index) };
+    Ok(v1::RotateDekResponse { plan: Some(plan.proto), order, index })
 }

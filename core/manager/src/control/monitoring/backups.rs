@@ -1,4 +1,4 @@
-//! Sets the schedule of backups, and records the backups that admins have stored or opened.
+//! Sets the schedule of backups, and records the backups that admins have stored or verified.
 
 use std::ops::RangeInclusive;
 
@@ -6,37 +6,41 @@ use wardroom_api::v1;
 use wardroom_state::command::MonitoringChange;
 use wardroom_state::model::monitoring::{Backup, BackupFile, BackupSchedule};
 
-use super::{change, check_text};
+use super::{check_text, propose_change};
 use crate::backup::BackupEncryption;
 use crate::control::call::{Call, CallResult};
 use crate::monitoring::backups::try_folder;
 use crate::wire::error::Failure;
 
 const INTERVALS_MS: RangeInclusive<u64> = 60_000..=366 * 86_400_000;
-const KEPT: RangeInclusive<u32> = 1..=400;
+const KEEP_COUNTS: RangeInclusive<u32> = 1..=400;
 
+/// Sets the backup schedule, after testing that its directory is writable. A request without a schedule removes it.
 pub(crate) async fn schedule(
     call: Call,
     request: v1::ScheduleBackupsRequest,
 ) -> CallResult<v1::ScheduleBackupsResponse> {
-    let schedule = request.schedule.map(checked).transpose()?;
+    let schedule = request.schedule.map(requested_schedule).transpose()?;
     if let Some(new) = &schedule {
-        let before = call.replica.read(|state| state.monitoring().backup_schedule.clone());
-        // Each change writes a backup, so a script that repeats it would push out all older ones.
-        if let Some(same) = before.filter(|old| BackupSchedule { since_ms: 0, index: 0, ..old.clone() } == *new) {
-            return Ok(v1::ScheduleBackupsResponse { index: same.index });
+        // Every change of the schedule writes a backup. Ignore a repeated request, so that a script does not push all
+        // older backups out of the directory.
+        let current = call.replica.read(|state| state.monitoring().backup_schedule.clone());
+        if let Some(current) = current
+            && (BackupSchedule { since_ms: 0, index: 0, ..current.clone() }) == *new
+        {
+            return Ok(v1::ScheduleBackupsResponse { index: current.index });
         }
-        call.end_rehearsal().await;
+        call.stop_if_rehearsal().await;
         try_folder(&call, &new.folder).await.map_err(|error| {
-            let place = format!("{} on {}", new.folder, call.config.hostname);
-            Failure::precondition(format!("cannot write to {place}: {error}; the schedule has not changed"))
+            let location = format!("{} on {}", new.folder, call.config.hostname);
+            Failure::precondition(format!("cannot write to {location}: {error}; the schedule has not changed"))
         })?;
     }
-    Ok(v1::ScheduleBackupsResponse { index: change(&call, MonitoringChange::ScheduleBackups(schedule)).await? })
+    Ok(v1::ScheduleBackupsResponse { index: propose_change(&call, MonitoringChange::ScheduleBackups(schedule)).await? })
 }
 
-fn checked(given: v1::BackupSchedule) -> Result<BackupSchedule, Failure> {
-    let v1::BackupSchedule { every_ms, recipients, folder, keep, .. } = given;
+fn requested_schedule(schedule: v1::BackupSchedule) -> Result<BackupSchedule, Failure> {
+    let v1::BackupSchedule { every_ms, recipients, folder, keep, .. } = schedule;
     BackupEncryption::to_recipients(&recipients).map_err(|error| Failure::invalid(error.to_string()))?;
     check_text("the directory", &folder)?;
     if !folder.starts_with('/') {
@@ -45,15 +49,20 @@ fn checked(given: v1::BackupSchedule) -> Result<BackupSchedule, Failure> {
     if !INTERVALS_MS.contains(&every_ms) {
         return Err(Failure::invalid("the backup interval must be between a minute and a year"));
     }
-    if !KEPT.contains(&keep) {
-        return Err(Failure::invalid(format!("keep between {} and {} backups", KEPT.start(), KEPT.end())));
+    if !KEEP_COUNTS.contains(&keep) {
+        return Err(Failure::invalid(format!(
+            "keep between {} and {} backups",
+            KEEP_COUNTS.start(),
+            KEEP_COUNTS.end()
+        )));
     }
     Ok(BackupSchedule { every_ms, recipients, folder, keep, since_ms: 0, index: 0, failure: None })
 }
 
+/// Records that a client has stored a backup, or that it has verified one if the request has `verified_cluster`.
 pub(crate) async fn record(call: Call, request: v1::RecordBackupRequest) -> CallResult<v1::RecordBackupResponse> {
     let v1::BackupRecord { index, hostname, file, bytes, .. } = request.backup.unwrap_or_default();
-    let new = if request.verified_cluster.is_empty() {
+    let change = if request.verified_cluster.is_empty() {
         check_text("the hostname", &hostname)?;
         check_text("the file path", &file)?;
         let file = BackupFile { hostname, path: file };
@@ -67,5 +76,5 @@ pub(crate) async fn record(call: Call, request: v1::RecordBackupRequest) -> Call
             "the backup belongs to another cluster; select that cluster with --context or --host",
         ));
     };
-    Ok(v1::RecordBackupResponse { index: change(&call, new).await? })
+    Ok(v1::RecordBackupResponse { index: propose_change(&call, change).await? })
 }

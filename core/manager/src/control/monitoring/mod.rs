@@ -23,10 +23,11 @@ use crate::wire::hours::Hours;
 const DELAYS_MS: RangeInclusive<u64> = 1_000..=3_600_000;
 const MUTE_MAX_MS: i64 = 366 * 86_400_000;
 const NETWORKS_MAX: usize = 100;
-/// The places for forwarders that one person who is no admin may take, and all of them together.
-const FORWARDERS_OF_ONE: usize = 8;
-const FORWARDERS_OF_ALL: usize = 24;
-/// The most bytes of a name or a setting.
+/// How many audit forwarders a person who is not an admin may register.
+const FORWARDERS_PER_PERSON_MAX: usize = 8;
+/// Once the cluster has this many audit forwarders, only admins may register more.
+const FORWARDERS_MAX: usize = 24;
+/// Maximum length of a name or a setting, in bytes.
 const TEXT_MAX: usize = 300;
 
 fn check_format(call: &Call) -> Result<(), Failure> {
@@ -38,12 +39,13 @@ fn check_format(call: &Call) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the index of the change.
-async fn change(call: &Call, change: MonitoringChange) -> Result<u64, Failure> {
+/// Proposes a change of the monitoring state if all managers support it. Returns the index of the change.
+async fn propose_change(call: &Call, change: MonitoringChange) -> Result<u64, Failure> {
     check_format(call)?;
     Ok(call.propose(Command::Monitoring(change)).await?.index)
 }
 
+/// Checks that a text is a single short line. `what` names the text in the error.
 pub(super) fn check_text(what: &str, text: &str) -> Result<(), Failure> {
     if text.len() > TEXT_MAX || text.contains(char::is_control) {
         return Err(Failure::invalid(format!("{what} must be one line of at most {TEXT_MAX} bytes")));
@@ -51,11 +53,12 @@ pub(super) fn check_text(what: &str, text: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Mutes a finding or a check until `until_ms`. If that is 0, removes the mute.
 pub(super) async fn mute(call: Call, request: v1::MuteFindingRequest) -> CallResult<v1::MuteFindingResponse> {
     let v1::MuteFindingRequest { name, reason, until_ms } = request;
     check_text("the finding name", &name)?;
     if until_ms == 0 {
-        return Ok(v1::MuteFindingResponse { index: change(&call, MonitoringChange::Unmute { name }).await? });
+        return Ok(v1::MuteFindingResponse { index: propose_change(&call, MonitoringChange::Unmute { name }).await? });
     }
     if Check::of(&name).is_none() {
         return Err(Failure::not_found(format!(
@@ -68,7 +71,9 @@ pub(super) async fn mute(call: Call, request: v1::MuteFindingRequest) -> CallRes
     if !(1..=MUTE_MAX_MS).contains(&until_ms.saturating_sub(call.now_ms())) {
         return Err(Failure::invalid("a mute must expire in the future, and within a year"));
     }
-    Ok(v1::MuteFindingResponse { index: change(&call, MonitoringChange::Mute { name, reason, until_ms }).await? })
+    Ok(v1::MuteFindingResponse {
+        index: propose_change(&call, MonitoringChange::Mute { name, reason, until_ms }).await?,
+    })
 }
 
 pub(super) async fn update(
@@ -79,62 +84,95 @@ pub(super) async fn update(
     if request.delay_ms.is_some_and(|delay_ms| !DELAYS_MS.contains(&delay_ms)) {
         return Err(Failure::invalid("the delay must be between a second and an hour"));
     }
-    if let Some(hours) = request.hours.as_deref().filter(|hours| !hours.is_empty()) {
+    if let Some(hours) = &request.hours
+        && !hours.is_empty()
+    {
         check_text("the hours", hours)?;
         Hours::parse(hours).map_err(|error| Failure::invalid(error.to_string()))?;
     }
-    let networks = request.networks.as_deref().map(networks).transpose()?;
+    let networks = request.networks.as_deref().map(parse_networks).transpose()?;
+
+    let mut commands = Vec::new();
     let settings = MonitoringSettings { delay_ms: request.delay_ms, hours: request.hours, networks };
-    let settings = (settings != MonitoringSettings::default()).then_some(MonitoringChange::Configure(settings));
-    let gone = request.forwarders_gone.into_iter().map(|name| MonitoringChange::RemoveForwarder { name });
-    let index = call.propose_all(settings.into_iter().chain(gone).map(Command::Monitoring).collect()).await?;
+    if settings != MonitoringSettings::default() {
+        commands.push(Command::Monitoring(MonitoringChange::Configure(settings)));
+    }
+    for name in request.forwarders_gone {
+        commands.push(Command::Monitoring(MonitoringChange::RemoveForwarder { name }));
+    }
+    let index = call.propose_all(commands).await?;
     Ok(v1::UpdateMonitoringResponse { index })
 }
 
-/// Reads networks and single addresses, separated by commas or blanks.
-fn networks(text: &str) -> Result<Vec<String>, Failure> {
-    let network = |word: &str| {
-        let network = word.parse::<IpNet>().ok().or_else(|| word.parse::<IpAddr>().ok().map(IpNet::from));
-        network.map(|network| network.trunc().to_string()).ok_or_else(|| {
-            let word: String = word.escape_default().take(64).collect();
-            Failure::invalid(format!("'{word}' is not a network; use a value such as 10.0.0.0/8,2001:db8::/32"))
-        })
-    };
-    let words: Vec<&str> = text.split([',', ' ']).filter(|word| !word.is_empty()).collect();
-    if words.len() > NETWORKS_MAX {
+/// Parses networks and single addresses, separated by commas or spaces. Returns them in CIDR notation.
+fn parse_networks(text: &str) -> Result<Vec<String>, Failure> {
+    let entries: Vec<&str> = text.split([',', ' ']).filter(|entry| !entry.is_empty()).collect();
+    if entries.len() > NETWORKS_MAX {
         return Err(Failure::invalid(format!("specify at most {NETWORKS_MAX} networks")));
     }
-    words.into_iter().map(network).collect()
+    entries.into_iter().map(parse_network).collect()
 }
 
-/// A viewer may forward records. So the name begins with the caller's own, and only progress costs a log entry.
+fn parse_network(text: &str) -> Result<String, Failure> {
+    let network = if let Ok(network) = text.parse::<IpNet>() {
+        network
+    } else if let Ok(address) = text.parse::<IpAddr>() {
+        IpNet::from(address)
+    } else {
+        let excerpt: String = text.escape_default().take(64).collect();
+        return Err(Failure::invalid(format!(
+            "'{excerpt}' is not a network; use a value such as 10.0.0.0/8,2001:db8::/32"
+        )));
+    };
+    Ok(network.trunc().to_string())
+}
+
+/// Records up to which sequence number a forwarder has sent the audit log to another system.
+///
+/// Even viewers may call this. The forwarder's name therefore gets the caller's name as a prefix, so that nobody can
+/// report for someone else, and a report without progress adds nothing to the Raft log.
 pub(super) async fn report_forwarding(
     call: Call,
     request: v1::ReportForwardingRequest,
 ) -> CallResult<v1::ReportForwardingResponse> {
     check_text("the forwarder name", &request.name)?;
+    // An actor's name has the form `role:name`.
     let actor = call.caller.identity.actor_name();
-    let person = format!("{}@", actor.split([':', ' ']).nth(1).unwrap_or_default());
-    let name = format!("{person}{}", request.name);
-    let (sequence, known) = call.replica.read(|state| {
-        (request.sequence.min(state.audit_length()), state.monitoring().forwarders.get(&name).map(|it| it.sequence))
+    let caller_name = actor.split([':', ' ']).nth(1).unwrap_or_default();
+    let prefix = format!("{caller_name}@");
+    let name = format!("{prefix}{}", request.name);
+
+    let (sequence, recorded_sequence) = call.replica.read(|state| {
+        let forwarder = state.monitoring().forwarders.get(&name);
+        (request.sequence.min(state.audit_length()), forwarder.map(|forwarder| forwarder.sequence))
     });
-    if known.is_some_and(|known| known >= sequence) {
-        return Ok(v1::ReportForwardingResponse { index: call.replica.index() });
-    }
-    if known.is_none() && authorize::check_admin(&call.caller, "").is_err() {
-        let (own, all) = call.replica.read(|state| {
-            let forwarders = &state.monitoring().forwarders;
-            (forwarders.keys().filter(|name| name.starts_with(&person)).count(), forwarders.len())
-        });
-        if own >= FORWARDERS_OF_ONE || all >= FORWARDERS_OF_ALL {
-            return Err(Failure::precondition(format!(
-                "the cluster monitors at most {FORWARDERS_OF_ONE} forwarders per person, and the last slots are \
-                 reserved for admins; an admin can free a slot with `wardroom alert update --forwarder-gone NAME`"
-            )));
+    match recorded_sequence {
+        Some(recorded) if recorded >= sequence => {
+            return Ok(v1::ReportForwardingResponse { index: call.replica.index() });
         }
+        Some(_) => {}
+        None => check_may_add_forwarder(&call, &prefix)?,
     }
-    Ok(v1::ReportForwardingResponse {
-        index: change(&call, MonitoringChange::NoteForwarding { name, sequence }).await?,
-    })
+    let index = propose_change(&call, MonitoringChange::NoteForwarding { name, sequence }).await?;
+    Ok(v1::ReportForwardingResponse { index })
+}
+
+/// Limits the number of forwarders, unless the caller is an admin. The names of the caller's forwarders start with
+/// `prefix`.
+fn check_may_add_forwarder(call: &Call, prefix: &str) -> Result<(), Failure> {
+    if authorize::check_admin(&call.caller, "").is_ok() {
+        return Ok(());
+    }
+    let is_at_limit = call.replica.read(|state| {
+        let forwarders = &state.monitoring().forwarders;
+        let caller_count = forwarders.keys().filter(|name| name.starts_with(prefix)).count();
+        caller_count >= FORWARDERS_PER_PERSON_MAX || forwarders.len() >= FORWARDERS_MAX
+    });
+    if is_at_limit {
+        return Err(Failure::precondition(format!(
+            "the cluster monitors at most {FORWARDERS_PER_PERSON_MAX} forwarders per person, and the last slots are \
+             reserved for admins; an admin can free a slot with `wardroom alert update --forwarder-gone NAME`"
+        )));
+    }
+    Ok(())
 }

@@ -13,36 +13,40 @@ use wardroom_state::model::node::{Node, NodeState};
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
 use crate::control::forward;
-use crate::control::issuer::{Issuer, address, certified_role, managers, node_certificate_role};
+use crate::control::issuer::{Issuer, certified_role, complete_address, manager_addresses, node_certificate_role};
 use crate::wire::SameNames;
 use crate::wire::error::Failure;
 
-pub(crate) struct CaHandler(pub(crate) Context);
+pub(crate) struct CaHandler {
+    pub(crate) context: Context,
+}
 
 #[tonic::async_trait]
 impl Ca for CaHandler {
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Result<Response<v1::RenewResponse>, Status> {
-        forward::write(&self.0, request, renew).await
+        forward::write(&self.context, request, renew).await
     }
 
     async fn depart(&self, request: Request<v1::DepartRequest>) -> Result<Response<v1::DepartResponse>, Status> {
         // Runs on the leader, because only its sessions know when the node last responded.
-        forward::write_on_leader(&self.0, request, forward::LATE_ANSWER_TIMEOUT, depart).await
+        forward::write_on_leader(&self.context, request, forward::LATE_ANSWER_TIMEOUT, depart).await
     }
 }
 
+/// Issues a new certificate to the calling node, and records its address if that has changed.
 async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewResponse> {
     let node = calling_node(&call)?;
     if call.replica.read(|state| state.is_runner(&node.id)) {
         return Err(Failure::precondition("a runner's certificate expires with its token; run the command again"));
     }
     let role = certified_role(&node);
-    let issuer = Issuer::of(&call)?;
+    let issuer = Issuer::load(&call)?;
     let (certificate_pem, certificate) =
         issuer.issue(&request.csr_pem, node.id.as_str(), node_certificate_role(role), None)?;
+
     let address = match request.address.as_str() {
         "" => node.address.clone(),
-        given => address(given, call.caller.host())?,
+        requested => complete_address(requested, call.caller.host())?,
     };
     if address != node.address {
         let command = Command::SetNodeAddress { node: node.id.clone(), address: address.clone() };
@@ -55,12 +59,13 @@ async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewRes
         raft_id: node.raft_id,
         certificate_pem,
         roots_pem: issuer.roots_pem(),
-        managers: managers(&call, node.id.as_str()),
+        managers: manager_addresses(&call, node.id.as_str()),
         address,
         index: committed.index,
     })
 }
 
+/// Marks the calling node as down, because it is leaving the cluster.
 async fn depart(call: Call, _: v1::DepartRequest) -> CallResult<v1::DepartResponse> {
     let node = calling_node(&call)?.id;
     // End the session, so that the node's recent heartbeat does not mark it as ready again.
@@ -71,12 +76,11 @@ async fn depart(call: Call, _: v1::DepartRequest) -> CallResult<v1::DepartRespon
 }
 
 fn calling_node(call: &Call) -> Result<Node, Failure> {
-    let found = call.caller.identity.node_id().and_then(|id| {
-        let id = NodeId::new(id);
-        call.replica.read(|state| state.nodes().get(&id).cloned())
-    });
-    found.ok_or_else(|| {
-        let name = call.caller.identity.actor_name();
-        Failure::precondition(format!("{name} is not a node of this cluster; join it again"))
-    })
+    if let Some(id) = call.caller.identity.node_id()
+        && let Some(node) = call.replica.read(|state| state.nodes().get(&NodeId::new(id)).cloned())
+    {
+        return Ok(node);
+    }
+    let name = call.caller.identity.actor_name();
+    Err(Failure::precondition(format!("{name} is not a node of this cluster; join it again")))
 }

@@ -1,4 +1,4 @@
-//! Admits machines that show a valid join token, and recognizes known nodes by their key.
+//! Admits machines that present a valid join token, and recognizes existing nodes by their key.
 //!
 //! A new node gets the role of its token.
 
@@ -20,7 +20,7 @@ use wardroom_state::{State, validate};
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
 use crate::control::forward;
-use crate::control::issuer::{Issuer, address, certified_role, managers, node_certificate_role};
+use crate::control::issuer::{Issuer, certified_role, complete_address, manager_addresses, node_certificate_role};
 use crate::control::operators::runners;
 use crate::raft::ProposeError;
 use crate::wire::error::Failure;
@@ -30,67 +30,80 @@ use crate::wire::{self, SameNames};
 const HOSTNAME_MAX: usize = 63;
 const VERSION_MAX: usize = 64;
 
-pub(crate) struct JoinHandler(pub(crate) Context);
+pub(crate) struct JoinHandler {
+    pub(crate) context: Context,
+}
 
 #[tonic::async_trait]
 impl Join for JoinHandler {
     async fn admit(&self, request: Request<v1::AdmitRequest>) -> Result<Response<v1::AdmitResponse>, Status> {
-        forward::write(&self.0, request, admit).await
+        forward::write(&self.context, request, admit).await
     }
 
     async fn lend_secrets(
         &self,
         request: Request<v1::LendSecretsRequest>,
     ) -> Result<Response<v1::LendSecretsResponse>, Status> {
-        forward::write(&self.0, request, runners::lend).await
+        forward::write(&self.context, request, runners::lend).await
     }
 }
 
+/// Checks the join token of a machine, adds the machine as a node, and returns its certificate.
 async fn admit(call: Call, mut request: v1::AdmitRequest) -> CallResult<v1::AdmitResponse> {
     if !call.tables.attempts.admits(call.caller.host()) {
         return Err(Failure::Unavailable(
             "too many attempts with invalid join tokens from this machine; wait a moment, then try again".into(),
         ));
     }
-    let text = SecretBytes::new(request.token.take().map(|mut token| token.take()).unwrap_or_default());
+
+    let token_text = take_secret(request.token.take());
     let key_fingerprint = key_fingerprint_of(&request.csr_pem)
         .map_err(|error| Failure::invalid(format!("the certificate request is invalid: {error}")))?;
     let now_ms = call.clock.now_ms();
     let cluster_ms = call.now_ms();
-    let checked = call.replica.read(|state| check_token(state, &text, &key_fingerprint, now_ms, cluster_ms));
-    drop(text);
-    let admission = match checked {
+    let token_check = call.replica.read(|state| check_token(state, &token_text, &key_fingerprint, now_ms, cluster_ms));
+    drop(token_text);
+    let admission = match token_check {
         Ok(admission) => admission,
         Err(failure) => return Err(record_wrong_token(&call, failure).await),
     };
-    let proof = SecretBytes::new(request.identity.take().map(|mut token| token.take()).unwrap_or_default());
+
+    // If a runner's token is bound to a CI job, the job must also prove its identity.
+    let identity_token = take_secret(request.identity.take());
     if let Some((operator, Runner { identity: Some(identity), .. })) = &admission.runner {
-        match runners::check_job(&call, operator, identity, &proof).await {
+        match runners::check_job(&call, operator, identity, &identity_token).await {
             Err(failure @ Failure::Denied(_)) => return Err(record_wrong_token(&call, failure).await),
-            checked => checked?,
+            result => result?,
         }
     }
-    call.replica.read(|state| check_program(state, admission.role, &request.version))?;
-    let Candidate { node, certificate_pem, roots_pem } = prepare(&call, &request, &admission)?;
+
+    call.replica.read(|state| check_version(state, admission.role, &request.version))?;
+    let Candidate { node, certificate_pem, roots_pem } = prepare_node(&call, &request, &admission)?;
     let id = node.id.clone();
     let command = Command::AdmitNode { node, token_digest: admission.digest };
     match call.propose(command).await {
-        Ok(committed) => admitted(&call, &id, certificate_pem, roots_pem, committed.index),
+        Ok(committed) => admit_response(&call, &id, certificate_pem, roots_pem, committed.index),
         // The token was valid at the first check, but is not any more.
-        Err(ProposeError::Refused(refusal)) if is_about_the_token(&refusal) => {
+        Err(ProposeError::Refused(refusal)) if is_token_refusal(&refusal) => {
             Err(record_wrong_token(&call, refusal.into()).await)
         }
         Err(error) => Err(error.into()),
     }
 }
 
+/// Moves the bytes of a request's field into a buffer that is wiped on drop. A missing field gives an empty buffer.
+fn take_secret(field: Option<v1::Confidential>) -> SecretBytes {
+    SecretBytes::new(field.map(|mut field| field.take()).unwrap_or_default())
+}
+
+/// Records the refusal in the audit log, and delays the answer to slow down guessing. Returns `failure` unchanged.
 async fn record_wrong_token(call: &Call, failure: Failure) -> Failure {
     call.record_refusal(&failure.to_string());
     call.tables.attempts.delay(call.caller.host()).await;
     failure
 }
 
-fn is_about_the_token(refusal: &Refusal) -> bool {
+fn is_token_refusal(refusal: &Refusal) -> bool {
     matches!(
         refusal,
         Refusal::TokenUnknown
@@ -103,17 +116,19 @@ fn is_about_the_token(refusal: &Refusal) -> bool {
     )
 }
 
+/// The result of checking a valid join token.
 struct Admission {
+    /// The digest of the token.
     digest: [u8; 32],
     role: Role,
     /// The existing node with this key, if there is one.
-    known: Option<Node>,
-    /// For the token of a runner: its operator, and what it allows.
+    existing_node: Option<Node>,
+    /// Set if the token is a runner's: the operator that owns it, and what it allows.
     runner: Option<(Operator, Runner)>,
 }
 
-/// Checks the token as the state will do later, so that wrong tokens do not enter the Raft log. `now_ms` is the time of
-/// this machine, and `cluster_ms` that of the cluster.
+/// Makes the same checks on the token as the state machine will, so that wrong tokens do not enter the Raft log. Join
+/// tokens expire by this machine's clock (`now_ms`), and runners' tokens by the cluster time (`cluster_ms`).
 fn check_token(
     state: &State,
     text: &SecretBytes,
@@ -125,33 +140,38 @@ fn check_token(
     let digest = token.digest();
     if let Some((operator, _)) = state.runner_by_token(&digest) {
         let runner = state.check_new_runner(operator, cluster_ms)?.clone();
-        // It was admitted, but got no answer.
-        let is_its_own = |node: &&Node| state.operator_of_runner(&node.id).is_some_and(|(by, _)| by.id == operator.id);
-        let known = state.node_by_key(key_fingerprint).filter(is_its_own).cloned();
-        return Ok(Admission { digest, role: Role::Worker, known, runner: Some((operator.clone(), runner)) });
+        // If the runner already has a node with this key, it was admitted before and did not receive the answer.
+        let existing_node = match state.node_by_key(key_fingerprint) {
+            Some(node) if state.operator_of_runner(&node.id).is_some_and(|(owner, _)| owner.id == operator.id) => {
+                Some(node.clone())
+            }
+            _ => None,
+        };
+        return Ok(Admission { digest, role: Role::Worker, existing_node, runner: Some((operator.clone(), runner)) });
     }
-    let pin = token.pin().to_string();
-    let is_of_this_root = state.cluster().is_some_and(|cluster| cluster.root_fingerprint == pin);
-    let found = state.token_by_digest(&digest).filter(|_| is_of_this_root);
-    let (role, kept) = found.ok_or(Refusal::TokenUnknown)?;
-    let known = state.node_by_key(key_fingerprint).cloned();
-    if kept.is_expired(now_ms) {
+
+    let root_fingerprint = token.pin().to_string();
+    let names_current_root = state.cluster().is_some_and(|cluster| cluster.root_fingerprint == root_fingerprint);
+    let (role, stored_token) = state.token_by_digest(&digest).ok_or(Refusal::TokenUnknown)?;
+    if !names_current_root {
+        return Err(Refusal::TokenUnknown.into());
+    }
+    if stored_token.is_expired(now_ms) {
         return Err(Refusal::TokenExpired { role }.into());
     }
-    match &known {
-        None if kept.is_used_up() => {
-            let max_uses = kept.max_uses;
-            Err(Refusal::TokenUsedUp { role, max_uses }.into())
-        }
+
+    let existing_node = state.node_by_key(key_fingerprint).cloned();
+    match &existing_node {
+        None if stored_token.is_used_up() => Err(Refusal::TokenUsedUp { role, max_uses: stored_token.max_uses }.into()),
         Some(node) if node.desired_role != role => {
-            Err(Refusal::TokenOfOtherRole { hostname: node.hostname.clone(), node: node.desired_role, token: role }
-                .into())
+            let hostname = node.hostname.clone();
+            Err(Refusal::TokenOfOtherRole { hostname, node: node.desired_role, token: role }.into())
         }
-        _ => Ok(Admission { digest, role, known, runner: None }),
+        _ => Ok(Admission { digest, role, existing_node, runner: None }),
     }
 }
 
-/// A node that is not proposed yet, and what it gets once it is admitted.
+/// A node whose admission is not proposed yet, with the certificates that it receives once it is admitted.
 struct Candidate {
     node: Node,
     certificate_pem: String,
@@ -159,21 +179,27 @@ struct Candidate {
     roots_pem: String,
 }
 
-fn prepare(call: &Call, request: &v1::AdmitRequest, admission: &Admission) -> Result<Candidate, Failure> {
+/// Builds the node that the request describes, and issues its certificate. A node that joins again keeps its ids.
+fn prepare_node(call: &Call, request: &v1::AdmitRequest, admission: &Admission) -> Result<Candidate, Failure> {
     check_hostname_and_version(request)?;
     let address = match request.address.as_str() {
         "" => String::new(),
-        given => address(given, call.caller.host())?,
+        requested => complete_address(requested, call.caller.host())?,
     };
-    let (id, raft_id) = match &admission.known {
-        Some(known) => (known.id.clone(), known.raft_id),
-        None => (NodeId::new(call.new_id()), raft_id(call, admission.role)),
+    let (id, raft_id) = match &admission.existing_node {
+        Some(node) => (node.id.clone(), node.raft_id),
+        None => (NodeId::new(call.new_id()), new_raft_id(call, admission.role)),
     };
-    let role = admission.known.as_ref().map_or(admission.role, certified_role);
-    let issuer = Issuer::of(call)?;
-    let life = admission.runner.as_ref().map(|(_, runner)| runners::life(runner, call.now_ms()));
+
+    let role = match &admission.existing_node {
+        Some(node) => certified_role(node),
+        None => admission.role,
+    };
+    let issuer = Issuer::load(call)?;
+    let lifetime = admission.runner.as_ref().map(|(_, runner)| runners::certificate_lifetime(runner, call.now_ms()));
     let (certificate_pem, certificate) =
-        issuer.issue(&request.csr_pem, id.as_str(), node_certificate_role(role), life)?;
+        issuer.issue(&request.csr_pem, id.as_str(), node_certificate_role(role), lifetime)?;
+
     let node = Node {
         id,
         hostname: request.hostname.clone(),
@@ -185,7 +211,7 @@ fn prepare(call: &Call, request: &v1::AdmitRequest, admission: &Admission) -> Re
         state_since_ms: 0,
         address,
         raft_id,
-        // The cluster expects heartbeats only from nodes that run tasks, and must notice the end of a runner.
+        // The cluster expects heartbeats only from nodes that run tasks, and it must notice when a runner exits.
         runs_tasks: request.runs_tasks || admission.runner.is_some(),
         version: request.version.clone(),
         labels: BTreeMap::new(),
@@ -197,7 +223,7 @@ fn prepare(call: &Call, request: &v1::AdmitRequest, admission: &Admission) -> Re
 }
 
 /// Refuses new managers whose version cannot read the cluster's log. Workers of any version can join.
-fn check_program(state: &State, role: Role, version: &str) -> Result<(), Failure> {
+fn check_version(state: &State, role: Role, version: &str) -> Result<(), Failure> {
     if role == Role::Manager && state.format() > newest_format(version) {
         return Err(Failure::precondition(format!(
             "this machine runs wardroom {version}, which is older than this cluster's managers; upgrade it, then join \
@@ -208,16 +234,15 @@ fn check_program(state: &State, role: Role, version: &str) -> Result<(), Failure
 }
 
 /// Restricts the hostname and version to simple characters, because they are shown on terminals and stored in the audit
-/// chain.
+/// log.
 fn check_hostname_and_version(request: &v1::AdmitRequest) -> Result<(), Failure> {
-    let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.+".contains(&byte));
     validate::hostname(&request.hostname)?;
-    if request.hostname.len() > HOSTNAME_MAX || !plain(&request.hostname) {
+    if request.hostname.len() > HOSTNAME_MAX || !has_only_simple_characters(&request.hostname) {
         return Err(Failure::invalid(format!(
             "a node's hostname is limited to {HOSTNAME_MAX} letters, digits, `-`, `_` and `.`; rename this machine"
         )));
     }
-    if request.version.len() > VERSION_MAX || !plain(&request.version) {
+    if request.version.len() > VERSION_MAX || !has_only_simple_characters(&request.version) {
         return Err(Failure::invalid(
             "the node's version has invalid characters; install the version that this cluster runs",
         ));
@@ -225,21 +250,26 @@ fn check_hostname_and_version(request: &v1::AdmitRequest) -> Result<(), Failure>
     Ok(())
 }
 
+fn has_only_simple_characters(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.+".contains(&byte))
+}
+
 /// A random Raft id that no manager has or had. Workers get 0.
-pub(crate) fn raft_id(context: &Context, role: Role) -> u64 {
+pub(crate) fn new_raft_id(context: &Context, role: Role) -> u64 {
     if role == Role::Worker {
         return 0;
     }
     loop {
-        let drawn = context.random.next_u64();
-        if drawn != 0 && !context.replica.read(|state| state.raft_id_used(drawn)) {
-            return drawn;
+        let raft_id = context.random.next_u64();
+        if raft_id != 0 && !context.replica.read(|state| state.raft_id_used(raft_id)) {
+            return raft_id;
         }
     }
 }
 
-/// Builds the answer from the state, because a known node keeps some settings that differ from its request.
-fn admitted(
+/// Builds the answer from the state rather than from the request, because a node that joins again keeps some of its
+/// earlier settings.
+fn admit_response(
     context: &Context,
     id: &NodeId,
     certificate_pem: String,
@@ -255,7 +285,7 @@ fn admitted(
         raft_id: node.raft_id,
         certificate_pem,
         roots_pem,
-        managers: managers(context, id.as_str()),
+        managers: manager_addresses(context, id.as_str()),
         address: node.address,
         index,
     })
@@ -269,7 +299,7 @@ mod tests {
     #[test]
     fn only_managers_that_can_read_the_log_may_join() {
         let cluster = TestCluster::with_workers(1);
-        let may_join = |role, version| check_program(&cluster.state, role, version).is_ok();
+        let may_join = |role, version| check_version(&cluster.state, role, version).is_ok();
         assert!(["0.1.0", "0.2.0", "0.3.0"].iter().all(|version| !may_join(Role::Manager, version)));
         assert!(may_join(Role::Worker, "0.1.0") && may_join(Role::Manager, env!("CARGO_PKG_VERSION")));
     }

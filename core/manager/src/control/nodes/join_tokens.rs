@@ -4,56 +4,63 @@ use wardroom_api::v1;
 use wardroom_ca::JoinToken;
 use wardroom_keys::pem;
 use wardroom_state::command::Command;
-use wardroom_state::model::cluster::{Cluster, JoinToken as Kept};
+use wardroom_state::model::cluster::{Cluster, JoinToken as StoredToken};
 use wardroom_state::model::node::Role;
 
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
-use crate::control::issuer::cluster;
+use crate::control::issuer::read_cluster;
 use crate::wire;
 use crate::wire::error::Failure;
 
-/// Shows a join token, after recording the access in the audit chain.
+/// Shows a join token, after recording the access in the audit log.
 pub(crate) async fn show(call: Call, request: v1::GetJoinTokenRequest) -> CallResult<v1::JoinTokenResponse> {
     let role = wire::requested_role(request.role)?;
-    let exists = |cluster: &Cluster| !cluster.token(role).encrypted_secret.is_empty();
-    if !exists(&cluster(&call)?) {
+    if read_cluster(&call)?.token(role).encrypted_secret.is_empty() {
         return Err(Failure::precondition(format!(
             "there is no join token for a {role} yet; create one with `wardroom swarm join-token --rotate {role}`"
         )));
     }
-    let index = call.note_access("join-token.read", role.as_str(), "").await?;
+    let index = call.record_access("join-token.read", role.as_str(), "").await?;
+
     // Read the state again, because the token may have been rotated meanwhile. A token is never removed.
-    let cluster = cluster(&call)?;
-    let kept = cluster.token(role);
+    let cluster = read_cluster(&call)?;
+    let stored = cluster.token(role);
     let master_key = call.keyring.master_key();
-    let opened = master_key.decrypt_join_secret(cluster.id.as_str(), role.as_str(), &kept.encrypted_secret);
-    let secret = opened.map_err(|error| Failure::precondition(error.to_string()))?;
+    let secret = master_key
+        .decrypt_join_secret(cluster.id.as_str(), role.as_str(), &stored.encrypted_secret)
+        .map_err(|error| Failure::precondition(error.to_string()))?;
     let root_der = root_der(&cluster)?;
     let token = JoinToken::from_parts(&root_der, secret).map_err(|error| Failure::precondition(error.to_string()))?;
-    Ok(response(&call, role, &token, kept, index))
+    Ok(token_response(&call, role, &token, stored, index))
 }
 
 pub(crate) async fn rotate(call: Call, request: v1::RotateJoinTokenRequest) -> CallResult<v1::JoinTokenResponse> {
     let role = wire::requested_role(request.role)?;
-    let cluster = cluster(&call)?;
-    let (token, mut kept) = make(&call, &cluster, &root_der(&cluster)?, role);
-    kept.max_uses = request.max_uses;
+    let cluster = read_cluster(&call)?;
+    let NewToken { token, mut stored } = generate(&call, &cluster, &root_der(&cluster)?, role);
+    stored.max_uses = request.max_uses;
     if request.ttl_ms != 0 {
-        kept.expires_at_ms = kept.created_at_ms.saturating_add_unsigned(request.ttl_ms);
+        stored.expires_at_ms = stored.created_at_ms.saturating_add_unsigned(request.ttl_ms);
     }
-    let command = Command::RotateToken { role, token: kept.clone() };
+    let command = Command::RotateToken { role, token: stored.clone() };
     let committed = call.propose(command).await?;
-    Ok(response(&call, role, &token, &kept, committed.index))
+    Ok(token_response(&call, role, &token, &stored, committed.index))
 }
 
-/// Creates a token, and the data that the state keeps of it. The token does not expire and has no limit of uses.
-pub(crate) fn make(context: &Context, cluster: &Cluster, root_der: &[u8], role: Role) -> (JoinToken, Kept) {
+pub(crate) struct NewToken {
+    token: JoinToken,
+    /// What the state stores: the digest, the encrypted secret and the limits.
+    pub(crate) stored: StoredToken,
+}
+
+/// Generates a join token that does not expire and can be used any number of times.
+pub(crate) fn generate(context: &Context, cluster: &Cluster, root_der: &[u8], role: Role) -> NewToken {
     let token = JoinToken::create(root_der, &*context.random);
     let master_key = context.keyring.master_key();
     let cluster_id = cluster.id.as_str();
     let role = role.as_str();
-    let kept = Kept {
+    let stored = StoredToken {
         encrypted_secret: master_key.encrypt_join_secret(&*context.random, cluster_id, role, token.secret()),
         digest: token.digest(),
         created_at_ms: context.clock.now_ms(),
@@ -61,7 +68,7 @@ pub(crate) fn make(context: &Context, cluster: &Cluster, root_der: &[u8], role: 
         max_uses: 0,
         uses: 0,
     };
-    (token, kept)
+    NewToken { token, stored }
 }
 
 pub(crate) fn root_der(cluster: &Cluster) -> Result<Vec<u8>, Failure> {
@@ -70,10 +77,16 @@ pub(crate) fn root_der(cluster: &Cluster) -> Result<Vec<u8>, Failure> {
     Ok(der.expose().to_vec())
 }
 
-fn response(context: &Context, role: Role, token: &JoinToken, kept: &Kept, index: u64) -> v1::JoinTokenResponse {
+fn token_response(
+    context: &Context,
+    role: Role,
+    token: &JoinToken,
+    stored: &StoredToken,
+    index: u64,
+) -> v1::JoinTokenResponse {
     v1::JoinTokenResponse {
         token: Some(v1::Confidential::new(token.text().expose().to_vec())),
-        facts: Some(wire::token_facts(role, kept)),
+        facts: Some(wire::join_token_info(role, stored)),
         address: context.config.advertise.clone(),
         index,
     }

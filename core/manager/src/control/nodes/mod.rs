@@ -15,13 +15,14 @@ use wardroom_state::model::node::{Availability, Node, Role};
 
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
-use crate::control::nodes::join::raft_id;
+use crate::control::nodes::join::new_raft_id;
 use crate::control::plan;
 use crate::control::teams;
 use crate::membership::{self, StepDownError};
 use crate::wire;
 use crate::wire::error::Failure;
 
+/// What an update changes about a node. A field is `None` if it stays as it is.
 #[derive(Debug)]
 pub(crate) struct NodeChange {
     pub(crate) availability: Option<Availability>,
@@ -31,31 +32,37 @@ pub(crate) struct NodeChange {
 }
 
 impl NodeChange {
-    fn of(node: &Node, request: &v1::UpdateNodeRequest) -> Result<Self, Failure> {
-        let labels = labels("node", &node.labels, &request.label_add, &request.label_rm)?;
+    fn from_request(node: &Node, request: &v1::UpdateNodeRequest) -> Result<Self, Failure> {
+        let labels = changed_labels("node", &node.labels, &request.label_add, &request.label_rm)?;
         let availability = wire::requested_availability(request.availability)?;
         let role = wire::requested_role_if_any(request.role)?;
         Ok(Self {
-            availability: availability.filter(|wanted| *wanted != node.availability),
-            role: role.filter(|wanted| *wanted != node.desired_role),
-            labels: (labels != node.labels).then_some(labels),
+            availability: if availability == Some(node.availability) { None } else { availability },
+            role: if role == Some(node.desired_role) { None } else { role },
+            labels: if labels == node.labels { None } else { Some(labels) },
         })
     }
 
-    /// The commands, the one with the smallest effect first. An older manager gets them one by one, so that a later
-    /// failure leaves the least changed.
-    fn commands(self, context: &Context, node: &NodeId) -> Vec<Command> {
-        let labels = self.labels.map(|labels| Command::SetLabels { node: node.clone(), labels });
-        let availability =
-            self.availability.map(|availability| Command::SetAvailability { node: node.clone(), availability });
-        let role =
-            self.role.map(|role| Command::SetDesiredRole { node: node.clone(), role, raft_id: raft_id(context, role) });
-        [labels, availability, role].into_iter().flatten().collect()
+    /// Returns the commands for this change, ordered from the smallest effect to the largest. With older managers they
+    /// are applied one by one, so a failure partway leaves only the lesser changes behind.
+    fn into_commands(self, context: &Context, node: &NodeId) -> Vec<Command> {
+        let mut commands = Vec::new();
+        if let Some(labels) = self.labels {
+            commands.push(Command::SetLabels { node: node.clone(), labels });
+        }
+        if let Some(availability) = self.availability {
+            commands.push(Command::SetAvailability { node: node.clone(), availability });
+        }
+        if let Some(role) = self.role {
+            commands.push(Command::SetDesiredRole { node: node.clone(), role, raft_id: new_raft_id(context, role) });
+        }
+        commands
     }
 }
 
-/// The labels after a change. Removing a missing label is an error, as in Docker.
-pub(super) fn labels(
+/// Returns the labels after a change. Removing a missing label is an error, as in Docker. `owner` is the kind of
+/// object, for that error.
+pub(super) fn changed_labels(
     owner: &str,
     before: &BTreeMap<String, String>,
     add: &BTreeMap<String, String>,
@@ -68,63 +75,64 @@ pub(super) fn labels(
         }
     }
     labels.extend(add.iter().map(|(key, value)| (key.clone(), value.clone())));
-    wire::limits::labels(&labels)?;
+    wire::limits::check_labels(&labels)?;
     Ok(labels)
 }
 
 pub(super) async fn update(call: Call, request: v1::UpdateNodeRequest) -> CallResult<v1::UpdateNodeResponse> {
     let (Node { id, hostname, .. }, change) = call.replica.read(|state| {
         let node = state.find_node(&request.reference)?;
-        let change = NodeChange::of(node, &request)?;
+        let change = NodeChange::from_request(node, &request)?;
         teams::nodes::check_change(state, node, change.labels.as_ref().unwrap_or(&node.labels), change.role)?;
         Ok::<_, Failure>((node.clone(), change))
     })?;
     let is_demoted = change.role == Some(Role::Worker);
     let risk = if is_demoted { membership::quorum_without(&call, &id).await.err() } else { None };
-    let plan = call.plan(&request.plan_basis, |state, health| {
+    let plan = call.make_plan(&request.plan_basis, |state, health| {
         Ok(plan::node_update(state, state.find_node(id.as_str())?, &change, risk.as_ref(), health))
     })?;
-    let index = call.carry_out(&plan, request.plan_only, change.commands(&call, &id)).await?;
-    Ok(v1::UpdateNodeResponse { id: id.to_string(), hostname, index, plan: Some(plan.0) })
+    let index = call.carry_out(&plan, request.plan_only, change.into_commands(&call, &id)).await?;
+    Ok(v1::UpdateNodeResponse { id: id.to_string(), hostname, index, plan: Some(plan.proto) })
 }
 
 pub(super) async fn remove(call: Call, request: v1::RemoveNodeRequest) -> CallResult<v1::RemoveNodeResponse> {
     let id = call.replica.read(|state| state.find_node(&request.reference).map(|node| node.id.clone()))?;
-    let plan = call.plan(&request.plan_basis, |state, health| {
+    let plan = call.make_plan(&request.plan_basis, |state, health| {
         Ok(plan::node_removal(state, state.find_node(id.as_str())?, request.force, health))
     })?;
     let command = Command::RemoveNode { node: id.clone(), force: request.force };
     let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
-    Ok(v1::RemoveNodeResponse { id: id.to_string(), index, plan: Some(plan.0) })
+    Ok(v1::RemoveNodeResponse { id: id.to_string(), index, plan: Some(plan.proto) })
 }
 
+/// Transfers the leadership to the requested manager, or to any other, and records that in the audit log.
 pub(super) async fn step_down(call: Call, request: v1::StepDownRequest) -> CallResult<v1::StepDownResponse> {
-    let to = match request.to.as_str() {
+    let successor = match request.to.as_str() {
         "" => None,
-        to => Some(call.replica.read(|state| state.find_node(to).map(|node| node.id.clone()))?),
+        reference => Some(call.replica.read(|state| state.find_node(reference).map(|node| node.id.clone()))?),
     };
-    let handover = membership::step_down(&call, to).await.map_err(|error| match error {
+    let handover = membership::step_down(&call, successor).await.map_err(|error| match error {
         StepDownError::NotLeader { leader } => Failure::NotLeader { leader: leader.map(|peer| peer.address) },
         StepDownError::NotInTime { .. } => Failure::Unavailable(error.to_string()),
         _ => Failure::precondition(error.to_string()),
     })?;
+
     let gap_ms = u64::try_from(handover.gap.as_millis()).unwrap_or(u64::MAX);
     let leader = NodeId::new(handover.leader.node_id.as_str());
-    let note = call.replica.read(|state| Command::NoteAccess {
+    let command = call.replica.read(|state| Command::NoteAccess {
         action: "leader.step-down".to_owned(),
-        object: state.nodes().get(&leader).map_or_else(|| leader.to_string(), |node| node.hostname.clone()),
+        object: plan::hostname_or_id(state, &leader),
         detail: format!("leads now; changes waited {gap_ms} ms"),
     });
     // The leader has already changed, so a failure to record it is not an error.
-    let noted = call.proposer.routed().propose(call.caller.actor(), note).await;
-    if let Err(error) = &noted {
-        tracing::warn!(%error, "could not record the change of leader in the audit log");
-    }
-    Ok(v1::StepDownResponse {
-        leader: handover.leader.node_id,
-        gap_ms,
-        index: noted.map_or_else(|_| call.replica.index(), |noted| noted.index),
-    })
+    let index = match call.proposer.routed().propose(call.caller.actor(), command).await {
+        Ok(committed) => committed.index,
+        Err(error) => {
+            tracing::warn!(%error, "could not record the change of leader in the audit log");
+            call.replica.index()
+        }
+    };
+    Ok(v1::StepDownResponse { leader: handover.leader.node_id, gap_ms, index })
 }
 
 #[cfg(test)]
@@ -141,10 +149,10 @@ mod tests {
     #[test]
     fn labels_are_added_and_removed() {
         let before = map(&[("zone", "eu"), ("disk", "ssd")]);
-        let after = labels("node", &before, &map(&[("zone", "us"), ("rack", "7")]), &["disk".into()]).unwrap();
+        let after = changed_labels("node", &before, &map(&[("zone", "us"), ("rack", "7")]), &["disk".into()]).unwrap();
         assert_eq!(after, map(&[("zone", "us"), ("rack", "7")]));
-        let text = labels("node", &before, &map(&[]), &["tier".into()]).unwrap_err().to_string();
+        let text = changed_labels("node", &before, &map(&[]), &["tier".into()]).unwrap_err().to_string();
         assert_eq!(text, "key tier doesn't exist in node's labels");
-        assert!(labels("node", &before, &map(&[("a", &"x".repeat(70_000))]), &[]).is_err());
+        assert!(changed_labels("node", &before, &map(&[("a", &"x".repeat(70_000))]), &[]).is_err());
     }
 }

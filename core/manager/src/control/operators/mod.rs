@@ -23,32 +23,36 @@ use wardroom_state::{State, validate};
 use crate::auth::caller::Identity;
 use crate::auth::member::Member;
 use crate::control::call::{Call, CallResult};
-use crate::control::issuer::{Issuer, managers};
+use crate::control::issuer::{Issuer, manager_addresses};
 use crate::control::teams;
 use crate::wire;
 use crate::wire::error::Failure;
 
+/// Adds an operator, or renews one. Depending on the request, the operator gets a certificate, a runner's token, or is
+/// tied to a Unix user.
 pub(super) async fn add(call: Call, mut request: v1::AddOperatorRequest) -> CallResult<v1::AddOperatorResponse> {
     validate::operator_name(&request.name)?;
     let role = wire::requested_operator_role(request.role)?;
     let now_ms = call.now_ms();
-    let holder = call.replica.read(|state| state.operator_named(&request.name, now_ms).map(|(_, ended)| ended));
+    // The name of a runner whose token has expired can be used again.
+    let is_name_taken =
+        call.replica.read(|state| state.operator_named(&request.name, now_ms).is_some_and(|(_, expired)| !expired));
     let mut commands = Vec::new();
     if request.renews {
         commands = call.replica.read(|state| renewal::prepare(state, &mut request, role))?;
-    } else if holder == Some(false) {
-        let noun = Noun::Operator;
-        let name = request.name;
-        return Err(Refusal::NameTaken { noun, name }.into());
+    } else if is_name_taken {
+        return Err(Refusal::NameTaken { noun: Noun::Operator, name: request.name }.into());
     }
     check_membership(&call, &request, role)?;
+
     let Some(certified_role) = certified_role(role) else {
         return runners::add(call, request, commands).await;
     };
     if !request.unix_user.is_empty() {
         return add_unix_user(call, request, role).await;
     }
-    let life = match request.lifetime_ms {
+
+    let lifetime = match request.lifetime_ms {
         0 => None,
         lifetime_ms => {
             validate::certificate_lifetime(lifetime_ms)?;
@@ -56,13 +60,13 @@ pub(super) async fn add(call: Call, mut request: v1::AddOperatorRequest) -> Call
         }
     };
     let id = call.new_id();
-    let issuer = Issuer::of(&call)?;
-    let (certificate_pem, certificate) = issuer.issue(&request.csr_pem, &id, certified_role, life)?;
+    let issuer = Issuer::load(&call)?;
+    let (certificate_pem, certificate) = issuer.issue(&request.csr_pem, &id, certified_role, lifetime)?;
     let operator = Operator { certificate, ..new_operator(&id, &request, role) };
-    commands.extend(with_membership(Command::AddOperator { operator }, &id, &request));
+    commands.extend(add_operator_commands(Command::AddOperator { operator }, &id, &request));
     let index = call.propose_all(commands).await?;
     Ok(v1::AddOperatorResponse {
-        managers: managers(&call, &id),
+        managers: manager_addresses(&call, &id),
         id,
         certificate_pem,
         roots_pem: issuer.roots_pem(),
@@ -78,11 +82,11 @@ async fn add_unix_user(
 ) -> CallResult<v1::AddOperatorResponse> {
     let id = call.new_id();
     let operator = new_operator(&id, &request, role);
-    let index = call.propose_all(with_membership(Command::AddOperator { operator }, &id, &request)).await?;
+    let index = call.propose_all(add_operator_commands(Command::AddOperator { operator }, &id, &request)).await?;
     Ok(v1::AddOperatorResponse { id, index, ..Default::default() })
 }
 
-/// An operator without a certificate.
+/// Builds the operator that the request describes, with an empty certificate.
 fn new_operator(id: &str, request: &v1::AddOperatorRequest, role: OperatorRole) -> Operator {
     Operator {
         id: OperatorId::new(id),
@@ -95,6 +99,7 @@ fn new_operator(id: &str, request: &v1::AddOperatorRequest, role: OperatorRole) 
     }
 }
 
+/// Checks the team and the Unix user of a new operator, if the request has them.
 fn check_membership(call: &Call, request: &v1::AddOperatorRequest, role: OperatorRole) -> Result<(), Failure> {
     if !request.team.is_empty() {
         teams::check_format(call)?;
@@ -110,37 +115,54 @@ fn check_membership(call: &Call, request: &v1::AddOperatorRequest, role: Operato
     Ok(())
 }
 
-/// The commands of one change, so that a member is never without its team.
-fn with_membership(add: Command, id: &str, request: &v1::AddOperatorRequest) -> Vec<Command> {
-    let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    let user = given(&request.unix_user).map(|user| TeamChange::SetUnixUser { operator: OperatorId::new(id), user });
-    let team = given(&request.team).map(|team| TeamChange::SetTeam { operator: OperatorId::new(id), team: Some(team) });
-    std::iter::once(add).chain(user.into_iter().chain(team).map(Command::Team)).collect()
+/// Returns `add`, followed by the commands that set the new operator's Unix user and team. They must be proposed as one
+/// change, so that a member never exists without the limits of its team.
+fn add_operator_commands(add: Command, id: &str, request: &v1::AddOperatorRequest) -> Vec<Command> {
+    let mut commands = vec![add];
+    if !request.unix_user.is_empty() {
+        let user = request.unix_user.clone();
+        commands.push(Command::Team(TeamChange::SetUnixUser { operator: OperatorId::new(id), user }));
+    }
+    if !request.team.is_empty() {
+        let team = Some(request.team.clone());
+        commands.push(Command::Team(TeamChange::SetTeam { operator: OperatorId::new(id), team }));
+    }
+    commands
 }
 
+/// Changes an operator's role or team. An empty team in the request removes the operator from its team.
 pub(super) async fn update(call: Call, request: v1::UpdateOperatorRequest) -> CallResult<v1::UpdateOperatorResponse> {
     teams::check_format(&call)?;
-    let (id, former) = call.replica.read(|state| {
+    let (id, former_access) = call.replica.read(|state| {
         let operator = state.find_operator(&request.reference)?;
-        let team = state.teams().members.get(&operator.id);
-        let moves = request.team.as_ref().is_some_and(|new| !new.is_empty() && Some(new) != team);
-        let loses_access = moves || request.role() == v1::OperatorRole::Viewer;
-        Ok::<_, Refusal>((operator.id.clone(), as_former(state, operator).filter(|_| loses_access)))
+        let current_team = state.teams().members.get(&operator.id);
+        let joins_other_team = request.team.as_ref().is_some_and(|team| !team.is_empty() && Some(team) != current_team);
+        let loses_access = joins_other_team || request.role() == v1::OperatorRole::Viewer;
+        let former_access = if loses_access { former_access_command(state, operator) } else { None };
+        Ok::<_, Refusal>((operator.id.clone(), former_access))
     })?;
-    let role = (request.role() != v1::OperatorRole::Unspecified).then(|| wire::requested_operator_role(request.role));
-    let role = role.transpose()?.map(|role| TeamChange::SetRole { operator: id.clone(), role });
-    let set_team = |team| TeamChange::SetTeam { operator: id.clone(), team };
-    // An admin has no team, not even between two commands.
-    let changes = match request.team {
-        None => [role, None],
-        Some(team) if team.is_empty() => [Some(set_team(None)), role],
-        Some(team) => {
-            validate::new_team(&team, 0)?;
-            [role, Some(set_team(Some(team)))]
-        }
-    };
-    let note = former.map(|former| Command::Monitoring(MonitoringChange::NoteFormerOperator(former)));
-    let index = call.propose_all(changes.into_iter().flatten().map(Command::Team).chain(note).collect()).await?;
+
+    let mut commands = Vec::new();
+    // An admin must never be in a team, not even between two commands. So the operator leaves a team before the role
+    // changes, and joins one afterwards.
+    if request.team.as_deref() == Some("") {
+        commands.push(Command::Team(TeamChange::SetTeam { operator: id.clone(), team: None }));
+    }
+    if request.role() != v1::OperatorRole::Unspecified {
+        let role = wire::requested_operator_role(request.role)?;
+        commands.push(Command::Team(TeamChange::SetRole { operator: id.clone(), role }));
+    }
+    if let Some(team) = request.team
+        && !team.is_empty()
+    {
+        validate::new_team(&team, 0)?;
+        commands.push(Command::Team(TeamChange::SetTeam { operator: id.clone(), team: Some(team) }));
+    }
+    if let Some(command) = former_access {
+        commands.push(command);
+    }
+
+    let index = call.propose_all(commands).await?;
     Ok(v1::UpdateOperatorResponse { id: id.to_string(), index })
 }
 
@@ -155,43 +177,58 @@ fn certified_role(role: OperatorRole) -> Option<Role> {
 }
 
 pub(super) async fn remove(call: Call, request: v1::RemoveOperatorRequest) -> CallResult<v1::RemoveOperatorResponse> {
-    let (id, former) = call.replica.read(|state| {
-        state.find_operator(&request.reference).map(|operator| (operator.id.clone(), as_former(state, operator)))
+    let (id, former_access) = call.replica.read(|state| {
+        let operator = state.find_operator(&request.reference)?;
+        Ok::<_, Refusal>((operator.id.clone(), former_access_command(state, operator)))
     })?;
-    let note = former.map(|former| Command::Monitoring(MonitoringChange::NoteFormerOperator(former)));
-    let index =
-        call.propose_all(std::iter::once(Command::RemoveOperator { id: id.clone() }).chain(note).collect()).await?;
+    let mut commands = vec![Command::RemoveOperator { id: id.clone() }];
+    if let Some(command) = former_access {
+        commands.push(command);
+    }
+    let index = call.propose_all(commands).await?;
     Ok(v1::RemoveOperatorResponse { id: id.to_string(), index })
 }
 
-/// What is remembered of an operator who can read values.
-fn as_former(state: &State, operator: &Operator) -> Option<FormerOperator> {
-    let member = Member::with_id(state, &operator.id);
-    let everything = vec!["*".to_owned()];
-    let patterns = match operator.role {
-        _ if state.format() < 6 => return None,
+/// Returns the command that records which secrets an operator could read before losing access, so that findings can say
+/// which values the operator may still know. Returns `None` for a viewer, or if the state's format has no such records.
+fn former_access_command(state: &State, operator: &Operator) -> Option<Command> {
+    if state.format() < 6 {
+        return None;
+    }
+    let all_secrets = vec!["*".to_owned()];
+    let mut patterns = match operator.role {
         OperatorRole::Viewer => return None,
-        OperatorRole::Operator | OperatorRole::Admin => everything.clone(),
+        OperatorRole::Operator | OperatorRole::Admin => all_secrets.clone(),
         OperatorRole::Runner => state.runner(&operator.id)?.secrets.clone(),
     };
-    let patterns = member.filter(|_| patterns == everything).map_or(patterns, |member| member.patterns.to_vec());
-    let shared = member.filter(|_| operator.role == OperatorRole::Operator).map(shared_with).unwrap_or_default();
+    let mut shared = Vec::new();
+    if let Some(member) = Member::with_id(state, &operator.id) {
+        if patterns == all_secrets {
+            patterns = member.patterns.to_vec();
+        }
+        if operator.role == OperatorRole::Operator {
+            shared = secrets_shared_with(member);
+        }
+    }
+
     let identity = match state.teams().unix_user_of(&operator.id) {
         Some(_) => Identity::of_unix_user(operator.role, operator.name.clone()),
         None => Identity::Operator(operator.role, operator.name.clone()),
     };
-    Some(FormerOperator {
+    let former = FormerOperator {
         name: operator.name.clone(),
         actor: identity.actor_name(),
         removed_at_ms: 0,
         patterns,
         shared,
-    })
+    };
+    Some(Command::Monitoring(MonitoringChange::NoteFormerOperator(former)))
 }
 
-/// The secrets of others that the team's services read.
-fn shared_with(member: Member<'_>) -> Vec<SecretId> {
+/// The secrets that are granted to the services of the member's team, but that the team does not own.
+fn secrets_shared_with(member: Member<'_>) -> Vec<SecretId> {
     let services = member.state.services().values().filter(|service| member.owns(&service.spec.name));
-    let granted: BTreeSet<&SecretId> = services.flat_map(|it| &it.spec.grants).map(|grant| &grant.secret).collect();
-    granted.into_iter().filter(|id| !member.owns(member.state.secret_name(id))).cloned().collect()
+    let grants = services.flat_map(|service| &service.spec.grants);
+    let secrets: BTreeSet<&SecretId> = grants.map(|grant| &grant.secret).collect();
+    secrets.into_iter().filter(|id| !member.owns(member.state.secret_name(id))).cloned().collect()
 }

@@ -2,15 +2,17 @@
 
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::command::{Command, MonitoringChange};
+use wardroom_state::command::Command;
 use wardroom_state::model::operator::OperatorRole;
 
-use super::as_former;
+use super::former_access_command;
+use crate::wire;
 use crate::wire::error::Failure;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// Completes the request with what the operator keeps. Returns the commands that must come before its addition.
+/// Fills the request with the settings that the operator keeps, such as its team and the lifetime of its certificate.
+/// Returns the commands that remove the old operator, which must come before the command that adds the new one.
 pub(super) fn prepare(
     state: &State,
     request: &mut v1::AddOperatorRequest,
@@ -32,36 +34,43 @@ pub(super) fn prepare(
             "a renewal cannot turn a person into a runner, or a runner into a person; add a new operator",
         ));
     }
-    request.name.clone_from(name);
     let team = state.teams().members.get(&operator.id);
-    if let Some(team) = team.filter(|_| role == OperatorRole::Admin) {
+    if role == OperatorRole::Admin
+        && let Some(team) = team
+    {
         return Err(Failure::precondition(format!(
             "{name} is in team {team}, and an admin cannot be in a team; first run `wardroom operator update {name} \
              --no-team`"
         )));
     }
+
+    request.name.clone_from(name);
     request.team = team.cloned().unwrap_or_default();
     request.secrets = runner.map(|runner| runner.secrets.clone()).unwrap_or_default();
-    request.identity = runner.and_then(|runner| runner.identity.clone()).map(|identity| v1::JobIdentity {
-        issuer: identity.issuer,
-        audience: identity.audience,
-        claims: identity.claims,
-    });
+    request.identity = runner.and_then(|runner| runner.identity.clone()).map(wire::job_identity_to_proto);
     state.issuer_ca(&operator.id).unwrap_or_default().clone_into(&mut request.issuer_ca_pem);
     if request.lifetime_ms == 0 {
-        let ends_at_ms = runner.map_or(operator.certificate.not_after_ms, |runner| runner.ends_at_ms);
-        request.lifetime_ms = lifetime_ms(operator.created_at_ms, ends_at_ms);
+        let expires_at_ms = match runner {
+            Some(runner) => runner.ends_at_ms,
+            None => operator.certificate.not_after_ms,
+        };
+        request.lifetime_ms = original_lifetime_ms(operator.created_at_ms, expires_at_ms);
     }
-    let former = as_former(state, operator).filter(|_| role == OperatorRole::Viewer);
-    let note = former.map(|former| Command::Monitoring(MonitoringChange::NoteFormerOperator(former)));
-    Ok(std::iter::once(Command::RemoveOperator { id: operator.id.clone() }).chain(note).collect())
+
+    let mut commands = vec![Command::RemoveOperator { id: operator.id.clone() }];
+    if role == OperatorRole::Viewer
+        && let Some(command) = former_access_command(state, operator)
+    {
+        commands.push(command);
+    }
+    Ok(commands)
 }
 
-/// The life that was asked for, or 0 for one without an end. The end was computed a moment before the operator was
-/// added, so the difference is rounded up.
-fn lifetime_ms(created_at_ms: i64, ends_at_ms: i64) -> u64 {
-    if ends_at_ms == i64::MAX {
+/// Returns the lifetime that was requested when the operator was added, or 0 if it never expires. The expiry was
+/// computed a moment before the creation time, so the difference is rounded up to whole minutes.
+fn original_lifetime_ms(created_at_ms: i64, expires_at_ms: i64) -> u64 {
+    if expires_at_ms == i64::MAX {
         return 0;
     }
-    u64::try_from(ends_at_ms.saturating_sub(created_at_ms)).unwrap_or(0).next_multiple_of(MINUTE_MS)
+    u64::try_from(expires_at_ms.saturating_sub(created_at_ms)).unwrap_or(0).next_multiple_of(MINUTE_MS)
 }

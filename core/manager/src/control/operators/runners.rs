@@ -1,4 +1,4 @@
-//! Adds operators with the role runner, and gives the workers that their tokens admit the secrets that they allow.
+//! Adds operators with the role runner, and gives a runner the secrets that its token allows.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -17,11 +17,11 @@ use wardroom_state::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 use wardroom_state::refusal::Refusal;
 use wardroom_state::validate::{self, RUNNER_LIFETIME_MAX_MS};
 
-use super::{new_operator, with_membership};
+use super::{add_operator_commands, new_operator};
 use crate::auth::caller::Identity;
 use crate::auth::member::Member;
 use crate::control::call::{Call, CallResult};
-use crate::control::issuer::{cluster, managers};
+use crate::control::issuer::{manager_addresses, read_cluster};
 use crate::control::nodes::join_tokens;
 use crate::control::services;
 use crate::hooks::JobIssuer;
@@ -30,12 +30,12 @@ use crate::runner::service_name;
 use crate::wire;
 use crate::wire::error::Failure;
 
-/// How long a token is valid if the request has no time, and how long a job with an identity gets secrets: a day.
-const LIFETIME_MS: u64 = 86_400_000;
+/// One day: the default lifetime of a runner's token, and the longest time for which a CI job receives secrets.
+const DEFAULT_LIFETIME_MS: u64 = 86_400_000;
 const CA_BYTES_MAX: usize = 64 * 1024;
 const PROGRAM_CHARACTERS_MAX: usize = 64;
 
-/// Proposes `commands` first, in the same change.
+/// Adds an operator with the role runner, and returns its token. `commands` are proposed first, in the same change.
 pub(super) async fn add(
     call: Call,
     request: v1::AddOperatorRequest,
@@ -46,32 +46,37 @@ pub(super) async fn add(
         return Err(Failure::precondition("not all managers support runners yet; upgrade the older ones first"));
     }
     let is_public = request.identity.as_ref().is_some_and(v1::JobIdentity::is_public);
-    let identity = request.identity.clone().map(identity).transpose()?;
+    let identity = request.identity.clone().map(requested_identity).transpose()?;
     let ca_pem = request.issuer_ca_pem.clone();
     check_issuer_ca(&ca_pem, call.replica.read(State::format))?;
-    let lifetime_ms = if request.lifetime_ms == 0 { LIFETIME_MS } else { request.lifetime_ms };
+    let lifetime_ms = if request.lifetime_ms == 0 { DEFAULT_LIFETIME_MS } else { request.lifetime_ms };
     if lifetime_ms > RUNNER_LIFETIME_MAX_MS && identity.is_none() {
         return Err(Failure::invalid("a runner's token is valid for at most 90 days; choose a shorter duration"));
     }
-    // The addresses of the public issuers are known to be right.
-    if let Some(identity) = identity.as_ref().filter(|_| !is_public) {
-        call.end_rehearsal().await;
-        let checked = call.hooks.check_issuer(JobIssuer { url: &identity.issuer, ca_pem: &ca_pem }).await;
-        checked.map_err(|error| unreadable_keys(&identity.issuer, &error))?;
+
+    // Test the address of the issuer, unless it is that of a well-known public CI system.
+    if !is_public && let Some(identity) = &identity {
+        call.stop_if_rehearsal().await;
+        let result = call.hooks.check_issuer(JobIssuer { url: &identity.issuer, ca_pem: &ca_pem }).await;
+        result.map_err(|error| unreadable_keys_failure(&identity.issuer, &error))?;
     }
-    let token = JoinToken::create(&join_tokens::root_der(&cluster(&call)?)?, &*call.random);
+
+    let token = JoinToken::create(&join_tokens::root_der(&read_cluster(&call)?)?, &*call.random);
     let id = call.new_id();
     let operator = new_operator(&id, &request, OperatorRole::Runner);
-    // A token that is no secret stays valid until its operator is removed.
-    let is_endless = identity.is_some() && request.lifetime_ms == 0;
-    let ends_at_ms = if is_endless { i64::MAX } else { call.now_ms().saturating_add_unsigned(lifetime_ms) };
+    // A token that requires a job identity is useless on its own, so by default it does not expire.
+    let never_expires = identity.is_some() && request.lifetime_ms == 0;
+    let ends_at_ms = if never_expires { i64::MAX } else { call.now_ms().saturating_add_unsigned(lifetime_ms) };
     let runner = Runner { secrets: request.secrets.clone(), ends_at_ms, token_digest: token.digest(), identity };
-    let set_ca = (!ca_pem.is_empty()).then(|| Command::SetIssuerCa { operator: operator.id.clone(), pem: ca_pem });
-    commands.extend(with_membership(Command::AddRunner { operator, runner }, &id, &request));
-    commands.extend(set_ca);
+    let operator_id = operator.id.clone();
+    commands.extend(add_operator_commands(Command::AddRunner { operator, runner }, &id, &request));
+    if !ca_pem.is_empty() {
+        commands.push(Command::SetIssuerCa { operator: operator_id, pem: ca_pem });
+    }
+
     let index = call.propose_all(commands).await?;
     Ok(v1::AddOperatorResponse {
-        managers: managers(&call, &id),
+        managers: manager_addresses(&call, &id),
         id,
         token: Some(v1::Confidential::new(token.text().expose().to_vec())),
         index,
@@ -94,13 +99,14 @@ fn check_issuer_ca(pem: &str, format: u8) -> Result<(), Failure> {
     Ok(())
 }
 
-fn identity(given: v1::JobIdentity) -> Result<JobIdentity, Failure> {
-    let pins_owner = given.pins_owner();
-    let v1::JobIdentity { issuer, audience, claims } = given;
-    let is_short = |text: &String| (1..=256).contains(&text.len());
-    let are_short = claims.len() <= 20 && claims.iter().all(|(name, pattern)| is_short(name) && is_short(pattern));
-    // Without a claim, every job of a public CI system could use the token.
-    if claims.is_empty() || !are_short || !is_short(&issuer) || !is_short(&audience) {
+/// Checks the conditions that a CI job's identity token must meet, and converts them.
+fn requested_identity(identity: v1::JobIdentity) -> Result<JobIdentity, Failure> {
+    let pins_owner = identity.pins_owner();
+    let v1::JobIdentity { issuer, audience, claims } = identity;
+    // At least one claim is required, or else every job of a public CI system could use the token.
+    let has_valid_claims = (1..=20).contains(&claims.len())
+        && claims.iter().all(|(name, pattern)| has_valid_length(name) && has_valid_length(pattern));
+    if !has_valid_claims || !has_valid_length(&issuer) || !has_valid_length(&audience) {
         return Err(Failure::invalid(
             "specify the issuer, the audience, and 1 to 20 job claims, each of at most 256 bytes",
         ));
@@ -114,17 +120,21 @@ fn identity(given: v1::JobIdentity) -> Result<JobIdentity, Failure> {
     Ok(JobIdentity { issuer, audience, claims })
 }
 
-fn unreadable_keys(issuer: &str, error: &std::io::Error) -> Failure {
+fn has_valid_length(text: &str) -> bool {
+    (1..=256).contains(&text.len())
+}
+
+fn unreadable_keys_failure(issuer: &str, error: &std::io::Error) -> Failure {
     Failure::precondition(format!(
         "the managers cannot fetch the signing keys of {issuer}: {error}; check the address, and that the managers can \
          connect to it"
     ))
 }
 
-/// How long the certificate of a new runner may last.
-pub(crate) fn life(runner: &Runner, now_ms: i64) -> Duration {
-    let left_ms = u64::try_from(runner.ends_at_ms.saturating_sub(now_ms)).unwrap_or(0);
-    Duration::from_millis(if runner.identity.is_some() { left_ms.min(LIFETIME_MS) } else { left_ms })
+/// The lifetime of a new runner's certificate: until its token expires, but at most a day for a CI job.
+pub(crate) fn certificate_lifetime(runner: &Runner, now_ms: i64) -> Duration {
+    let remaining_ms = u64::try_from(runner.ends_at_ms.saturating_sub(now_ms)).unwrap_or(0);
+    Duration::from_millis(if runner.identity.is_some() { remaining_ms.min(DEFAULT_LIFETIME_MS) } else { remaining_ms })
 }
 
 /// Checks the identity token of a job that uses the token of this runner.
@@ -134,80 +144,114 @@ pub(crate) async fn check_job(
     identity: &JobIdentity,
     token: &SecretBytes,
 ) -> Result<(), Failure> {
-    let name = &operator.name;
-    let denied = |why: String| Failure::Denied(format!("Permission denied: this job may not use runner {name}: {why}"));
     if token.is_empty() {
-        return Err(denied("it has sent no identity token".to_owned()));
+        return Err(job_denial(operator, "it has sent no identity token"));
     }
     let ca_pem = call.replica.read(|state| state.issuer_ca(&operator.id).unwrap_or_default().to_owned());
     let issuer = JobIssuer { url: &identity.issuer, ca_pem: &ca_pem };
     let claims = call.hooks.job_claims(issuer, &identity.audience, token, call.clock.now_ms()).await;
     let claims = claims.map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => denied(format!("its identity token cannot be accepted: {error}")),
-        _ => unreadable_keys(&identity.issuer, &error),
+        ErrorKind::PermissionDenied => job_denial(operator, &format!("its identity token cannot be accepted: {error}")),
+        _ => unreadable_keys_failure(&identity.issuer, &error),
     })?;
     match identity.missing(&claims) {
-        Some(claim) => Err(denied(format!("its claim {claim} does not match"))),
+        Some(claim) => Err(job_denial(operator, &format!("its claim {claim} does not match"))),
         None => Ok(()),
     }
 }
 
-/// Creates the service that holds a program's secrets, on the calling node only.
+fn job_denial(operator: &Operator, reason: &str) -> Failure {
+    Failure::Denied(format!("Permission denied: this job may not use runner {}: {reason}", operator.name))
+}
+
+/// A runner's request for secrets, after it has been checked.
+enum LendRequest {
+    /// The runner has asked which secrets with a prefix it may get. These are their names.
+    Names(Vec<String>),
+    /// The runner has asked for files. This service delivers them.
+    Service(Box<ServiceSpec>),
+}
+
+/// Gives a runner the secrets for its program, by creating a service that runs only on the calling node. If the request
+/// has a prefix, only lists the names of the secrets that the runner may get.
 pub(crate) async fn lend(mut call: Call, request: v1::LendSecretsRequest) -> CallResult<v1::LendSecretsResponse> {
     let node = NodeId::new(call.caller.identity.node_id().unwrap_or_default());
     let now_ms = call.now_ms();
     let exposes_env = request.exposes_env;
-    // The secrets are found and checked in the same state, so that a name cannot get another meaning in between.
-    let checked = call.replica.read(|state| {
+    // Find and check the secrets in a single read, so that a name cannot refer to another secret in between.
+    let lookup = call.replica.read(|state| {
         let (operator, _) = state.operator_of_runner(&node)?;
-        Some((operator.name.clone(), wanted(state, operator, &node, request, now_ms)))
+        Some((operator.name.clone(), resolve_lend_request(state, operator, &node, request, now_ms)))
     });
-    let (name, wanted) = checked.ok_or_else(|| {
-        call.denied("Permission denied: only runners can borrow secrets; on this machine, use its own worker")
-    })?;
-    // The audit chain then names the runner instead of its node, which is soon removed.
-    call.caller.identity = Identity::Operator(OperatorRole::Runner, name);
-    let (names, spec) = match wanted {
-        Err(Failure::Denied(reason)) => return Err(call.denied(reason)),
-        wanted => wanted?,
+    let Some((runner_name, resolved)) = lookup else {
+        return Err(
+            call.deny("Permission denied: only runners can borrow secrets; on this machine, use its own worker")
+        );
     };
-    let Some(spec) = spec else { return Ok(v1::LendSecretsResponse { names, index: call.replica.index() }) };
+
+    // Let the audit log name the runner instead of its node, which will soon be removed.
+    call.caller.identity = Identity::Operator(OperatorRole::Runner, runner_name);
+    let spec = match resolved {
+        Ok(LendRequest::Service(spec)) => *spec,
+        Ok(LendRequest::Names(names)) => return Ok(v1::LendSecretsResponse { names, index: call.replica.index() }),
+        Err(Failure::Denied(reason)) => return Err(call.deny(reason)),
+        Err(failure) => return Err(failure),
+    };
     if exposes_env {
         services::check_env_allowed(&call)?;
     }
-    let exists = |state: &State| state.find_service(&spec.name).is_ok_and(|service| service.spec == spec);
+
     let create = Command::CreateService { id: ServiceId::new(call.new_id()), spec: spec.clone() };
     let index = match call.propose(create).await {
-        // The runner asks again, because the manager that created the service has stopped before it answered.
-        Err(ProposeError::Refused(Refusal::NameTaken { .. })) if call.replica.read(exists) => call.replica.index(),
-        created => created?.index,
+        // The runner is repeating its request, because the manager that created the service stopped before it answered.
+        Err(ProposeError::Refused(Refusal::NameTaken { .. })) if has_service(&call, &spec) => call.replica.index(),
+        result => result?.index,
     };
-    Ok(v1::LendSecretsResponse { names, index })
+    Ok(v1::LendSecretsResponse { names: Vec::new(), index })
 }
 
-/// The names of the allowed secrets with the requested prefix, or the service that holds the requested files.
-fn wanted(
+/// Whether a service with exactly this spec exists.
+fn has_service(call: &Call, spec: &ServiceSpec) -> bool {
+    call.replica.read(|state| state.find_service(&spec.name).is_ok_and(|service| service.spec == *spec))
+}
+
+/// Checks a request against the patterns of the runner and of its team.
+fn resolve_lend_request(
     state: &State,
     operator: &Operator,
     node: &NodeId,
     request: v1::LendSecretsRequest,
     now_ms: i64,
-) -> Result<(Vec<String>, Option<ServiceSpec>), Failure> {
+) -> Result<LendRequest, Failure> {
     let runner = state.check_runner(operator, now_ms).map_err(|refusal| Failure::Denied(refusal.to_string()))?;
     let member = Member::with_id(state, &operator.id);
-    if let Some(prefix) = request.prefix {
-        let start = prefix.to_lowercase();
-        let names = state.secrets_by_name(&start, "").map(|secret| &secret.name);
-        let allowed = names.filter(|name| name.starts_with(&prefix) && runner.allows(name));
-        let allowed = allowed.filter(|name| member.is_none_or(|member| member.owns(name)));
-        return Ok((allowed.map(ToString::to_string).collect(), None));
+    if let Some(prefix) = &request.prefix {
+        let names = state
+            .secrets_by_name(&prefix.to_lowercase(), "")
+            .map(|secret| &secret.name)
+            .filter(|name| name.starts_with(prefix) && runner.allows(name))
+            .filter(|name| member.is_none_or(|member| member.owns(name)))
+            .map(ToString::to_string)
+            .collect();
+        return Ok(LendRequest::Names(names));
     }
+
     for reference in request.grants.iter().map(wire::granted_reference) {
-        check(state, &operator.name, runner, reference)?;
-        let name = state.find_secret(reference).map_or(reference, |secret| &secret.name);
-        let owned = member.map_or(Ok(()), |member| member.check_secret("get", name));
-        owned.map_err(|denial| Failure::Denied(denial.to_string()))?;
+        check_may_get(state, &operator.name, runner, reference)?;
+        if let Some(member) = member {
+            let name = match state.find_secret(reference) {
+                Ok(secret) => secret.name.as_str(),
+                Err(_) => reference,
+            };
+            member.check_secret("get", name).map_err(|denial| Failure::Denied(denial.to_string()))?;
+        }
     }
+    let spec = wire::service_spec(state, runner_service_spec(node, request), &[])?;
+    Ok(LendRequest::Service(Box::new(spec)))
+}
+
+/// The spec of a service with one task, which holds the requested files on the runner's node.
+fn runner_service_spec(node: &NodeId, request: v1::LendSecretsRequest) -> v1::ServiceSpec {
     let program = request.program.chars().filter(|c| !c.is_control()).take(PROGRAM_CHARACTERS_MAX).collect();
     let mut labels = BTreeMap::from([("wardroom.run".to_owned(), program)]);
     if !request.rendered_files.is_empty() {
@@ -216,7 +260,7 @@ fn wanted(
     if request.restarts {
         labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());
     }
-    let spec = v1::ServiceSpec {
+    v1::ServiceSpec {
         name: service_name(node),
         labels,
         run: Some(v1::RunSpec { executor: v1::Executor::Files.into(), ..Default::default() }),
@@ -226,12 +270,11 @@ fn wanted(
         restart: Some(v1::RestartPolicy { condition: v1::RestartCondition::None.into(), ..Default::default() }),
         one_off: true,
         ..Default::default()
-    };
-    Ok((Vec::new(), Some(wire::service_spec(state, spec, &[])?)))
+    }
 }
 
-/// Checks that the runner may get the secret. The answer does not tell whether another secret exists.
-fn check(state: &State, operator: &str, runner: &Runner, reference: &str) -> Result<(), Failure> {
+/// Checks that the runner may get the secret. The error does not reveal whether a forbidden secret exists.
+fn check_may_get(state: &State, operator: &str, runner: &Runner, reference: &str) -> Result<(), Failure> {
     let is_allowed = match state.find_secret(reference) {
         Ok(secret) => runner.allows(&secret.name),
         Err(_) => runner.allows(reference),

@@ -1,4 +1,4 @@
-//! Says in plans what happens to a secret's database accounts, and to the keys of its retire hook.
+//! Adds to plans what happens to a secret's database accounts, and to the keys that its retire hook revokes.
 
 use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanAction};
@@ -13,60 +13,67 @@ use super::Plan;
 use crate::sources::{database_of, identities, logins, uses};
 use crate::wire;
 
-/// Says when the current value stops working, and names what will keep it working after the rotation.
+/// Adds warnings to a rotation's plan if the current account or key will keep working after the rotation, with the
+/// reasons.
 pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, erase_old: bool) {
-    warn_of_sessions(plan, state, secret);
+    warn_about_old_sessions(plan, state, secret);
     let Some(current) = secret.current else { return };
     let kind = if state.retire_hooks().contains_key(&secret.id) {
         if erase_old {
             let text = "the old value is erased only after its retire hook has run; the hook waits until no program \
                         can still use the value";
-            plan.check(CheckLevel::Warn, text);
+            plan.add_check(CheckLevel::Warn, text);
         }
         Kind::Key
     } else if database_of(state, secret).is_some() {
         if erase_old {
-            warn_of_connections(plan, state, secret);
+            warn_about_open_connections(plan, state, secret);
         }
         Kind::Account
     } else {
         return;
     };
+
     for reason in uses::apart_from_rotations(state, &secret.id, current, kind, state.at_ms()) {
-        let outlasts = match &reason {
+        let outlasts_rotation = match &reason {
             Use::Pin { .. } | Use::PreviousPin { .. } | Use::NodeDown { .. } | Use::SwarmNode { .. } => true,
-            Use::RenderedFile { place } => !is_watched(state, secret, place),
+            Use::RenderedFile { place: location } => !is_watched(state, secret, location),
             _ => false,
         };
-        if outlasts {
+        if outlasts_rotation {
             let text = wire::credentials::described(&reason, &secret.name, current, kind).text;
-            plan.check(CheckLevel::Warn, format!("v{current} keeps working after the rotation, because {text}"));
+            plan.add_check(CheckLevel::Warn, format!("v{current} keeps working after the rotation, because {text}"));
         }
     }
 }
 
-/// Once an account is issued again, its old sessions cannot be told from those of the programs.
-fn warn_of_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
-    let mut old = state.old_credentials(&secret.id).map(|(_, credential)| credential);
-    if let Some(account) = old.rfind(|credential| credential.stage == Stage::Disabled && credential.uses.is_empty()) {
+/// Warns if the rotation may reuse a disabled account whose old sessions are still open. Once the account is in use
+/// again, its old sessions cannot be distinguished from the new ones.
+fn warn_about_old_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
+    let mut old_credentials = state.old_credentials(&secret.id).map(|(_, credential)| credential);
+    let reusable =
+        old_credentials.rfind(|credential| credential.stage == Stage::Disabled && credential.uses.is_empty());
+    if let Some(account) = reusable {
         let problem = format!(
             "may use the account {}, whose old sessions may still be open; wardroom can then end them only \
              after the next rotation",
             account.identity.issued_accounts().join(" or ")
         );
-        plan.check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string());
+        plan.add_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string());
     }
 }
 
-/// Whether `render --watch` will write the files again.
-fn is_watched(state: &State, secret: &Secret, place: &str) -> bool {
+/// Whether a running `render --watch` will write the rendered files at this location again.
+fn is_watched(state: &State, secret: &Secret, location: &str) -> bool {
     state.file_records_of_secret(&secret.id).any(|(key, _)| {
-        let exists = state.unconfirmed_copy(key).is_some_and(|copy| copy.place() == place);
-        exists && state.tasks().get(&key.task).is_some_and(Task::is_live)
+        let is_at_location = state.unconfirmed_copy(key).is_some_and(|copy| copy.place() == location);
+        is_at_location && state.tasks().get(&key.task).is_some_and(Task::is_live)
     })
 }
 
-fn warn_of_connections(plan: &mut Plan, state: &State, secret: &Secret) {
+/// Warns about each service that may take the new value without a restart. Its open database connections may still use
+/// the old account, so that account stays enabled.
+fn warn_about_open_connections(plan: &mut Plan, state: &State, secret: &Secret) {
     for spec in state.services_with(&secret.id).map(|service| &service.spec) {
         let mut grants = spec.grants.iter().filter(|grant| grant.secret == secret.id && grant.pinned.is_none());
         let is_replaceable = !spec.one_off && !spec.run.executor.is_swarm() && spec.run.executor != Executor::Files;
@@ -76,50 +83,61 @@ fn warn_of_connections(plan: &mut Plan, state: &State, secret: &Secret) {
                 "if {name} reads the new value without a restart, the old account stays enabled until you run \
                  `wardroom service update --force {name}`"
             );
-            plan.check(CheckLevel::Warn, text);
+            plan.add_check(CheckLevel::Warn, text);
         }
     }
 }
 
-/// `version` is `None` for the whole secret.
+/// Adds to a revocation's plan the steps that disable database accounts and revoke keys at their provider. `version` is
+/// `None` if the whole secret is revoked.
 pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret, version: Option<u32>) {
-    let is_meant = |number: u32| version.is_none_or(|meant| meant == number);
-    let open = || state.credentials_of(&secret.id).filter(|(key, it)| it.is_open() && is_meant(key.version));
-    let later = if state.outside_held_since_ms().is_some() {
+    let affected: Vec<_> = state
+        .credentials_of(&secret.id)
+        .filter(|(key, credential)| credential.is_open() && version.is_none_or(|number| number == key.version))
+        .collect();
+    let restore_condition = if state.outside_held_since_ms().is_some() {
         ", once an administrator confirms that the old cluster is shut down"
     } else {
         ""
     };
+
     match (database_of(state, secret), logins(secret)) {
         (Some(from), _) if version.is_none() => {
-            plan.step(
-                PlanAction::Cut,
-                from,
-                format!("both database accounts are disabled and their sessions ended{later}"),
-            );
+            let detail = format!("both database accounts are disabled and their sessions ended{restore_condition}");
+            plan.add_step(PlanAction::Cut, from, detail);
         }
-        (None, Some(from)) => plan.step(PlanAction::Keep, from, "a certificate stays valid until it expires"),
+        // The source issues certificates, which cannot be withdrawn.
+        (None, Some(from)) => plan.add_step(PlanAction::Keep, from, "a certificate stays valid until it expires"),
         _ => {
-            for (_, credential) in open().filter(|(key, _)| key.kind == Kind::Account) {
+            for (_, credential) in affected.iter().filter(|(key, _)| key.kind == Kind::Account) {
                 let subject = format!("account {}", credential.identity.accounts().join(" and "));
-                plan.step(PlanAction::Cut, subject, format!("is disabled and its sessions are ended{later}"));
+                plan.add_step(
+                    PlanAction::Cut,
+                    subject,
+                    format!("is disabled and its sessions are ended{restore_condition}"),
+                );
             }
         }
     }
+
     let Some(hook) = state.retire_hooks().get(&secret.id) else { return };
     if !identities::has_records(state) {
         let text = format!(
             "hook {} does not run until every manager is upgraded: revoke the key at the provider yourself",
             hook.name
         );
-        return plan.check(CheckLevel::Warn, text);
+        plan.add_check(CheckLevel::Warn, text);
+        return;
     }
-    for (key, _) in open().filter(|(key, _)| key.kind == Kind::Key) {
-        let detail = format!("revokes v{} at its provider, even if programs still use it{later}", key.version);
-        plan.step(PlanAction::Cut, format!("hook {}", hook.name), detail);
+    for (key, _) in affected.iter().filter(|(key, _)| key.kind == Kind::Key) {
+        let detail =
+            format!("revokes v{} at its provider, even if programs still use it{restore_condition}", key.version);
+        plan.add_step(PlanAction::Cut, format!("hook {}", hook.name), detail);
     }
 }
 
+/// Adds a step for each credential that is written off, and warns if writing off `copies` lets the leader withdraw a
+/// credential.
 pub(super) fn add_to_write_off(
     plan: &mut Plan,
     state: &State,
@@ -129,15 +147,20 @@ pub(super) fn add_to_write_off(
     for key in credentials {
         let Some(credential) = state.credential(key) else { continue };
         let problem = wardroom_view::credentials::summary(&wire::credentials::credential(state, key, credential));
-        plan.step(PlanAction::WriteOff, format!("{} v{}", credential.secret_name, key.version), problem);
+        plan.add_step(PlanAction::WriteOff, format!("{} v{}", credential.secret_name, key.version), problem);
     }
     if !credentials.is_empty() {
-        plan.check(CheckLevel::Warn, "the leader stops retrying: withdraw these credentials yourself");
+        plan.add_check(CheckLevel::Warn, "the leader stops retrying: withdraw these credentials yourself");
     }
-    let is_waited_for = |copy: &FileRecordKey| {
-        state.old_credentials(&copy.secret).any(|(key, it)| key.version == copy.version && it.works())
-    };
-    if copies.iter().any(is_waited_for) {
-        plan.check(CheckLevel::Warn, "the old credential is then withdrawn, even if a program still uses such a copy");
+    if copies.iter().any(|copy| has_working_old_credential(state, copy)) {
+        plan.add_check(
+            CheckLevel::Warn,
+            "the old credential is then withdrawn, even if a program still uses such a copy",
+        );
     }
+}
+
+/// Whether the value in this copy is an old account or key that has not been withdrawn yet.
+fn has_working_old_credential(state: &State, copy: &FileRecordKey) -> bool {
+    state.old_credentials(&copy.secret).any(|(key, credential)| key.version == copy.version && credential.works())
 }

@@ -45,7 +45,7 @@ fn report_keys(cluster: &mut TestCluster, name: &str, kek_epoch: u32, locks: boo
 
 fn update(cluster: &TestCluster, on: bool, unreachable: &[&str]) -> Wire {
     let request = v1::UpdateClusterRequest { autolock: Some(on), ..Default::default() };
-    cluster_update(&cluster.state, &request, &health(unreachable)).unwrap().0
+    cluster_update(&cluster.state, &request, &health(unreachable)).unwrap().proto
 }
 
 fn steps(plan: &Wire) -> Vec<(PlanAction, &str)> {
@@ -77,7 +77,7 @@ fn a_rotation_lists_managers_that_are_down_and_the_keys_they_need() {
     assert_eq!(blocked.check_runnable().unwrap_err().to_string(), "cannot rotate because autolock is not turned on");
     lock(&mut cluster, 2);
     report_keys(&mut cluster, "m3", 2, true);
-    let plan = unlock_key_rotation(&cluster.state, &health(&["m3"])).unwrap().0;
+    let plan = unlock_key_rotation(&cluster.state, &health(&["m3"])).unwrap().proto;
     let wanted = [
         (PlanAction::Create, "unlock key"),
         (PlanAction::Swap, "2 managers"),
@@ -115,7 +115,7 @@ fn a_shred_also_destroys_old_records_but_no_backups() {
     cluster.secret("db");
     let shred = |cluster: &TestCluster, unreachable: &[&str]| {
         let secret = &cluster.state.secrets()[&SecretId::new("db")];
-        revocation(&cluster.state, secret, None, true, &health(unreachable)).unwrap().0
+        revocation(&cluster.state, secret, None, true, &health(unreachable)).unwrap().proto
     };
     let plan = shred(&cluster, &["m2"]);
     let wanted = [
@@ -134,7 +134,7 @@ fn a_shred_also_destroys_old_records_but_no_backups() {
 #[test]
 fn a_plan_is_bound_to_the_keys_and_the_managers() {
     let mut cluster = TestCluster::with_managers(2);
-    let basis = |cluster: &TestCluster| dek_rotation(&cluster.state, &health(&[])).unwrap().0.basis;
+    let basis = |cluster: &TestCluster| dek_rotation(&cluster.state, &health(&[])).unwrap().proto.basis;
     let first = basis(&cluster);
     assert_eq!(basis(&cluster), first);
     cluster.secret("unrelated");
@@ -151,7 +151,7 @@ fn a_plan_is_bound_to_the_keys_and_the_managers() {
 fn only_changed_settings_are_listed() {
     let cluster = TestCluster::with_managers(1);
     let request = v1::UpdateClusterRequest { heartbeat_ms: Some(2_000), task_history: Some(5), ..Default::default() };
-    let plan = cluster_update(&cluster.state, &request, &health(&[])).unwrap().0;
+    let plan = cluster_update(&cluster.state, &request, &health(&[])).unwrap().proto;
     assert_eq!(steps(&plan), [(PlanAction::Swap, "heartbeat")]);
     assert_eq!(plan.steps[0].detail, "5000 ms -> 2000 ms");
 }

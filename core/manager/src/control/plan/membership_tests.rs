@@ -37,11 +37,11 @@ fn node<'a>(cluster: &'a TestCluster, name: &str) -> &'a Node {
 }
 
 fn update(cluster: &TestCluster, name: &str, change: &NodeChange) -> Wire {
-    node_update(&cluster.state, node(cluster, name), change, None, &health()).0
+    node_update(&cluster.state, node(cluster, name), change, None, &health()).proto
 }
 
 fn removal(cluster: &TestCluster, name: &str, force: bool) -> Wire {
-    node_removal(&cluster.state, node(cluster, name), force, &health()).0
+    node_removal(&cluster.state, node(cluster, name), force, &health()).proto
 }
 
 fn steps(plan: &Wire) -> Vec<(PlanAction, &str)> {
@@ -125,7 +125,7 @@ fn a_demotion_is_refused_with_docker_s_text() {
     assert!(called_off.runnable && called_off.steps[0].detail.contains("cancelled"));
     cluster.apply(Command::SetRole { node: node_id("w1"), role: Role::Manager, certificate: None });
     let risk = QuorumRisk { left: 1, of: 2 };
-    let demoted = node_update(&cluster.state, node(&cluster, "m1"), &role(Role::Worker), Some(&risk), &health()).0;
+    let demoted = node_update(&cluster.state, node(&cluster, "m1"), &role(Role::Worker), Some(&risk), &health()).proto;
     assert_eq!(
         texts(&demoted, CheckLevel::Blocked),
         "can't remove member from the raft: this would result in a loss of quorum"
@@ -175,14 +175,14 @@ fn a_plan_for_a_node_is_bound_to_the_node_and_the_request() {
 fn a_root_rotation_lists_nodes_that_renew_and_nodes_that_keep_the_old_root() {
     let mut cluster = cluster();
     cluster.node_state("w2", NodeState::Down);
-    let plan = root_rotation(&cluster.state, 0, &health()).unwrap().0;
+    let plan = root_rotation(&cluster.state, 0, &health()).unwrap().proto;
     assert!(plan.runnable);
     assert_eq!(plan.arrives, ["host-m1", "host-w1"]);
     assert_eq!(plan.stays, ["host-w2"]);
     assert!(steps(&plan).contains(&(PlanAction::Keep, "node host-w2")));
     assert!(texts(&plan, CheckLevel::Warn).contains("1 node is unreachable"));
     cluster.node_state("w2", NodeState::Ready);
-    let all = root_rotation(&cluster.state, 0, &health()).unwrap().0;
+    let all = root_rotation(&cluster.state, 0, &health()).unwrap().proto;
     assert!(all.stays.is_empty() && texts(&all, CheckLevel::Ok).contains("all nodes are reachable"));
     assert!(root_rotation(&wardroom_state::State::default(), 0, &health()).is_err());
 }

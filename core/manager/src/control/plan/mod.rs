@@ -32,180 +32,202 @@ pub(crate) use secrets::{RetentionRule, pruning, repeats_revocation, revocation,
 pub(crate) use services::{grants, update};
 pub(crate) use unconfirmed_copies::{WriteOff, write_off};
 
+/// What a change will do, and whether it can run.
 #[derive(Debug)]
-pub(crate) struct Plan(pub(crate) v1::Plan);
+pub(crate) struct Plan {
+    pub(crate) proto: v1::Plan,
+}
 
 impl Plan {
-    /// A plan without steps. It is made from `state` and has the checks of the cluster's health.
+    /// Starts a plan for `state`. It has no steps yet, only the checks for a quorum and a leader.
     fn new(state: &State, health: &Health) -> Self {
-        Self(v1::Plan { index: state.index(), checks: health.checks(state), ..v1::Plan::default() })
+        Self { proto: v1::Plan { index: state.index(), checks: health.checks(state), ..v1::Plan::default() } }
     }
 
-    fn step(&mut self, action: v1::PlanAction, subject: impl Into<String>, detail: impl Into<String>) {
-        self.0.steps.push(step(action, subject, detail));
+    fn add_step(&mut self, action: v1::PlanAction, subject: impl Into<String>, detail: impl Into<String>) {
+        self.proto.steps.push(v1::PlanStep { action: action.into(), subject: subject.into(), detail: detail.into() });
     }
 
-    fn check(&mut self, level: v1::CheckLevel, text: impl Into<String>) {
-        self.0.checks.push(check(level, text));
+    pub(super) fn add_check(&mut self, level: v1::CheckLevel, text: impl Into<String>) {
+        self.proto.checks.push(new_check(level, text));
     }
 
-    /// Completes the plan with a hash of everything that it was made from. FNV-1a is equal on every manager and in
-    /// every build. It detects changes, but does not protect against forgery.
-    fn on_basis(mut self, subject: &str, parts: impl IntoIterator<Item = String>) -> Self {
-        self.0.runnable = self.check_runnable().is_ok();
-        let texts = std::iter::once(subject.to_owned()).chain(parts);
-        // The end mark distinguishes "ab", "c" from "a", "bc".
-        let bytes = texts.flat_map(|text| text.into_bytes().into_iter().chain([0xff]));
-        let hash = bytes
-            .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-        self.0.basis = format!("{hash:016x}");
+    /// Decides whether the plan can run, and computes its basis: a hash of `subject`, which names the change, and of
+    /// `inputs`, which identify the state that the plan depends on.
+    ///
+    /// The hash is FNV-1a, which is the same on every manager and in every build. It detects changes, but does not
+    /// protect against forgery.
+    fn finish(mut self, subject: &str, inputs: impl IntoIterator<Item = String>) -> Self {
+        self.proto.runnable = self.check_runnable().is_ok();
+        let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+        for text in std::iter::once(subject.to_owned()).chain(inputs) {
+            // The terminator 0xff distinguishes "ab", "c" from "a", "bc".
+            for byte in text.bytes().chain([0xff]) {
+                hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+            }
+        }
+        self.proto.basis = format!("{hash:016x}");
         self
     }
 
-    /// Adds checks to a complete plan.
-    pub(crate) fn add_checks(&mut self, checks: impl IntoIterator<Item = v1::PlanCheck>) {
-        self.0.checks.extend(checks);
-        self.0.runnable = self.check_runnable().is_ok();
+    /// Adds checks to a finished plan, and decides again whether it can run.
+    pub(crate) fn amend_checks(&mut self, checks: Vec<v1::PlanCheck>) {
+        self.proto.checks.extend(checks);
+        self.proto.runnable = self.check_runnable().is_ok();
     }
 
     /// Fails with the first blocking check, if there is one.
     pub(crate) fn check_runnable(&self) -> Result<(), Failure> {
-        let blocked = self.0.checks.iter().find(|check| check.level() == v1::CheckLevel::Blocked);
-        blocked.map_or(Ok(()), |check| Err(Failure::precondition(&check.text)))
+        match self.proto.checks.iter().find(|check| check.level() == v1::CheckLevel::Blocked) {
+            Some(blocking_check) => Err(Failure::precondition(&blocking_check.text)),
+            None => Ok(()),
+        }
     }
 }
 
-fn step(action: v1::PlanAction, subject: impl Into<String>, detail: impl Into<String>) -> v1::PlanStep {
-    v1::PlanStep { action: action.into(), subject: subject.into(), detail: detail.into() }
-}
-
-fn check(level: v1::CheckLevel, text: impl Into<String>) -> v1::PlanCheck {
+pub(super) fn new_check(level: v1::CheckLevel, text: impl Into<String>) -> v1::PlanCheck {
     v1::PlanCheck { level: level.into(), text: text.into() }
 }
 
-/// The managers' state, as this manager knows it when the plan is made.
+/// Which manager leads and which ones are unreachable, as far as this manager knows when it makes a plan.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Health {
+    /// The leader's hostname.
     pub(crate) leader: String,
+    /// The node ids of the unreachable managers.
     pub(crate) unreachable: Vec<String>,
-    /// Whether a quorum has confirmed the leader recently. Then enough managers answer, even if some have not sent a
-    /// status yet.
+    /// Whether a quorum has confirmed the leader recently. If so, enough managers are reachable, even if some of them
+    /// have not sent a status yet.
     pub(crate) confirmed: bool,
 }
 
 impl Health {
-    /// Fails if an election has begun since the call arrived, with the error that tells a script to try again.
-    pub(crate) fn of(context: &Context) -> Result<Self, Failure> {
+    /// Fails with [`Failure::NoLeader`], which tells a script to try again, if an election has begun since the call
+    /// arrived.
+    pub(crate) fn current(context: &Context) -> Result<Self, Failure> {
         let (leader, confirmed) = {
             let leadership = context.leadership.borrow();
             (leadership.leader.clone(), leadership.mine || context.proposer.is_routed())
         };
-        let peer = leader.ok_or(Failure::NoLeader)?;
-        let id = NodeId::new(peer.node_id.as_str());
-        let named = context.replica.read(|state| state.nodes().get(&id).map(|node| node.hostname.clone()));
-        let leader = named.unwrap_or(peer.node_id);
-        let table = context.managers.subscribe();
-        let lost = |(node, entry): (&str, &StatusEntry)| matches!(entry, StatusEntry::Lost(_)).then(|| node.to_owned());
-        let unreachable = table.borrow().since(0).filter_map(lost).collect();
+        let leader_id = NodeId::new(leader.ok_or(Failure::NoLeader)?.node_id);
+        let leader = context.replica.read(|state| hostname_or_id(state, &leader_id));
+
+        let statuses = context.managers.subscribe();
+        let unreachable = statuses
+            .borrow()
+            .since(0)
+            .filter(|(_, entry)| matches!(entry, StatusEntry::Lost(_)))
+            .map(|(node_id, _)| node_id.to_owned())
+            .collect();
         Ok(Self { leader, unreachable, confirmed })
     }
 
-    /// Fails like every other call without a quorum, so that a script knows to try again.
+    /// Without a quorum, fails with the same kind of error as every other call, so that a script knows to try again.
     pub(crate) fn check_quorum(&self, state: &State) -> Result<(), Failure> {
-        let quorum = self.quorum(state);
+        let quorum = self.describe_quorum(state);
         if quorum.level() == v1::CheckLevel::Blocked { Err(Failure::Unavailable(quorum.text)) } else { Ok(()) }
     }
 
     /// The plan's checks for a quorum and a leader.
     fn checks(&self, state: &State) -> Vec<v1::PlanCheck> {
-        vec![self.quorum(state), check(v1::CheckLevel::Ok, format!("{} is the leader", self.leader))]
+        vec![self.describe_quorum(state), new_check(v1::CheckLevel::Ok, format!("{} is the leader", self.leader))]
     }
 
-    fn quorum(&self, state: &State) -> v1::PlanCheck {
+    /// Says how many managers are reachable. The check blocks the plan if they are too few for a quorum.
+    fn describe_quorum(&self, state: &State) -> v1::PlanCheck {
         let managers = state.nodes().values().filter(|node| node.role == Role::Manager);
-        let (unreachable, answering): (Vec<_>, Vec<_>) =
+        let (unreachable, reachable): (Vec<_>, Vec<_>) =
             managers.partition(|node| self.unreachable.contains(&node.id.to_string()));
-        let all = unreachable.len() + answering.len();
-        let quorum = all / 2 + 1;
-        let text = format!("{} of {} reachable, {quorum} needed", answering.len(), counted(all, "manager"));
-        let names = || unreachable.iter().map(|node| node.hostname.as_str()).collect::<Vec<_>>().join(", ");
-        match answering.len() {
-            reached if reached < quorum && self.confirmed => {
-                let text = format!("quorum: confirmed; no status yet from {}", names());
-                check(v1::CheckLevel::Warn, text)
-            }
-            reached if reached < quorum => {
-                check(v1::CheckLevel::Blocked, format!("no quorum: {text}; start {}", names()))
-            }
-            _ if unreachable.is_empty() => check(v1::CheckLevel::Ok, format!("quorum: {text}")),
-            _ => check(v1::CheckLevel::Warn, format!("quorum: {text}; unreachable: {}", names())),
+        let total = unreachable.len() + reachable.len();
+        let quorum = total / 2 + 1;
+        let counts = format!("{} of {} reachable, {quorum} needed", reachable.len(), counted(total, "manager"));
+        let names = unreachable.iter().map(|node| node.hostname.as_str()).collect::<Vec<_>>().join(", ");
+
+        if reachable.len() < quorum && self.confirmed {
+            new_check(v1::CheckLevel::Warn, format!("quorum: confirmed; no status yet from {names}"))
+        } else if reachable.len() < quorum {
+            new_check(v1::CheckLevel::Blocked, format!("no quorum: {counts}; start {names}"))
+        } else if unreachable.is_empty() {
+            new_check(v1::CheckLevel::Ok, format!("quorum: {counts}"))
+        } else {
+            new_check(v1::CheckLevel::Warn, format!("quorum: {counts}; unreachable: {names}"))
         }
     }
 }
 
-/// What a change to a secret depends on: the secret, the services that use it, and the nodes of their tasks.
-fn parts_of_secret(state: &State, secret: &Secret) -> Vec<String> {
-    let services = state.services_with(&secret.id).flat_map(|service| parts_of_service(state, service));
-    [secret.id.to_string(), secret.version_index.to_string()].into_iter().chain(services).collect()
+/// The inputs of a plan for a secret: the secret, the services that use it, and their tasks and nodes.
+fn secret_inputs(state: &State, secret: &Secret) -> Vec<String> {
+    let mut inputs = vec![secret.id.to_string(), secret.version_index.to_string()];
+    for service in state.services_with(&secret.id) {
+        inputs.extend(service_inputs(state, service));
+    }
+    inputs
 }
 
-/// A service, and the nodes of its tasks.
-fn parts_of_service(state: &State, service: &Service) -> Vec<String> {
-    let live = state.tasks_of(&service.id).filter(|task| task.is_live());
-    let node = |task: &Task| task.node.as_ref().map(ToString::to_string).unwrap_or_default();
-    let tasks = live.flat_map(|task| [task.id.to_string(), node(task)]);
-    [service.id.to_string(), service.version_index.to_string()].into_iter().chain(tasks).collect()
+/// The inputs of a plan for a service: the service, its live tasks, and their nodes.
+fn service_inputs(state: &State, service: &Service) -> Vec<String> {
+    let mut inputs = vec![service.id.to_string(), service.version_index.to_string()];
+    for task in state.tasks_of(&service.id).filter(|task| task.is_live()) {
+        inputs.push(task.id.to_string());
+        inputs.push(task.node.as_ref().map(ToString::to_string).unwrap_or_default());
+    }
+    inputs
 }
 
-/// A node, its tasks, and the other managers.
-fn parts_of_node(state: &State, node: &Node) -> Vec<String> {
-    let tasks = state.tasks_on(&node.id).filter(|task| task.is_live()).map(|task| task.id.to_string());
-    let own = [node.id.to_string(), node.version_index.to_string()];
-    own.into_iter().chain(tasks).chain(manager_ids(state)).collect()
+/// The inputs of a plan for a node: the node, its live tasks, and the managers.
+fn node_inputs(state: &State, node: &Node) -> Vec<String> {
+    let mut inputs = vec![node.id.to_string(), node.version_index.to_string()];
+    inputs.extend(state.tasks_on(&node.id).filter(|task| task.is_live()).map(|task| task.id.to_string()));
+    inputs.extend(manager_ids(state));
+    inputs
 }
 
-/// What a change to the managers' keys depends on: the cluster, its managers, and the key changes ordered so far.
-fn parts_of_keys(state: &State) -> Vec<String> {
-    let cluster = state.cluster().map_or(0, |cluster| cluster.version_index);
-    let epoch = state.keys().unlock_epoch();
-    let order = state.keys().last_order;
-    [cluster.to_string(), epoch.to_string(), order.to_string()].into_iter().chain(manager_ids(state)).collect()
+/// The inputs of a plan for the managers' keys: the cluster, its newest unlock key and DEK rotation, and its managers.
+fn key_inputs(state: &State) -> Vec<String> {
+    let cluster_version = state.cluster().map(|cluster| cluster.version_index).unwrap_or_default();
+    let keys = state.keys();
+    let mut inputs = vec![cluster_version.to_string(), keys.unlock_epoch().to_string(), keys.last_order.to_string()];
+    inputs.extend(manager_ids(state));
+    inputs
 }
 
 fn manager_ids(state: &State) -> impl Iterator<Item = String> {
     state.managers().map(|manager| manager.id.to_string())
 }
 
-/// The hostnames of the workers that have files of a secret's versions.
+/// The hostnames of the workers that have files with certain versions of a secret.
 struct Holders {
     connected: Vec<String>,
     unreachable: Vec<String>,
 }
 
 impl Holders {
-    fn of(state: &State, secret: &SecretId, versions: impl Fn(u32) -> bool) -> Self {
-        let held = state
+    fn find(state: &State, secret: &SecretId, includes_version: impl Fn(u32) -> bool) -> Self {
+        let nodes: BTreeSet<NodeId> = state
             .file_records_of_secret(secret)
-            .filter(|(key, file_record)| file_record.is_live() && versions(key.version));
-        let nodes: BTreeSet<NodeId> = held.map(|(key, _)| key.node.clone()).collect();
-        let is_ready = |id: &NodeId| state.nodes().get(id).is_some_and(|node| node.state == NodeState::Ready);
-        let (connected, unreachable) = nodes.into_iter().partition(is_ready);
+            .filter(|(key, record)| record.is_live() && includes_version(key.version))
+            .map(|(key, _)| key.node.clone())
+            .collect();
+        let (connected, unreachable) =
+            nodes.into_iter().partition(|id| state.nodes().get(id).is_some_and(|node| node.state == NodeState::Ready));
         Self { connected: hostnames(state, &connected), unreachable: hostnames(state, &unreachable) }
     }
 
-    fn check(&self) -> v1::PlanCheck {
+    /// Adds a check that says whether all of these workers can erase the value at once.
+    fn add_reachability_check(&self, plan: &mut Plan) {
         if self.unreachable.is_empty() {
-            return check(v1::CheckLevel::Ok, "all workers that hold the value are connected");
+            plan.add_check(v1::CheckLevel::Ok, "all workers that hold the value are connected");
+            return;
         }
         let names = self.unreachable.join(", ");
         let text =
             format!("some workers that hold the value are unreachable, and erase it only when they reconnect: {names}");
-        check(v1::CheckLevel::Warn, text)
+        plan.add_check(v1::CheckLevel::Warn, text);
     }
 }
 
-/// Live tasks of a service that have a node.
-fn tasks<'a>(state: &'a State, service: &Service) -> Vec<&'a Task> {
+/// The live tasks of a service that are assigned to a node.
+fn live_tasks<'a>(state: &'a State, service: &Service) -> Vec<&'a Task> {
     state.tasks_of(&service.id).filter(|task| task.is_placed_and_live()).collect()
 }
 
@@ -213,9 +235,26 @@ fn nodes_of(tasks: &[&Task]) -> BTreeSet<NodeId> {
     tasks.iter().filter_map(|task| task.node.clone()).collect()
 }
 
+/// Returns a node's hostname, or its id if the state has no such node.
+pub(super) fn hostname_or_id(state: &State, id: &NodeId) -> String {
+    match state.nodes().get(id) {
+        Some(node) => node.hostname.clone(),
+        None => id.to_string(),
+    }
+}
+
+/// Joins the first few names with commas, and counts the others, as in `a, b and 3 more`.
+fn abbreviate_list(names: &[String]) -> String {
+    const NAMES_MAX: usize = 8;
+    if names.len() <= NAMES_MAX {
+        return names.join(", ");
+    }
+    format!("{} and {} more", names[..NAMES_MAX].join(", "), names.len() - NAMES_MAX)
+}
+
+/// The hostnames of the nodes, sorted.
 fn hostnames(state: &State, nodes: &BTreeSet<NodeId>) -> Vec<String> {
-    let name = |id: &NodeId| state.nodes().get(id).map_or_else(|| id.to_string(), |node| node.hostname.clone());
-    let mut names: Vec<_> = nodes.iter().map(name).collect();
+    let mut names: Vec<_> = nodes.iter().map(|id| hostname_or_id(state, id)).collect();
     names.sort();
     names
 }

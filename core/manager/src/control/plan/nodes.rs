@@ -11,14 +11,14 @@ use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
 
 use crate::control::nodes::NodeChange;
-use crate::control::plan::{Health, Plan, check, counted, parts_of_node, step};
+use crate::control::plan::{Health, Plan, counted, new_check, node_inputs};
 use crate::membership::QuorumRisk;
 use crate::placement::satisfies;
 
 /// The same text as in Docker.
 const QUORUM_LOSS: &str = "can't remove member from the raft: this would result in a loss of quorum";
 
-/// `risk` describes the quorum without that node, if removing it could lose the quorum.
+/// Plans a change of a node's labels, availability and role. `risk` is set if demoting the node would lose the quorum.
 pub(crate) fn node_update(
     state: &State,
     node: &Node,
@@ -28,221 +28,227 @@ pub(crate) fn node_update(
 ) -> Plan {
     let mut plan = Plan::new(state, health);
     if let Some(labels) = &change.labels {
-        plan.step(PlanAction::Swap, of(node), relabelled(&node.labels, labels));
+        plan.add_step(PlanAction::Swap, node_subject(node), describe_label_changes(&node.labels, labels));
     }
-    let relabelled = Node { labels: change.labels.clone().unwrap_or_else(|| node.labels.clone()), ..node.clone() };
-    let drained = change.availability == Some(Availability::Drain);
-    let leaving = leaving(state, node, |service| drained || !takes(state, service, &relabelled));
+    let updated_node = Node { labels: change.labels.clone().unwrap_or_else(|| node.labels.clone()), ..node.clone() };
+    let is_drained = change.availability == Some(Availability::Drain);
+    let evictions =
+        find_evictions(state, node, |service| is_drained || !satisfies(state, &updated_node, &service.spec));
     match change.availability {
-        Some(Availability::Active) => plan.step(PlanAction::Keep, of(node), "accepts new tasks again"),
+        Some(Availability::Active) => plan.add_step(PlanAction::Keep, node_subject(node), "accepts new tasks again"),
         Some(Availability::Pause) => {
-            plan.step(PlanAction::Keep, of(node), "keeps its tasks and accepts no new ones");
+            plan.add_step(PlanAction::Keep, node_subject(node), "keeps its tasks and accepts no new ones");
         }
         Some(Availability::Drain) => {
-            plan.step(PlanAction::Cut, of(node), "its tasks move to other nodes, and it accepts no new ones");
+            plan.add_step(
+                PlanAction::Cut,
+                node_subject(node),
+                "its tasks move to other nodes, and it accepts no new ones",
+            );
         }
         None => {}
     }
-    plan.0.steps.extend(moves(state, node, &leaving));
-    plan.0.checks.extend(leaving.iter().filter_map(|(service, _)| check_other_nodes(state, node, service)));
+    add_eviction_steps(&mut plan, state, node, &evictions);
+    warn_about_stranded_services(&mut plan, state, node, &evictions);
     match change.role {
-        Some(Role::Manager) => promotion(state, node, &mut plan),
-        Some(Role::Worker) => demotion(state, node, risk, &mut plan),
+        Some(Role::Manager) => add_promotion(&mut plan, state, node),
+        Some(Role::Worker) => add_demotion(&mut plan, state, node, risk),
         None => {}
     }
-    if plan.0.steps.is_empty() {
-        plan.step(PlanAction::Keep, of(node), "nothing changes");
+    if plan.proto.steps.is_empty() {
+        plan.add_step(PlanAction::Keep, node_subject(node), "nothing changes");
     }
-    let loses_files = leaving.iter().any(|(_, tasks)| tasks.iter().any(|task| !task.files.is_empty()));
-    plan.0.leaves = if loses_files { vec![node.hostname.clone()] } else { Vec::new() };
-    plan.on_basis(&format!("update {change:?}"), parts_of_node(state, node))
+
+    let loses_files = evictions.iter().flat_map(|eviction| &eviction.tasks).any(|task| !task.files.is_empty());
+    if loses_files {
+        plan.proto.leaves = vec![node.hostname.clone()];
+    }
+    plan.finish(&format!("update {change:?}"), node_inputs(state, node))
 }
 
+/// Plans the removal of a node. A manager cannot be removed, and a node that is not down only with `force`.
 pub(crate) fn node_removal(state: &State, node: &Node, force: bool, health: &Health) -> Plan {
-    let up = node.state != NodeState::Down;
-    let leaving = leaving(state, node, |_| true);
+    let is_up = node.state != NodeState::Down;
+    let evictions = find_evictions(state, node, |_| true);
     let mut plan = Plan::new(state, health);
     let detail = "its certificate is no longer accepted, its connections are closed, and its id is never reused";
-    plan.step(PlanAction::Destroy, of(node), detail);
-    plan.0.steps.extend(moves(state, node, &leaving));
+    plan.add_step(PlanAction::Destroy, node_subject(node), detail);
+    add_eviction_steps(&mut plan, state, node, &evictions);
+
     if node.is_in_raft() {
         let refusal = Refusal::NodeIsManager { node: node.hostname.clone() };
-        plan.check(CheckLevel::Blocked, refusal.to_string());
-    } else if up && !force {
+        plan.add_check(CheckLevel::Blocked, refusal.to_string());
+    } else if is_up && !force {
         let refusal = Refusal::NodeNotDown { node: node.hostname.clone() };
-        plan.check(CheckLevel::Blocked, refusal.to_string());
-    } else if up {
-        plan.check(CheckLevel::Warn, format!("{} is not down, so it is removed while it is running", node.hostname));
-    }
-    let held = state.file_records_on(&node.id).filter(|(_, file_record)| file_record.is_live()).count();
-    if held > 0 {
-        let files = counted(held, "file");
-        plan.check(
+        plan.add_check(CheckLevel::Blocked, refusal.to_string());
+    } else if is_up {
+        plan.add_check(
             CheckLevel::Warn,
-            format!(
-                "{files} on {} will not be confirmed as erased; rotate the secrets that must not leak",
-                node.hostname
-            ),
+            format!("{} is not down, so it is removed while it is running", node.hostname),
         );
+    }
+
+    let file_count = state.file_records_on(&node.id).filter(|(_, file_record)| file_record.is_live()).count();
+    if file_count > 0 {
+        let files = counted(file_count, "file");
+        let text = format!(
+            "{files} on {} will not be confirmed as erased; rotate the secrets that must not leak",
+            node.hostname
+        );
+        plan.add_check(CheckLevel::Warn, text);
+        plan.proto.stays = vec![node.hostname.clone()];
     }
     if let Some(machine) = state.suspect_machines().get(&node.id) {
-        plan.check(
-            CheckLevel::Warn,
-            format!("every secret is recorded as having an unconfirmed copy: {}", machine.place()),
-        );
+        let text = format!("every secret is recorded as having an unconfirmed copy: {}", machine.place());
+        plan.add_check(CheckLevel::Warn, text);
     }
-    plan.0.checks.extend(leaving.iter().filter_map(|(service, _)| check_other_nodes(state, node, service)));
-    plan.0.stays = if held > 0 { vec![node.hostname.clone()] } else { Vec::new() };
-    plan.on_basis(&format!("remove {force}"), parts_of_node(state, node))
+    warn_about_stranded_services(&mut plan, state, node, &evictions);
+    plan.finish(&format!("remove {force}"), node_inputs(state, node))
 }
 
-fn of(node: &Node) -> String {
+fn node_subject(node: &Node) -> String {
     format!("node {}", node.hostname)
 }
 
-fn relabelled(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> String {
-    let set = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
-    let set = set.map(|(key, value)| format!("{key}={value}"));
-    let gone = before.keys().filter(|key| !after.contains_key(*key)).map(|key| format!("-{key}"));
-    format!("labels {}", set.chain(gone).collect::<Vec<_>>().join(", "))
+/// Lists new and changed labels as `key=value`, and removed ones as `-key`.
+fn describe_label_changes(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> String {
+    let changed = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
+    let changed = changed.map(|(key, value)| format!("{key}={value}"));
+    let removed = before.keys().filter(|key| !after.contains_key(*key)).map(|key| format!("-{key}"));
+    format!("labels {}", changed.chain(removed).collect::<Vec<_>>().join(", "))
 }
 
-fn takes(state: &State, service: &Service, node: &Node) -> bool {
-    satisfies(state, node, &service.spec)
+/// The tasks of one service that have to leave a node.
+struct Eviction<'a> {
+    service: &'a Service,
+    tasks: Vec<&'a Task>,
 }
 
-/// Tasks that have to leave the node, by service.
-fn leaving<'a>(
-    state: &'a State,
-    node: &Node,
-    is_removed: impl Fn(&Service) -> bool,
-) -> Vec<(&'a Service, Vec<&'a Task>)> {
-    let mut leaving: BTreeMap<&str, (&Service, Vec<&Task>)> = BTreeMap::new();
+/// Returns the node's live tasks of the services that `must_leave` selects, ordered by the name of the service.
+fn find_evictions<'a>(state: &'a State, node: &Node, must_leave: impl Fn(&Service) -> bool) -> Vec<Eviction<'a>> {
+    let mut by_service: BTreeMap<&str, Eviction<'a>> = BTreeMap::new();
     for task in state.tasks_on(&node.id).filter(|task| task.is_placed_and_live()) {
-        if let Some(service) = state.services().get(&task.service).filter(|service| is_removed(service)) {
-            let entry = leaving.entry(service.spec.name.as_str());
-            entry.or_insert_with(|| (service, Vec::new())).1.push(task);
+        if let Some(service) = state.services().get(&task.service)
+            && must_leave(service)
+        {
+            let eviction =
+                by_service.entry(&service.spec.name).or_insert_with(|| Eviction { service, tasks: Vec::new() });
+            eviction.tasks.push(task);
         }
     }
-    leaving.into_values().collect()
+    by_service.into_values().collect()
 }
 
-fn moves(state: &State, node: &Node, leaving: &[(&Service, Vec<&Task>)]) -> Vec<v1::PlanStep> {
-    let step_of = |(service, tasks): &(&Service, Vec<&Task>)| {
+/// Adds a step for each service that says whether its evicted tasks move or stop.
+fn add_eviction_steps(plan: &mut Plan, state: &State, node: &Node, evictions: &[Eviction<'_>]) {
+    for Eviction { service, tasks } in evictions {
         let subject = format!("service {}", service.spec.name);
         let names = tasks.iter().map(|task| task.name.as_str()).collect::<Vec<_>>().join(", ");
         if service.spec.mode == Mode::Global {
-            return step(
-                PlanAction::Cut,
-                subject,
-                format!("{names} will stop, because the service already runs on every suitable node"),
-            );
+            let detail = format!("{names} will stop, because the service already runs on every suitable node");
+            plan.add_step(PlanAction::Cut, subject, detail);
+            continue;
         }
-        match able(state, node, service).count() {
-            0 => step(PlanAction::Cut, subject, format!("{names} will stop and wait for a suitable node")),
-            nodes => step(
-                PlanAction::Move,
-                subject,
-                format!("{names} will move to another node ({} available)", counted(nodes, "node")),
-            ),
+        let node_count = other_suitable_nodes(state, node, service).count();
+        if node_count == 0 {
+            plan.add_step(PlanAction::Cut, subject, format!("{names} will stop and wait for a suitable node"));
+        } else {
+            let detail = format!("{names} will move to another node ({} available)", counted(node_count, "node"));
+            plan.add_step(PlanAction::Move, subject, detail);
         }
-    };
-    leaving.iter().map(step_of).collect()
+    }
 }
 
-/// Other nodes that accept tasks of the service now.
-fn able<'a>(state: &'a State, node: &'a Node, service: &'a Service) -> impl Iterator<Item = &'a Node> {
+/// The nodes other than `node` that would accept a task of the service at present.
+fn other_suitable_nodes<'a>(state: &'a State, node: &'a Node, service: &'a Service) -> impl Iterator<Item = &'a Node> {
     state.nodes().values().filter(move |other| {
-        let willing = other.state == NodeState::Ready && other.availability == Availability::Active;
-        other.id != node.id && other.runs_tasks && willing && takes(state, service, other)
+        let is_available = other.state == NodeState::Ready && other.availability == Availability::Active;
+        other.id != node.id && other.runs_tasks && is_available && satisfies(state, other, &service.spec)
     })
 }
 
-fn check_other_nodes(state: &State, node: &Node, service: &Service) -> Option<v1::PlanCheck> {
-    let stuck = service.spec.mode != Mode::Global && able(state, node, service).next().is_none();
-    stuck.then(|| {
-        check(
-            CheckLevel::Warn,
-            format!(
-                "no other node is currently suitable for {}; its tasks will wait for a suitable node",
-                service.spec.name
-            ),
-        )
-    })
+/// Warns about each replicated service whose evicted tasks have no other node to move to.
+fn warn_about_stranded_services(plan: &mut Plan, state: &State, node: &Node, evictions: &[Eviction<'_>]) {
+    for Eviction { service, .. } in evictions {
+        if service.spec.mode != Mode::Global && other_suitable_nodes(state, node, service).next().is_none() {
+            let name = &service.spec.name;
+            let text =
+                format!("no other node is currently suitable for {name}; its tasks will wait for a suitable node");
+            plan.add_check(CheckLevel::Warn, text);
+        }
+    }
 }
 
-fn promotion(state: &State, node: &Node, plan: &mut Plan) {
+fn add_promotion(plan: &mut Plan, state: &State, node: &Node) {
     let detail = "receives a manager certificate and the cluster's keys, copies the log, then becomes a voter";
-    plan.step(PlanAction::Create, format!("manager {}", node.hostname), detail);
-    let before = managers(state);
-    plan.0.checks.push(tolerance_check(before, before + 1));
+    plan.add_step(PlanAction::Create, format!("manager {}", node.hostname), detail);
+    let before = count_managers(state);
+    plan.proto.checks.push(tolerance_check(before, before + 1));
     if (before + 1).is_multiple_of(2) {
-        plan.check(
+        plan.add_check(
             CheckLevel::Warn,
             "an even number of managers tolerates no more failures than the odd number below it",
         );
     }
     if node.role == Role::Manager {
         let refusal = Refusal::StillDemoting { node: node.hostname.clone() };
-        plan.check(CheckLevel::Blocked, refusal.to_string());
+        plan.add_check(CheckLevel::Blocked, refusal.to_string());
     }
     if node.address.is_empty() {
         let text = format!("node {} has no advertise address; set one and let the node join again", node.hostname);
-        plan.check(CheckLevel::Blocked, text);
+        plan.add_check(CheckLevel::Blocked, text);
     }
     if state.format() > newest_format(&node.version) {
         let text = format!(
             "{} runs wardroom {}, which cannot read this cluster's log; upgrade it first",
             node.hostname, node.version
         );
-        plan.check(CheckLevel::Blocked, text);
+        plan.add_check(CheckLevel::Blocked, text);
     }
     if node.state != NodeState::Ready {
         let text = format!("{} is not ready; it becomes a manager when it reconnects", node.hostname);
-        plan.check(CheckLevel::Warn, text);
+        plan.add_check(CheckLevel::Warn, text);
     }
 }
 
-fn demotion(state: &State, node: &Node, risk: Option<&QuorumRisk>, plan: &mut Plan) {
+fn add_demotion(plan: &mut Plan, state: &State, node: &Node, risk: Option<&QuorumRisk>) {
     let subject = format!("manager {}", node.hostname);
     if node.role == Role::Worker {
-        plan.step(PlanAction::Cut, subject, "its promotion is cancelled");
+        plan.add_step(PlanAction::Cut, subject, "its promotion is cancelled");
         return;
     }
     let detail = "loses its vote, then its keys and its copy of the state, and becomes a worker";
-    plan.step(PlanAction::Cut, subject, detail);
-    let before = managers(state);
-    let others = before.saturating_sub(usize::from(node.desired_role == Role::Manager));
-    plan.0.checks.push(tolerance_check(before, others));
-    if others == 0 {
-        plan.check(CheckLevel::Blocked, Refusal::LastManager.to_string());
+    plan.add_step(PlanAction::Cut, subject, detail);
+    let before = count_managers(state);
+    let after = if node.desired_role == Role::Manager { before.saturating_sub(1) } else { before };
+    plan.proto.checks.push(tolerance_check(before, after));
+    if after == 0 {
+        plan.add_check(CheckLevel::Blocked, Refusal::LastManager.to_string());
     } else if let Some(risk) = risk {
-        plan.check(CheckLevel::Blocked, QUORUM_LOSS);
+        plan.add_check(CheckLevel::Blocked, QUORUM_LOSS);
         let text = format!("{} of {} would be reachable", risk.left, counted(risk.of, "other manager"));
-        plan.check(CheckLevel::Warn, text);
+        plan.add_check(CheckLevel::Warn, text);
     }
 }
 
 /// How many of `managers` can be lost while the rest still has a quorum.
-fn tolerates(managers: usize) -> usize {
+fn tolerated_failures(managers: usize) -> usize {
     managers.saturating_sub(1) / 2
 }
 
-/// Describes the change as `3 managers -> 2: can lose 0`. Warns if fewer losses are tolerated than before.
+/// Describes a change in the number of managers, as in `3 managers -> 2: can lose 0`. This is a warning if the cluster
+/// tolerates fewer failures than before, or if it shrinks and tolerates none.
 fn tolerance_check(before: usize, after: usize) -> v1::PlanCheck {
-    let text = format!("{} -> {after}: can lose {}", counted(before, "manager"), tolerates(after));
-    let level = if tolerates(after) < tolerates(before) || after < before && tolerates(after) == 0 {
-        CheckLevel::Warn
-    } else {
-        CheckLevel::Ok
-    };
-    check(level, text)
+    let text = format!("{} -> {after}: can lose {}", counted(before, "manager"), tolerated_failures(after));
+    let tolerates_fewer = tolerated_failures(after) < tolerated_failures(before);
+    let shrinks_without_tolerance = after < before && tolerated_failures(after) == 0;
+    let level = if tolerates_fewer || shrinks_without_tolerance { CheckLevel::Warn } else { CheckLevel::Ok };
+    new_check(level, text)
 }
 
-/// Number of managers that are not being demoted.
-fn managers(state: &State) -> usize {
-    let managers = state.managers();
-    managers.filter(|node| node.role == node.desired_role).count()
+/// Counts the managers, without those that are being promoted or demoted.
+fn count_managers(state: &State) -> usize {
+    state.managers().filter(|node| node.role == node.desired_role).count()
 }
 
 #[cfg(test)]

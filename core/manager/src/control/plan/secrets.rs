@@ -2,26 +2,24 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1;
+use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_api::{Insertion, ValueCheck};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
 use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState};
-use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::cluster::Managers;
 use crate::control::plan::{
-    Health, Holders, Plan, check, counted, credentials, hostnames, nodes_of, parts_of_secret, services, step, swarms,
-    tasks,
+    Health, Holders, Plan, counted, credentials, hostnames, live_tasks, nodes_of, secret_inputs, services, swarms,
+    unconfirmed_copies,
 };
 use crate::sources::{database_of, logins};
 use crate::wire::error::Failure;
 
-/// `fingerprint` is that of the new value, if the value is already known. With `erase_old`, the current version is
-/// destroyed at the end.
+/// Plans the rotation of a secret. `fingerprint` is that of the new value, if the value is already known. With
+/// `erase_old`, the current version is destroyed when the rotation finishes.
 pub(crate) fn rotation(
     state: &State,
     secret: &Secret,
@@ -32,132 +30,166 @@ pub(crate) fn rotation(
     let (next, name) = state.next_version(secret)?;
     let mut plan = Plan::new(state, health);
     let detail = format!("{name} becomes the current version of {}", secret.name);
-    plan.step(PlanAction::Create, format!("version {next}"), detail);
-    let mut arrives = BTreeSet::new();
-    let mut followers = 0;
-    for service in state.services_with(&secret.id) {
-        let mut auto_targets = Vec::new();
-        for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
-            plan.0.steps.push(grant_step(state, service, grant));
-            if grant.pinned.is_none() {
-                followers += 1;
-                arrives.extend(nodes_of(&tasks(state, service)));
-                for template in state.templates_with(service, grant) {
-                    plan.0.steps.push(grant_step(state, service, &Grant { pinned: None, ..template.clone() }));
-                    if template.on_change == OnChange::Auto {
-                        auto_targets.push(Insertion { template: &template.target, input: &grant.target }.target());
-                    }
-                }
-                if grant.on_change == OnChange::Auto {
-                    auto_targets.push(grant.target.clone());
-                }
-            }
-        }
-        plan.0.checks.extend(unfinished_update(service, secret));
-        let targets: Vec<&str> = auto_targets.iter().map(String::as_str).collect();
-        plan.0.steps.extend(services::reader_steps(state, service, &service.spec, &targets));
-    }
-    plan.0.steps.extend(match state.retire_hooks().get(&secret.id) {
-        Some(hook) => retired(state, secret, &hook.name),
-        None if database_of(state, secret).is_some() => disabled(secret),
-        None => kept_and_destroyed(secret, erase_old),
-    });
+    plan.add_step(PlanAction::Create, format!("version {next}"), detail);
 
-    let holders = Holders::of(state, &secret.id, |version| Some(version) == secret.current);
-    plan.0.checks.push(holders.check());
-    // The change also reports the copies of earlier values.
-    plan.0.checks.extend(super::unconfirmed_copies::check_lost(state, &secret.id, |_| erase_old));
-    match followers {
-        0 => plan.check(CheckLevel::Warn, "no service uses the current version, so no task receives the new version"),
-        1 => plan.check(CheckLevel::Ok, "1 grant uses the current version"),
-        several => plan.check(CheckLevel::Ok, format!("{several} grants use the current version")),
+    let mut receiving_nodes = BTreeSet::new();
+    let mut unpinned_grants = 0;
+    for service in state.services_with(&secret.id) {
+        add_service_rotation(&mut plan, state, service, secret);
+        let count =
+            service.spec.grants.iter().filter(|grant| grant.secret == secret.id && grant.pinned.is_none()).count();
+        if count > 0 {
+            unpinned_grants += count;
+            receiving_nodes.extend(nodes_of(&live_tasks(state, service)));
+            warn_about_unfinished_update(&mut plan, service);
+        }
     }
-    plan.0.checks.extend(swarms::rotation_checks(state, &secret.id));
-    plan.0.checks.extend(running(state, secret));
-    plan.0.checks.extend(fingerprint.and_then(|fingerprint| same_value(secret, fingerprint)));
+    add_old_version_steps(&mut plan, state, secret, erase_old);
+
+    let holders = Holders::find(state, &secret.id, |version| Some(version) == secret.current);
+    holders.add_reachability_check(&mut plan);
+    if erase_old {
+        // The rotation then reports the copies of all earlier values, not only those of the current one.
+        unconfirmed_copies::warn_about_lost_copies(&mut plan, state, &secret.id, |_| true);
+    }
+    match unpinned_grants {
+        0 => {
+            plan.add_check(
+                CheckLevel::Warn,
+                "no service uses the current version, so no task receives the new version",
+            );
+        }
+        1 => plan.add_check(CheckLevel::Ok, "1 grant uses the current version"),
+        count => plan.add_check(CheckLevel::Ok, format!("{count} grants use the current version")),
+    }
+    swarms::add_rotation_warnings(&mut plan, state, &secret.id);
+    if let Some(running) = state.running_rotation(&secret.id) {
+        let text = format!("the rotation to version {} is still running; this rotation replaces it", running.to);
+        plan.add_check(CheckLevel::Warn, text);
+    }
+    if let Some(fingerprint) = fingerprint {
+        add_reused_value_check(&mut plan, secret, fingerprint);
+    }
     credentials::add_to_rotation(&mut plan, state, secret, erase_old);
-    plan.0.leaves = holders.connected;
-    plan.0.stays = holders.unreachable;
-    plan.0.arrives = hostnames(state, &arrives);
-    Ok(plan.on_basis("rotate", parts_of_secret(state, secret)))
+
+    plan.proto.leaves = holders.connected;
+    plan.proto.stays = holders.unreachable;
+    plan.proto.arrives = hostnames(state, &receiving_nodes);
+    Ok(plan.finish("rotate", secret_inputs(state, secret)))
 }
 
-fn grant_step(state: &State, service: &Service, grant: &Grant) -> v1::PlanStep {
+/// Adds the steps by which a new version of the secret reaches one service: its files, the templates that insert the
+/// value, and the tasks that `on-change=auto` may replace.
+fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secret: &Secret) {
+    let mut auto_targets = Vec::new();
+    for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
+        add_grant_step(plan, state, service, grant);
+        if grant.pinned.is_some() {
+            continue;
+        }
+        for template in state.templates_with(service, grant) {
+            // The file of a template changes with the value that it inserts, even if the template itself is pinned.
+            add_grant_step(plan, state, service, &Grant { pinned: None, ..template.clone() });
+            if template.on_change == OnChange::Auto {
+                auto_targets.push(services::insertion_target(template, grant));
+            }
+        }
+        if grant.on_change == OnChange::Auto {
+            auto_targets.push(grant.target.clone());
+        }
+    }
+    services::add_auto_restart_steps(plan, state, service, &service.spec, &auto_targets);
+}
+
+/// Adds the step that says what a new version does to the file of one grant, and to the tasks that have it.
+fn add_grant_step(plan: &mut Plan, state: &State, service: &Service, grant: &Grant) {
     let subject = format!("service {}", service.spec.name);
+    let target = &grant.target;
     if let Some(version) = grant.pinned {
-        return step(
-            PlanAction::Keep,
-            subject,
-            format!("{} stays at version {version}, because it is pinned", grant.target),
-        );
+        plan.add_step(PlanAction::Keep, subject, format!("{target} stays at version {version}, because it is pinned"));
+        return;
     }
     if service.spec.run.executor.is_swarm() {
-        return swarms::rotation_step(state, service, grant);
+        swarms::add_rotation_step(plan, state, service, grant);
+        return;
     }
-    let running = tasks(state, service);
-    let places = hostnames(state, &nodes_of(&running)).join(", ");
-    let on = if places.is_empty() { String::new() } else { format!(" on {places}") };
-    let count = counted(running.len(), "task");
+
+    let tasks = live_tasks(state, service);
+    let hosts = hostnames(state, &nodes_of(&tasks)).join(", ");
+    let on_hosts = if hosts.is_empty() { String::new() } else { format!(" on {hosts}") };
+    let count = counted(tasks.len(), "task");
     match &grant.on_change {
         OnChange::Swap | OnChange::Auto => {
-            let speed = if services::is_checked(service) {
-                format!(", {}", services::in_place(&service.spec.update))
+            // Only a service with a health check gets a swapped file a few tasks at a time.
+            let pace = if services::has_health_check(service) {
+                format!(", {}", services::describe_in_place_pace(&service.spec.update))
             } else {
                 String::new()
             };
-            let detail = format!("{} changes in place in {count}{on}{speed}", grant.target);
-            step(PlanAction::Swap, subject, detail)
+            plan.add_step(PlanAction::Swap, subject, format!("{target} changes in place in {count}{on_hosts}{pace}"));
         }
         OnChange::Signal(signal) => {
-            let speed = services::in_place(&service.spec.update);
-            let detail = format!("{} changes in place in {count}{on}, then {signal}, {speed}", grant.target);
-            step(PlanAction::Signal, subject, detail)
+            let pace = services::describe_in_place_pace(&service.spec.update);
+            let detail = format!("{target} changes in place in {count}{on_hosts}, then {signal}, {pace}");
+            plan.add_step(PlanAction::Signal, subject, detail);
         }
         OnChange::Restart => {
-            let speed = services::replacing(&service.spec.update);
-            step(PlanAction::Restart, subject, format!("{count}{on} replaced, {speed}"))
+            let pace = services::describe_replacement_pace(&service.spec.update);
+            plan.add_step(PlanAction::Restart, subject, format!("{count}{on_hosts} replaced, {pace}"));
         }
     }
 }
 
-fn retired(state: &State, secret: &Secret, hook: &str) -> Vec<v1::PlanStep> {
-    let detail = format!("retired by hook {hook} once unused, and then cannot be restored");
-    let versions = secret.current.into_iter().chain(state.unretired(&secret.id));
-    versions.map(|number| step(PlanAction::Destroy, format!("version {number}"), detail.clone())).collect()
-}
-
-fn disabled(secret: &Secret) -> Vec<v1::PlanStep> {
-    let detail = "once unused, its account is disabled and its sessions are ended";
-    secret.current.iter().map(|number| step(PlanAction::Destroy, format!("version {number}"), detail)).collect()
-}
-
-fn kept_and_destroyed(secret: &Secret, erase_old: bool) -> Vec<v1::PlanStep> {
-    let spare = |version: &&Version| {
-        let kept = [VersionState::Current, VersionState::Superseded, VersionState::Failed];
-        version.encrypted.is_some() && kept.contains(&version.state)
-    };
-    let keep = usize::try_from(secret.keep_versions).unwrap_or(usize::MAX);
-    let spare: Vec<&Version> = secret.versions.values().rev().filter(spare).collect();
-    let (kept, surplus) = spare.split_at(keep.min(spare.len()));
-    let current = kept.first().filter(|version| Some(version.number) == secret.current);
-    let keeps = current.map(|version| {
-        let subject = format!("version {}", version.number);
-        if erase_old {
-            step(PlanAction::Destroy, subject, "once every task has confirmed the new version")
-        } else {
-            step(PlanAction::Keep, subject, "kept encrypted for a rollback")
+/// Adds the steps that say what becomes of the secret's existing versions after a rotation.
+fn add_old_version_steps(plan: &mut Plan, state: &State, secret: &Secret, erase_old: bool) {
+    if let Some(hook) = state.retire_hooks().get(&secret.id) {
+        let detail = format!("retired by hook {} once unused, and then cannot be restored", hook.name);
+        for number in secret.current.into_iter().chain(state.unretired(&secret.id)) {
+            plan.add_step(PlanAction::Destroy, format!("version {number}"), &detail);
         }
-    });
-    let same = kept.iter().filter(|it| erase_old && Some(it.number) != secret.current && has_current_value(secret, it));
-    let same = same.map(|version| {
-        let detail = "has the same value; destroyed once nothing uses it";
-        step(PlanAction::Destroy, format!("version {}", version.number), detail)
-    });
-    let destroys = surplus.iter().map(|version| {
-        let detail = format!("not among the newest {keep} versions; destroyed once nothing uses it");
-        step(PlanAction::Destroy, format!("version {}", version.number), detail)
-    });
-    keeps.into_iter().chain(same).chain(destroys).collect()
+    } else if database_of(state, secret).is_some() {
+        if let Some(number) = secret.current {
+            let detail = "once unused, its account is disabled and its sessions are ended";
+            plan.add_step(PlanAction::Destroy, format!("version {number}"), detail);
+        }
+    } else {
+        add_retention_steps(plan, secret, erase_old);
+    }
+}
+
+/// Says which existing versions are kept for a rollback, and which are destroyed because of `erase_old` or because they
+/// exceed the number of versions that the secret keeps.
+fn add_retention_steps(plan: &mut Plan, secret: &Secret, erase_old: bool) {
+    let newest_first: Vec<&Version> = secret.versions.values().rev().filter(|version| is_retainable(version)).collect();
+    let keep_count = usize::try_from(secret.keep_versions).unwrap_or(usize::MAX);
+    let (retained, surplus) = newest_first.split_at(keep_count.min(newest_first.len()));
+
+    if let Some(newest) = retained.first()
+        && Some(newest.number) == secret.current
+    {
+        let subject = format!("version {}", newest.number);
+        if erase_old {
+            plan.add_step(PlanAction::Destroy, subject, "once every task has confirmed the new version");
+        } else {
+            plan.add_step(PlanAction::Keep, subject, "kept encrypted for a rollback");
+        }
+    }
+    for version in retained {
+        if erase_old && Some(version.number) != secret.current && has_current_value(secret, version) {
+            let detail = "has the same value; destroyed once nothing uses it";
+            plan.add_step(PlanAction::Destroy, format!("version {}", version.number), detail);
+        }
+    }
+    for version in surplus {
+        let detail = format!("not among the newest {keep_count} versions; destroyed once nothing uses it");
+        plan.add_step(PlanAction::Destroy, format!("version {}", version.number), detail);
+    }
+}
+
+/// Whether the version still has its value, and so counts toward the number of versions that a secret keeps.
+fn is_retainable(version: &Version) -> bool {
+    version.encrypted.is_some()
+        && matches!(version.state, VersionState::Current | VersionState::Superseded | VersionState::Failed)
 }
 
 fn has_current_value(secret: &Secret, version: &Version) -> bool {
@@ -165,37 +197,26 @@ fn has_current_value(secret: &Secret, version: &Version) -> bool {
     current.is_some_and(|current| current.fingerprint == version.fingerprint)
 }
 
-/// The service may be another team's, and its update may never end.
-fn unfinished_update(service: &Service, secret: &Secret) -> Option<v1::PlanCheck> {
-    let state = service.update_status.as_ref()?.state;
-    let follows = service.spec.grants.iter().any(|grant| grant.secret == secret.id && grant.pinned.is_none());
-    if !follows || !matches!(state, UpdateState::Updating | UpdateState::RollbackStarted) {
-        return None;
+/// Warns that the rotation has to wait if the service is being updated. The caller may not know that, because the
+/// service can belong to another team, and the update may never finish.
+fn warn_about_unfinished_update(plan: &mut Plan, service: &Service) {
+    if let Some(status) = &service.update_status
+        && matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted)
+    {
+        let text = format!("the rotation waits until the update of service {} finishes", service.spec.name);
+        plan.add_check(CheckLevel::Warn, text);
     }
-    Some(check(
-        CheckLevel::Warn,
-        format!("the rotation waits until the update of service {} finishes", service.spec.name),
-    ))
-}
-
-fn running(state: &State, secret: &Secret) -> Option<v1::PlanCheck> {
-    let running = state.running_rotation(&secret.id)?;
-    Some(check(
-        CheckLevel::Warn,
-        format!("the rotation to version {} is still running; this rotation replaces it", running.to),
-    ))
 }
 
 /// Blocks a rotation to the current value, and warns about a value of an earlier version.
-fn same_value(secret: &Secret, fingerprint: [u8; 32]) -> Option<v1::PlanCheck> {
-    let same = |version: &&Version| version.fingerprint == fingerprint;
-    let version = secret.versions.values().rev().find(same)?;
-    Some(if Some(version.number) == secret.current {
+fn add_reused_value_check(plan: &mut Plan, secret: &Secret, fingerprint: [u8; 32]) {
+    let Some(version) = secret.versions.values().rfind(|version| version.fingerprint == fingerprint) else { return };
+    if Some(version.number) == secret.current {
         let text = format!("the value is the same as in the current version {}; provide a new value", version.number);
-        check(CheckLevel::Blocked, text)
+        plan.add_check(CheckLevel::Blocked, text);
     } else {
-        check(CheckLevel::Warn, ValueCheck::UsedBefore { version: version.number }.to_string())
-    })
+        plan.add_check(CheckLevel::Warn, ValueCheck::UsedBefore { version: version.number }.to_string());
+    }
 }
 
 /// Plans the revocation of one version or of the whole secret. `shred` also makes earlier records of the value
@@ -207,119 +228,180 @@ pub(crate) fn revocation(
     shred: bool,
     health: &Health,
 ) -> Result<Plan, Failure> {
-    let going = going(secret, version)?;
-    let is_removed = |number: u32| going.iter().any(|version| version.number == number);
+    let versions = versions_to_revoke(secret, version)?;
     let mut plan = Plan::new(state, health);
     for service in state.services_with(&secret.id) {
-        let file_record = tasks(state, service);
-        let has = |task: &&&Task| task.files.iter().any(|file| file.secret == secret.id && is_removed(file.version));
-        let affected = file_record.iter().filter(has).count();
-        let subject = format!("service {}", service.spec.name);
-        let is_swarm = service.spec.run.executor.is_swarm();
-        let lose = if is_swarm { "it is no longer synced".to_owned() } else { lose(affected) };
-        if version.is_none() {
-            plan.step(PlanAction::Cut, subject, format!("the grant is removed; {lose}"));
-        } else if affected > 0 {
-            plan.step(PlanAction::Cut, subject, format!("{lose}; the grant stays"));
-        }
-        let inputs = service.spec.grants.iter().filter(|grant| affected > 0 && grant.secret == secret.id);
-        for template in inputs.flat_map(|input| state.templates_with(service, input)) {
-            let subject = format!("template {} of {}", template.target, service.spec.name);
-            plan.step(PlanAction::Cut, subject, "its file is erased too, and no new task starts without the value");
-        }
+        add_service_revocation(&mut plan, state, service, secret, version, &versions);
     }
-    let is_revoked = |number| version.is_none_or(|version| version == number);
-    let (in_swarms, unconfirmed) = swarms::revocation(state, &secret.id, is_revoked);
-    plan.0.steps.extend(in_swarms);
-    let holders = Holders::of(state, &secret.id, is_removed);
+    let swarm_copies = swarms::synced_copies(state, &secret.id, version);
+    swarms::add_revocation_steps(&mut plan, &swarm_copies);
+    let holders = Holders::find(state, &secret.id, |number| contains_version(&versions, number));
     for hostname in &holders.connected {
-        plan.step(PlanAction::Erase, hostname, "overwrites and removes the files, then confirms the erasure");
+        plan.add_step(PlanAction::Erase, hostname, "overwrites and removes the files, then confirms the erasure");
     }
-    for version in &going {
+    for version in &versions {
         let detail = "the encrypted value is deleted immediately and cannot be restored";
-        plan.step(PlanAction::Destroy, format!("version {}", version.number), detail);
+        plan.add_step(PlanAction::Destroy, format!("version {}", version.number), detail);
     }
     credentials::add_to_revocation(&mut plan, state, secret, version);
 
-    plan.0.checks.push(holders.check());
-    plan.0.checks.extend(unconfirmed);
-    plan.0.checks.extend(super::unconfirmed_copies::check_lost(state, &secret.id, is_revoked));
-    plan.0.checks.extend(version.and_then(|number| stays_elsewhere(state, secret, number)));
-    if version.is_some() && version == secret.current {
-        plan.check(CheckLevel::Warn, "this is the current version, so new tasks wait until the secret is rotated");
+    holders.add_reachability_check(&mut plan);
+    if !swarm_copies.is_empty() {
+        plan.add_check(CheckLevel::Warn, swarms::UNCONFIRMED_ERASURE);
+    }
+    unconfirmed_copies::warn_about_lost_copies(&mut plan, state, &secret.id, |number| {
+        version.is_none_or(|revoked| revoked == number)
+    });
+    if let Some(number) = version {
+        warn_about_same_value(&mut plan, state, secret, number);
+        if secret.current == Some(number) {
+            plan.add_check(
+                CheckLevel::Warn,
+                "this is the current version, so new tasks wait until the secret is rotated",
+            );
+        }
     }
     if shred {
-        let managers = Managers::of(state, health);
-        managers.fresh_deks(&mut plan);
-        let detail = "earlier copies of the value on the managers' disks become unreadable";
-        plan.step(PlanAction::Destroy, "old records", detail);
-        plan.0.checks.push(managers.check());
-        plan.check(CheckLevel::Warn, "earlier backups still contain the value");
-    } else if let Some(text) = nothing_left(state, secret, version, &going)
+        add_shredding(&mut plan, state, health);
+    } else if let Some(refusal) = already_revoked_refusal(state, secret, version, &versions)
         && !repeats_revocation(state, secret, version)
     {
-        plan.check(CheckLevel::Blocked, text);
+        plan.add_check(CheckLevel::Blocked, refusal.to_string());
     }
+
     let verb = if shred { "shred" } else { "revoke" };
-    let subject = version.map_or_else(|| verb.to_owned(), |number| format!("{verb} {number}"));
-    plan.0.leaves = holders.connected;
-    plan.0.stays = holders.unreachable;
-    Ok(plan.on_basis(&subject, parts_of_secret(state, secret)))
-}
-
-/// Whether the value is revoked already, so that another revoke only tries its steps at other systems again.
-pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option<u32>) -> bool {
-    let Ok(going) = going(secret, version) else { return false };
-    let mut open = state.old_credentials(&secret.id);
-    let has_steps = open.any(|(key, _)| version.is_none_or(|number| number == key.version))
-        || (version.is_none() && logins(secret).is_some());
-    has_steps && nothing_left(state, secret, version, &going).is_some()
-}
-
-/// Warns if other versions keep the value of a revoked one, as after a rollback.
-fn stays_elsewhere(state: &State, secret: &Secret, number: u32) -> Option<v1::PlanCheck> {
-    let identity = state.value_identity(&secret.id, secret.versions.get(&number)?);
-    let keeps = |other: &&Version| {
-        other.number != number && state.value_identity(&secret.id, other) == identity && other.encrypted.is_some()
+    let subject = match version {
+        Some(number) => format!("{verb} {number}"),
+        None => verb.to_owned(),
     };
-    let others: Vec<String> =
-        secret.versions.values().filter(keeps).map(|other| format!("v{}", other.number)).collect();
-    let text = format!(
-        "the same value is still stored in {}; if the value has leaked, revoke it there too",
-        others.join(" and ")
-    );
-    (!others.is_empty()).then(|| check(CheckLevel::Warn, text))
+    plan.proto.leaves = holders.connected;
+    plan.proto.stays = holders.unreachable;
+    Ok(plan.finish(&subject, secret_inputs(state, secret)))
 }
 
-fn lose(tasks: usize) -> String {
+/// Adds the steps that say which grants and files one service loses. `requested_version` is `None` if the whole secret
+/// is revoked, and `versions` are those that lose their value.
+fn add_service_revocation(
+    plan: &mut Plan,
+    state: &State,
+    service: &Service,
+    secret: &Secret,
+    requested_version: Option<u32>,
+    versions: &[&Version],
+) {
+    let affected_tasks = live_tasks(state, service)
+        .iter()
+        .filter(|task| {
+            task.files.iter().any(|file| file.secret == secret.id && contains_version(versions, file.version))
+        })
+        .count();
+    let subject = format!("service {}", service.spec.name);
+    let effect = if service.spec.run.executor.is_swarm() {
+        "it is no longer synced".to_owned()
+    } else {
+        describe_lost_files(affected_tasks)
+    };
+    if requested_version.is_none() {
+        plan.add_step(PlanAction::Cut, subject, format!("the grant is removed; {effect}"));
+    } else if affected_tasks > 0 {
+        plan.add_step(PlanAction::Cut, subject, format!("{effect}; the grant stays"));
+    }
+    if affected_tasks == 0 {
+        return;
+    }
+
+    for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
+        for template in state.templates_with(service, grant) {
+            let subject = format!("template {} of {}", template.target, service.spec.name);
+            plan.add_step(PlanAction::Cut, subject, "its file is erased too, and no new task starts without the value");
+        }
+    }
+}
+
+fn contains_version(versions: &[&Version], number: u32) -> bool {
+    versions.iter().any(|version| version.number == number)
+}
+
+/// Adds what shredding does beyond a revocation: every manager replaces the key that encrypts its disk.
+fn add_shredding(plan: &mut Plan, state: &State, health: &Health) {
+    let managers = Managers::by_reachability(state, health);
+    managers.add_dek_steps(plan);
+    let detail = "earlier copies of the value on the managers' disks become unreadable";
+    plan.add_step(PlanAction::Destroy, "old records", detail);
+    managers.add_reachability_check(plan);
+    plan.add_check(CheckLevel::Warn, "earlier backups still contain the value");
+}
+
+/// Whether the value is already revoked, but its account or key may still work. Revoking it again then only retries the
+/// withdrawal at the database or the provider.
+pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option<u32>) -> bool {
+    let Ok(versions) = versions_to_revoke(secret, version) else { return false };
+    let has_pending_withdrawal =
+        state.old_credentials(&secret.id).any(|(key, _)| version.is_none_or(|number| number == key.version));
+    let may_have_accounts = version.is_none() && logins(secret).is_some();
+    (has_pending_withdrawal || may_have_accounts)
+        && already_revoked_refusal(state, secret, version, &versions).is_some()
+}
+
+/// Warns if other versions still store the value of the revoked version `number`, as they do after a rollback.
+fn warn_about_same_value(plan: &mut Plan, state: &State, secret: &Secret, number: u32) {
+    let Some(revoked) = secret.versions.get(&number) else { return };
+    let identity = state.value_identity(&secret.id, revoked);
+    let others: Vec<String> = secret
+        .versions
+        .values()
+        .filter(|other| other.number != number && other.encrypted.is_some())
+        .filter(|other| state.value_identity(&secret.id, other) == identity)
+        .map(|other| format!("v{}", other.number))
+        .collect();
+    if !others.is_empty() {
+        let others = others.join(" and ");
+        let text = format!("the same value is still stored in {others}; if the value has leaked, revoke it there too");
+        plan.add_check(CheckLevel::Warn, text);
+    }
+}
+
+fn describe_lost_files(tasks: usize) -> String {
     match tasks {
         0 => "no task has the file".to_owned(),
         1 => "1 task loses the file, and its program may fail".to_owned(),
-        several => format!("{several} tasks lose the file, and their programs may fail"),
+        count => format!("{count} tasks lose the file, and their programs may fail"),
     }
 }
 
-fn going(secret: &Secret, version: Option<u32>) -> Result<Vec<&Version>, Failure> {
-    if let Some(number) = version.filter(|number| !secret.versions.contains_key(number)) {
+/// Returns the requested version, or all versions for `None`, without those that are already revoked or destroyed.
+fn versions_to_revoke(secret: &Secret, requested_version: Option<u32>) -> Result<Vec<&Version>, Failure> {
+    if let Some(number) = requested_version
+        && !secret.versions.contains_key(&number)
+    {
         return Err(Refusal::VersionNotFound { secret: secret.name.to_string(), version: number }.into());
     }
-    let gone = |state| matches!(state, VersionState::Revoked | VersionState::Destroyed);
-    let named = |found: &&Version| version.is_none_or(|number| number == found.number);
-    Ok(secret.versions.values().filter(named).filter(|found| !gone(found.state)).collect())
+    let versions = secret
+        .versions
+        .values()
+        .filter(|version| requested_version.is_none_or(|number| number == version.number))
+        .filter(|version| !matches!(version.state, VersionState::Revoked | VersionState::Destroyed));
+    Ok(versions.collect())
 }
 
-fn nothing_left(state: &State, secret: &Secret, version: Option<u32>, going: &[&Version]) -> Option<String> {
-    let granted = version.is_none() && state.services_with(&secret.id).next().is_some();
-    if !going.is_empty() || granted {
+/// Returns the refusal for a revocation that has no version left to revoke and no grant left to remove.
+fn already_revoked_refusal(
+    state: &State,
+    secret: &Secret,
+    version: Option<u32>,
+    versions_to_revoke: &[&Version],
+) -> Option<Refusal> {
+    let removes_grants = version.is_none() && state.services_with(&secret.id).next().is_some();
+    if !versions_to_revoke.is_empty() || removes_grants {
         return None;
     }
-    let refusal = match version {
+    Some(match version {
         None => Refusal::AlreadyRevoked { secret: secret.name.to_string() },
         Some(version) => Refusal::VersionAlreadyRevoked { secret: secret.name.to_string(), version },
-    };
-    Some(refusal.to_string())
+    })
 }
 
+/// The versions of one secret that a prune destroys.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Pruned {
     pub(crate) secret: SecretId,
@@ -327,6 +409,7 @@ pub(crate) struct Pruned {
     pub(crate) versions: Vec<(u32, String)>,
 }
 
+/// Which old versions a prune keeps, in addition to those that are in use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetentionRule {
     /// How many of the newest old versions stay.
@@ -335,6 +418,7 @@ pub(crate) struct RetentionRule {
     pub(crate) since_ms: i64,
 }
 
+/// Plans the pruning of old versions. Also returns the versions to destroy, for each secret that has any.
 pub(crate) fn pruning(
     state: &State,
     secrets: &[SecretId],
@@ -343,52 +427,56 @@ pub(crate) fn pruning(
 ) -> Result<(Plan, Vec<Pruned>), Failure> {
     let mut plan = Plan::new(state, health);
     let mut pruned = Vec::new();
-    let mut parts = Vec::new();
+    let mut inputs = Vec::new();
     for id in secrets {
         let secret = state.find_secret(id.as_str())?;
-        let mut is_removed = Vec::new();
-        for (version, stays) in judged(state, secret, rule) {
+        let mut to_destroy = Vec::new();
+        for (version, reason_to_keep) in apply_retention_rule(state, secret, rule) {
             let subject = format!("{} (version {} of {})", version.name, version.number, secret.name);
-            if let Some(why) = stays {
-                plan.step(PlanAction::Keep, subject, why);
+            if let Some(reason) = reason_to_keep {
+                plan.add_step(PlanAction::Keep, subject, reason);
             } else {
                 let detail = "its encrypted value is deleted and cannot be restored";
-                plan.step(PlanAction::Destroy, subject, detail);
-                is_removed.push((version.number, version.name.to_string()));
+                plan.add_step(PlanAction::Destroy, subject, detail);
+                to_destroy.push((version.number, version.name.to_string()));
             }
         }
-        let numbers: Vec<u32> = is_removed.iter().map(|(number, _)| *number).collect();
-        plan.0.checks.extend(super::unconfirmed_copies::check_lost(state, id, |number| numbers.contains(&number)));
-        parts.push(format!("{numbers:?}"));
-        parts.extend(parts_of_secret(state, secret));
-        if !is_removed.is_empty() {
-            pruned.push(Pruned { secret: id.clone(), versions: is_removed });
+
+        let numbers: Vec<u32> = to_destroy.iter().map(|(number, _)| *number).collect();
+        unconfirmed_copies::warn_about_lost_copies(&mut plan, state, id, |number| numbers.contains(&number));
+        inputs.push(format!("{numbers:?}"));
+        inputs.extend(secret_inputs(state, secret));
+        if !to_destroy.is_empty() {
+            pruned.push(Pruned { secret: id.clone(), versions: to_destroy });
         }
     }
-    if plan.0.steps.is_empty() {
-        plan.step(PlanAction::Keep, "secrets", "none of the secrets has old versions");
+    if plan.proto.steps.is_empty() {
+        plan.add_step(PlanAction::Keep, "secrets", "none of the secrets has old versions");
     }
-    let plan = plan.on_basis("prune", parts);
-    Ok((plan, pruned))
+    Ok((plan.finish("prune", inputs), pruned))
 }
 
-/// The old versions that still have a value, oldest first, each with the reason to keep it, if any.
-fn judged<'a>(state: &State, secret: &'a Secret, rule: RetentionRule) -> Vec<(&'a Version, Option<String>)> {
-    let newest = usize::try_from(rule.newest).unwrap_or(usize::MAX);
-    let judge = |(place, version): (usize, &'a Version)| {
-        let stays = if place < newest {
-            Some(format!("one of the newest {newest} versions"))
+/// Returns the old versions that still have a value, oldest first, each with the reason to keep it, if there is one.
+fn apply_retention_rule<'a>(
+    state: &State,
+    secret: &'a Secret,
+    rule: RetentionRule,
+) -> Vec<(&'a Version, Option<String>)> {
+    let keep_count = usize::try_from(rule.newest).unwrap_or(usize::MAX);
+    let newest_first = secret.versions.values().rev().filter(|version| version.is_old());
+    let mut versions = Vec::new();
+    for (position, version) in newest_first.enumerate() {
+        let reason_to_keep = if position < keep_count {
+            Some(format!("one of the newest {keep_count} versions"))
         } else if version.state_since_ms >= rule.since_ms {
             Some("not old enough".to_owned())
         } else {
             state.reason_to_keep(&secret.id, version.number)
         };
-        (version, stays)
-    };
-    let mut judged: Vec<_> =
-        secret.versions.values().rev().filter(|version| version.is_old()).enumerate().map(judge).collect();
-    judged.reverse();
-    judged
+        versions.push((version, reason_to_keep));
+    }
+    versions.reverse();
+    versions
 }
 
 #[cfg(test)]
@@ -397,9 +485,9 @@ mod revocation_tests {
 
     #[test]
     fn the_text_uses_singular_and_plural() {
-        assert_eq!(lose(0), "no task has the file");
-        assert_eq!(lose(1), "1 task loses the file, and its program may fail");
-        assert_eq!(lose(3), "3 tasks lose the file, and their programs may fail");
+        assert_eq!(describe_lost_files(0), "no task has the file");
+        assert_eq!(describe_lost_files(1), "1 task loses the file, and its program may fail");
+        assert_eq!(describe_lost_files(3), "3 tasks lose the file, and their programs may fail");
     }
 }
 
@@ -407,6 +495,7 @@ mod revocation_tests {
 mod pruning_tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
+    use wardroom_api::v1;
     use wardroom_state::command::Command;
     use wardroom_state::model::rotation::RotationPhase;
     use wardroom_state::model::service::{Grant, Mode, OnChange};
@@ -418,7 +507,7 @@ mod pruning_tests {
         let rule = RetentionRule { newest, since_ms };
         let ids = [SecretId::new("db")];
         let (plan, pruned) = pruning(&cluster.state, &ids, rule, &Health::default()).unwrap();
-        (plan.0, pruned)
+        (plan.proto, pruned)
     }
 
     /// Version 1 is pinned, versions 2 and 3 are unused, version 4 is current.

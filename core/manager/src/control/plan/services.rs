@@ -1,214 +1,326 @@
 //! Plans an update of a service: which files and tasks change, and how.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use wardroom_api::Insertion;
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_api::{Insertion, v1};
 use wardroom_state::State;
 use wardroom_state::command::ServiceUpdate;
-use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::service::{
-    Executor, Grant, HealthCheck, Mode, OnChange, RollOrder, RollSettings, Service, ServiceSpec, UpdateState,
-    UpdateStatus,
+    Executor, Grant, Mode, OnChange, RollOrder, RollSettings, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
 use wardroom_state::model::task::Task;
 
-use crate::control::plan::{Health, Plan, check, counted, hostnames, nodes_of, parts_of_service, step, tasks};
+use crate::control::plan::{
+    Health, Plan, abbreviate_list, counted, hostnames, live_tasks, nodes_of, service_inputs, swarms,
+};
 use crate::placement::satisfies;
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::stale_values::{VersionInUse, will_use};
 use crate::wire::error::Failure;
+
+const MINUTE_MS: i64 = 60_000;
+const DAY_MINUTES: i64 = 24 * 60;
 
 /// The subject of the steps that concern the service itself.
 fn service_subject(spec: &ServiceSpec) -> String {
     format!("service {}", spec.name)
 }
 
+/// Plans the update of a service to `spec`.
 #[allow(clippy::unnecessary_wraps)] // all plan functions have the same signature
 pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, health: &Health) -> Result<Plan, Failure> {
-    let running = tasks(state, service);
-    let hosts = hostnames(state, &nodes_of(&running));
-    let count = counted(running.len(), "task");
-    let name =
-        |grant: &Grant| state.secrets().get(&grant.secret).map_or_else(String::new, |secret| secret.name.to_string());
-    let removed: Vec<&Grant> = service.spec.grants.iter().filter(|grant| !spec.grants.contains(grant)).collect();
-    let added: Vec<&Grant> = spec.grants.iter().filter(|grant| !service.spec.grants.contains(grant)).collect();
-
-    let mut plan = Plan::new(state, health);
-    let is_kept = |grant: &Grant, among: &[&Grant]| {
-        among.iter().any(|it| (&it.target, &it.secret, it.pinned) == (&grant.target, &grant.secret, grant.pinned))
-    };
-    let leaving: Vec<&Grant> = removed.iter().copied().filter(|old| !is_kept(old, &added)).collect();
-    let (changed, arriving): (Vec<&Grant>, Vec<&Grant>) = added.iter().partition(|new| is_kept(new, &removed));
-    for grant in &changed {
-        let detail = format!("{} stays in {count}, with the new settings of its grant", grant.target);
-        plan.step(PlanAction::Keep, format!("secret {}", name(grant)), detail);
-    }
-    for grant in &leaving {
-        if service.spec.run.executor.is_swarm() {
-            plan.0.steps.push(super::swarms::release_step(&name(grant), grant));
-            continue;
-        }
-        plan.step(
-            PlanAction::Erase,
-            format!("secret {}", name(grant)),
-            format!("{} is removed from {count}", grant.target),
-        );
-    }
-    for grant in &arriving {
-        let detail = format!("is added as {} to {count}", grant.target);
-        plan.step(PlanAction::Create, format!("secret {}", name(grant)), detail);
-    }
-    let replaced = replaced(state, service, spec);
-    if service.spec.run != spec.run || replaced > 0 {
-        let detail = format!("{} replaced, {}", counted(replaced, "task"), replacing(&spec.update));
-        plan.step(PlanAction::Restart, service_subject(spec), detail);
-    } else {
-        let has_new_value = |new: &&&Grant| {
-            let mut before = removed.iter().filter(|old| old.target == new.target);
-            before.any(|old| (&old.secret, old.pinned) != (&new.secret, new.pinned))
-                || running.iter().any(|task| has_read_other_version(state, spec, task, &new.target))
-        };
-        let mut targets = Vec::new();
-        for grant in added.iter().filter(has_new_value) {
-            if grant.on_change == OnChange::Auto {
-                targets.push(grant.target.clone());
-            }
-            for template in state.templates_with(service, grant).iter().filter(|it| it.on_change == OnChange::Auto) {
-                targets.push(Insertion { template: &template.target, input: &grant.target }.target());
-            }
-        }
-        let targets: Vec<&str> = targets.iter().map(String::as_str).collect();
-        plan.0.steps.extend(reader_steps(state, service, spec, &targets));
-    }
-    if service.spec.run == spec.run && service.spec.constraints != spec.constraints {
-        plan.0.steps.extend(moves(state, service, spec));
-    }
-    plan.0.steps.extend(scaling(service, spec));
-    plan.0.steps.extend(other_settings(&service.spec, spec));
-    if plan.0.steps.is_empty() {
-        plan.step(PlanAction::Keep, service_subject(spec), "nothing changes");
-    }
-
-    let valueless = |grant: &&&Grant| state.version_wanted(grant).is_none();
-    for grant in added.iter().filter(valueless) {
-        let text = format!("secret {} has no current version, so new tasks wait until it is rotated", name(grant));
-        plan.check(CheckLevel::Warn, text);
-    }
-    for grant in removed.iter().filter(|old| spec.grants.iter().all(|new| new.target != old.target)) {
-        let has_read = |task: &&&Task| matches!(will_use(state, task, &grant.target), VersionInUse::Earlier(..));
-        let readers: Vec<String> = running.iter().filter(has_read).map(|task| task.name.clone()).collect();
-        if !readers.is_empty() && service.spec.run == spec.run {
-            let text = format!("a program that has read {} may fail without it: {}", name(grant), named(&readers));
-            plan.check(CheckLevel::Warn, text);
-        }
-    }
-    plan.0.checks.extend(template_checks(state, service, spec));
-    let only = |some: &[&Grant]| if some.is_empty() { Vec::new() } else { hosts.clone() };
-    plan.0.leaves = only(&leaving);
-    plan.0.arrives = only(&arriving);
-    let secrets = service.spec.grants.iter().map(|grant| state.secrets().get(&grant.secret));
-    let secrets = secrets.map(|secret| secret.map_or(0, |secret| secret.version_index).to_string());
-    // The requested spec is part of the basis, so that the same request on the same state gives the same one.
-    Ok(plan.on_basis(&format!("update {spec:?}"), parts_of_service(state, service).into_iter().chain(secrets)))
+    Ok(SpecUpdate::new(state, service, spec).plan(health, ""))
 }
 
-/// Whether the program last read a value from this file that `spec` no longer grants: under an earlier grant, or with
-/// `on-change=swap`.
-fn has_read_other_version(state: &State, spec: &ServiceSpec, task: &Task, target: &str) -> bool {
-    let mut keys = state.file_records_of_task(&task.id).map(|(key, _)| key).filter(|key| key.file_target() == target);
-    keys.any(|key| {
-        let VersionInUse::Earlier(read, _) = will_use(state, task, &key.target) else { return false };
-        let mut grants = spec.grants.iter().filter(|grant| grant.secret == read.secret);
-        !grants.any(|grant| state.version_wanted(grant).is_some_and(|wanted| wanted.number == read.version))
-    })
-}
-
-/// Warns of templates that lose a value which they insert, and of new ones: only a worker learns what those insert.
-fn template_checks(state: &State, service: &Service, spec: &ServiceSpec) -> Vec<v1::PlanCheck> {
-    let has_target = |target: &str| spec.grants.iter().any(|grant| grant.target == target);
-    let mut texts = Vec::new();
-    for input in service.spec.grants.iter().filter(|grant| !has_target(&grant.target)) {
-        for template in state.templates_with(service, input).iter().filter(|it| has_target(&it.target)) {
-            let (template, input) = (&template.target, &input.target);
-            texts.push(format!(
-                "template {template} inserts {input}: its file is erased too, and no new task can start"
-            ));
-        }
-    }
-    let is_new = |new: &Grant| service.spec.grants.iter().all(|old| old.secret != new.secret);
-    for grant in spec.grants.iter().filter(|grant| state.is_template(&grant.secret) && is_new(grant)) {
-        let template = &grant.target;
-        texts.push(format!(
-            "template {template} is not checked: tasks fail if it inserts a file that is not granted to them"
-        ));
-    }
-    texts.into_iter().map(|text| check(CheckLevel::Warn, text)).collect()
-}
-
-/// How many tasks the leader replaces with that spec, whatever their programs read. That includes those that a paused
-/// update has left.
-fn replaced(state: &State, service: &Service, spec: &ServiceSpec) -> usize {
-    let status =
-        UpdateStatus { state: UpdateState::Updating, started_at_ms: 0, completed_at_ms: 0, message: String::new() };
-    let updated = Service { spec: spec.clone(), update_status: Some(status), ..service.clone() };
-    let rollout_queue = RolloutQueue::of(state, &updated, state.at_ms());
-    let is_replaced =
-        |task: &&Task| service.run_of(task.generation) != Some(&spec.run) || rollout_queue.restarts_for_files(task);
-    // An update that runs already does not belong to the plan of a change that only scales or labels.
-    let rolls = service.spec.run != spec.run || service.spec.grants != spec.grants || service.is_paused();
-    if rolls { tasks(state, service).into_iter().filter(is_replaced).count() } else { 0 }
-}
-
-/// Plans a change of grants: joins the plans of all services under one basis.
+/// Plans a change to the grants of several services, by joining their plans into one.
 pub(crate) fn grants(state: &State, updates: &[ServiceUpdate], health: &Health) -> Result<Plan, Failure> {
     let mut plan = Plan::new(state, health);
     let mut leaves = BTreeSet::new();
     let mut arrives = BTreeSet::new();
     let mut bases = Vec::new();
-    for change in updates {
-        let service = state.find_service(change.id.as_str())?;
-        let one = update(state, service, &change.spec, health)?.0;
-        // A grant's step names only the secret, which is not enough for several services.
-        let steps = one.steps.into_iter().map(|step| v1::PlanStep {
-            detail: if step.subject == service_subject(&change.spec) {
-                step.detail
-            } else {
-                format!("{} of service {}", step.detail, service.spec.name)
-            },
-            ..step
-        });
-        plan.0.steps.extend(steps);
-        for check in one.checks {
-            if !plan.0.checks.contains(&check) {
-                plan.0.checks.push(check);
+    for update in updates {
+        let service = state.find_service(update.id.as_str())?;
+        // The step for a grant names only the secret, which is ambiguous in a plan for several services.
+        let grant_suffix = format!(" of service {}", service.spec.name);
+        let service_plan = SpecUpdate::new(state, service, &update.spec).plan(health, &grant_suffix).proto;
+        plan.proto.steps.extend(service_plan.steps);
+        for check in service_plan.checks {
+            if !plan.proto.checks.contains(&check) {
+                plan.proto.checks.push(check);
             }
         }
-        leaves.extend(one.leaves);
-        arrives.extend(one.arrives);
-        bases.push(one.basis);
+        leaves.extend(service_plan.leaves);
+        arrives.extend(service_plan.arrives);
+        bases.push(service_plan.basis);
     }
-    plan.0.leaves = leaves.into_iter().collect();
-    plan.0.arrives = arrives.into_iter().collect();
-    Ok(plan.on_basis("grants", bases))
+    plan.proto.leaves = leaves.into_iter().collect();
+    plan.proto.arrives = arrives.into_iter().collect();
+    Ok(plan.finish("grants", bases))
 }
 
-/// A step for the tasks whose nodes do not meet the new constraints.
-fn moves(state: &State, service: &Service, spec: &ServiceSpec) -> Option<v1::PlanStep> {
-    let fits = |task: &&Task| {
-        let node = task.node.as_ref().and_then(|id| state.nodes().get(id));
-        node.is_none_or(|node| satisfies(state, node, spec))
-    };
-    let away = tasks(state, service).iter().filter(|task| !fits(task)).count();
-    (away > 0).then(|| {
-        let detail = format!("{} moved to other nodes, {}", counted(away, "task"), replacing(&spec.update));
-        step(PlanAction::Restart, service_subject(spec), detail)
-    })
+/// A service and the spec to which it is to be updated.
+struct SpecUpdate<'a> {
+    state: &'a State,
+    service: &'a Service,
+    new_spec: &'a ServiceSpec,
+    /// The service's live tasks that are assigned to a node.
+    tasks: Vec<&'a Task>,
+    /// The grants that only the current spec has. A grant whose settings change is in this list and in `added_grants`.
+    removed_grants: Vec<&'a Grant>,
+    /// The grants that only the new spec has.
+    added_grants: Vec<&'a Grant>,
 }
 
-/// A step for the settings that change although no task or file may.
-fn other_settings(before: &ServiceSpec, after: &ServiceSpec) -> Option<v1::PlanStep> {
-    // Without `..`, so that a new field cannot be forgotten. The ignored ones have steps of their own.
+impl<'a> SpecUpdate<'a> {
+    fn new(state: &'a State, service: &'a Service, new_spec: &'a ServiceSpec) -> Self {
+        let old_grants = &service.spec.grants;
+        Self {
+            state,
+            service,
+            new_spec,
+            tasks: live_tasks(state, service),
+            removed_grants: old_grants.iter().filter(|grant| !new_spec.grants.contains(grant)).collect(),
+            added_grants: new_spec.grants.iter().filter(|grant| !old_grants.contains(grant)).collect(),
+        }
+    }
+
+    /// Builds the plan for this update. `grant_suffix` is appended to the detail of each step about a grant.
+    fn plan(&self, health: &Health, grant_suffix: &str) -> Plan {
+        let Self { state, service, new_spec, .. } = *self;
+        let mut plan = Plan::new(state, health);
+        self.add_grant_steps(&mut plan, grant_suffix);
+        self.add_replacement_steps(&mut plan);
+        if service.spec.run == new_spec.run && service.spec.constraints != new_spec.constraints {
+            self.add_move_step(&mut plan);
+        }
+        add_scaling_step(&mut plan, &service.spec, new_spec);
+        add_other_settings_step(&mut plan, &service.spec, new_spec);
+        if plan.proto.steps.is_empty() {
+            plan.add_step(PlanAction::Keep, service_subject(new_spec), "nothing changes");
+        }
+
+        self.add_grant_warnings(&mut plan);
+        self.add_template_warnings(&mut plan);
+
+        let mut inputs = service_inputs(state, service);
+        for grant in &service.spec.grants {
+            let version_index = state.secrets().get(&grant.secret).map(|secret| secret.version_index);
+            inputs.push(version_index.unwrap_or(0).to_string());
+        }
+        // The new spec is part of the basis, so that a confirmed plan cannot be used for another spec.
+        plan.finish(&format!("update {new_spec:?}"), inputs)
+    }
+
+    /// Adds a step for each file that stays with new settings, is removed or is added. Also lists the hosts that lose
+    /// or receive files.
+    fn add_grant_steps(&self, plan: &mut Plan, suffix: &str) {
+        let tasks = counted(self.tasks.len(), "task");
+        let (reconfigured, new_files): (Vec<&Grant>, Vec<&Grant>) =
+            self.added_grants.iter().partition(|grant| grants_same_file(&self.removed_grants, grant));
+        let removed_files: Vec<&Grant> =
+            self.removed_grants.iter().copied().filter(|grant| !grants_same_file(&self.added_grants, grant)).collect();
+
+        for grant in &reconfigured {
+            let detail = format!("{} stays in {tasks}, with the new settings of its grant", grant.target);
+            plan.add_step(PlanAction::Keep, self.grant_subject(grant), detail + suffix);
+        }
+        for grant in &removed_files {
+            if self.service.spec.run.executor.is_swarm() {
+                plan.add_step(
+                    PlanAction::Keep,
+                    self.grant_subject(grant),
+                    swarms::describe_removed_grant(grant) + suffix,
+                );
+            } else {
+                let detail = format!("{} is removed from {tasks}", grant.target);
+                plan.add_step(PlanAction::Erase, self.grant_subject(grant), detail + suffix);
+            }
+        }
+        for grant in &new_files {
+            let detail = format!("is added as {} to {tasks}", grant.target);
+            plan.add_step(PlanAction::Create, self.grant_subject(grant), detail + suffix);
+        }
+
+        let hosts = hostnames(self.state, &nodes_of(&self.tasks));
+        if !removed_files.is_empty() {
+            plan.proto.leaves.clone_from(&hosts);
+        }
+        if !new_files.is_empty() {
+            plan.proto.arrives = hosts;
+        }
+    }
+
+    fn grant_subject(&self, grant: &Grant) -> String {
+        format!("secret {}", self.secret_name(grant))
+    }
+
+    /// The name of the granted secret, or an empty text if it has been removed.
+    fn secret_name(&self, grant: &Grant) -> &str {
+        self.state.secrets().get(&grant.secret).map(|secret| secret.name.as_str()).unwrap_or_default()
+    }
+
+    /// Says how many tasks the update replaces. If it replaces none, says which ones `on-change=auto` may replace
+    /// later.
+    fn add_replacement_steps(&self, plan: &mut Plan) {
+        let count = self.count_replaced_tasks();
+        if self.service.spec.run != self.new_spec.run || count > 0 {
+            let detail =
+                format!("{} replaced, {}", counted(count, "task"), describe_replacement_pace(&self.new_spec.update));
+            plan.add_step(PlanAction::Restart, service_subject(self.new_spec), detail);
+            return;
+        }
+
+        let mut auto_targets = Vec::new();
+        for grant in self.added_grants.iter().filter(|grant| self.brings_new_value(grant)) {
+            if grant.on_change == OnChange::Auto {
+                auto_targets.push(grant.target.clone());
+            }
+            for template in self.state.templates_with(self.service, grant) {
+                if template.on_change == OnChange::Auto {
+                    auto_targets.push(insertion_target(template, grant));
+                }
+            }
+        }
+        add_auto_restart_steps(plan, self.state, self.service, self.new_spec, &auto_targets);
+    }
+
+    /// Counts the tasks that the leader replaces for the new spec, no matter what their programs have read. That
+    /// includes the tasks that a paused update has not replaced yet.
+    fn count_replaced_tasks(&self) -> usize {
+        let Self { state, service, new_spec, .. } = *self;
+        // A change that only scales or relabels the service starts no rollout. The tasks that a running update still
+        // has to replace do not belong in its plan.
+        let starts_rollout =
+            service.spec.run != new_spec.run || service.spec.grants != new_spec.grants || service.is_paused();
+        if !starts_rollout {
+            return 0;
+        }
+
+        let status =
+            UpdateStatus { state: UpdateState::Updating, started_at_ms: 0, completed_at_ms: 0, message: String::new() };
+        let updated_service = Service { spec: new_spec.clone(), update_status: Some(status), ..service.clone() };
+        let rollout_queue = RolloutQueue::of(state, &updated_service, state.at_ms());
+        self.tasks
+            .iter()
+            .filter(|task| {
+                service.run_of(task.generation) != Some(&new_spec.run) || rollout_queue.restarts_for_files(task)
+            })
+            .count()
+    }
+
+    /// Whether an added grant gives its file another value than the file had, or than a program has read from it.
+    fn brings_new_value(&self, grant: &Grant) -> bool {
+        let replaces_other_value = self
+            .removed_grants
+            .iter()
+            .any(|old| old.target == grant.target && (old.secret != grant.secret || old.pinned != grant.pinned));
+        replaces_other_value || self.tasks.iter().any(|task| self.has_read_ungranted_version(task, &grant.target))
+    }
+
+    /// Whether the value that the task's program last read from `target` is one that the new spec does not grant. That
+    /// happens if it read the file under an earlier grant, or with `on-change=swap`.
+    fn has_read_ungranted_version(&self, task: &Task, target: &str) -> bool {
+        let state = self.state;
+        let mut keys =
+            state.file_records_of_task(&task.id).map(|(key, _)| key).filter(|key| key.file_target() == target);
+        keys.any(|key| {
+            let VersionInUse::Earlier(read, _) = will_use(state, task, &key.target) else { return false };
+            let mut grants = self.new_spec.grants.iter().filter(|grant| grant.secret == read.secret);
+            !grants.any(|grant| state.version_wanted(grant).is_some_and(|version| version.number == read.version))
+        })
+    }
+
+    /// Adds a step for the tasks whose nodes do not meet the new constraints.
+    fn add_move_step(&self, plan: &mut Plan) {
+        let count = self
+            .tasks
+            .iter()
+            .filter_map(|task| self.state.nodes().get(task.node.as_ref()?))
+            .filter(|node| !satisfies(self.state, node, self.new_spec))
+            .count();
+        if count > 0 {
+            let pace = describe_replacement_pace(&self.new_spec.update);
+            let detail = format!("{} moved to other nodes, {pace}", counted(count, "task"));
+            plan.add_step(PlanAction::Restart, service_subject(self.new_spec), detail);
+        }
+    }
+
+    /// Warns about added secrets that have no value, and about removed files that running programs have read.
+    fn add_grant_warnings(&self, plan: &mut Plan) {
+        for grant in self.added_grants.iter().filter(|grant| self.state.version_wanted(grant).is_none()) {
+            let name = self.secret_name(grant);
+            let text = format!("secret {name} has no current version, so new tasks wait until it is rotated");
+            plan.add_check(CheckLevel::Warn, text);
+        }
+
+        // With a new run spec, all tasks are replaced, so no running program loses a file.
+        if self.service.spec.run != self.new_spec.run {
+            return;
+        }
+        for grant in self.removed_grants.iter().filter(|grant| !has_target(self.new_spec, &grant.target)) {
+            let readers: Vec<String> = self
+                .tasks
+                .iter()
+                .filter(|task| matches!(will_use(self.state, task, &grant.target), VersionInUse::Earlier(..)))
+                .map(|task| task.name.clone())
+                .collect();
+            if !readers.is_empty() {
+                let name = self.secret_name(grant);
+                let text = format!("a program that has read {name} may fail without it: {}", abbreviate_list(&readers));
+                plan.add_check(CheckLevel::Warn, text);
+            }
+        }
+    }
+
+    /// Warns about templates that lose a value which they insert. Also warns about new templates, because only a worker
+    /// finds out which values a template inserts.
+    fn add_template_warnings(&self, plan: &mut Plan) {
+        let Self { state, service, new_spec, .. } = *self;
+        for input in service.spec.grants.iter().filter(|grant| !has_target(new_spec, &grant.target)) {
+            for template in state.templates_with(service, input) {
+                if has_target(new_spec, &template.target) {
+                    let text = format!(
+                        "template {} inserts {}: its file is erased too, and no new task can start",
+                        template.target, input.target
+                    );
+                    plan.add_check(CheckLevel::Warn, text);
+                }
+            }
+        }
+        for grant in new_spec.grants.iter().filter(|grant| state.is_template(&grant.secret)) {
+            let is_new = service.spec.grants.iter().all(|old| old.secret != grant.secret);
+            if is_new {
+                let text = format!(
+                    "template {} is not checked: tasks fail if it inserts a file that is not granted to them",
+                    grant.target
+                );
+                plan.add_check(CheckLevel::Warn, text);
+            }
+        }
+    }
+}
+
+/// Whether one of `grants` puts the same value at the same target as `grant`, whatever its other settings are.
+fn grants_same_file(grants: &[&Grant], grant: &Grant) -> bool {
+    grants
+        .iter()
+        .any(|other| other.target == grant.target && other.secret == grant.secret && other.pinned == grant.pinned)
+}
+
+fn has_target(spec: &ServiceSpec, target: &str) -> bool {
+    spec.grants.iter().any(|grant| grant.target == target)
+}
+
+/// The target under which workers report the value of `input` inside the expanded file of `template`.
+pub(super) fn insertion_target(template: &Grant, input: &Grant) -> String {
+    Insertion { template: &template.target, input: &input.target }.target()
+}
+
+/// Adds one step that lists the changed settings which have no step of their own, such as labels.
+fn add_other_settings_step(plan: &mut Plan, before: &ServiceSpec, after: &ServiceSpec) {
+    // The pattern has no `..`, so that a new field cannot be forgotten. The ignored fields have steps of their own.
     let ServiceSpec {
         name,
         labels,
@@ -222,102 +334,103 @@ fn other_settings(before: &ServiceSpec, after: &ServiceSpec) -> Option<v1::PlanS
         rollback,
         one_off,
     } = after;
-    let settings = [
-        ("name", *name != before.name),
-        ("labels", *labels != before.labels),
-        ("constraints", *constraints != before.constraints),
-        ("replicas per node", *max_per_node != before.max_per_node),
-        ("restart policy", *restart != before.restart || *one_off != before.one_off),
-        ("update settings", *update != before.update),
-        ("rollback settings", *rollback != before.rollback),
-    ];
-    let changed: Vec<&str> = settings.into_iter().filter(|(_, is_changed)| *is_changed).map(|(name, _)| name).collect();
-    if changed.is_empty() {
-        return None;
+    let mut changed = Vec::new();
+    if *name != before.name {
+        changed.push("name");
     }
-    Some(step(PlanAction::Swap, service_subject(after), format!("changes its {}", changed.join(", "))))
-}
-
-fn scaling(service: &Service, spec: &ServiceSpec) -> Option<v1::PlanStep> {
-    let (Mode::Replicated(before), Mode::Replicated(after)) = (service.spec.mode, spec.mode) else {
-        return None;
-    };
-    let subject = service_subject(spec);
-    let between = |from: u32, to: u32| counted(usize::try_from(to - from).unwrap_or(usize::MAX), "task");
-    match before.cmp(&after) {
-        std::cmp::Ordering::Less => Some(step(PlanAction::Create, subject, format!("{} more", between(before, after)))),
-        std::cmp::Ordering::Equal => None,
-        std::cmp::Ordering::Greater => {
-            Some(step(PlanAction::Cut, subject, format!("{} removed, highest slots first", between(after, before))))
-        }
+    if *labels != before.labels {
+        changed.push("labels");
+    }
+    if *constraints != before.constraints {
+        changed.push("constraints");
+    }
+    if *max_per_node != before.max_per_node {
+        changed.push("replicas per node");
+    }
+    if *restart != before.restart || *one_off != before.one_off {
+        changed.push("restart policy");
+    }
+    if *update != before.update {
+        changed.push("update settings");
+    }
+    if *rollback != before.rollback {
+        changed.push("rollback settings");
+    }
+    if !changed.is_empty() {
+        plan.add_step(PlanAction::Swap, service_subject(after), format!("changes its {}", changed.join(", ")));
     }
 }
 
-/// Maximum number of tasks that a step names.
-const NAMED: usize = 8;
-const MINUTE_MS: i64 = 60_000;
-const DAY_MINUTES: i64 = 24 * 60;
+/// Adds a step if the number of replicas changes.
+fn add_scaling_step(plan: &mut Plan, before: &ServiceSpec, after: &ServiceSpec) {
+    let (Mode::Replicated(old_replicas), Mode::Replicated(new_replicas)) = (before.mode, after.mode) else { return };
+    let subject = service_subject(after);
+    let tasks = counted(usize::try_from(old_replicas.abs_diff(new_replicas)).unwrap_or(usize::MAX), "task");
+    match new_replicas.cmp(&old_replicas) {
+        Ordering::Greater => plan.add_step(PlanAction::Create, subject, format!("{tasks} more")),
+        Ordering::Less => plan.add_step(PlanAction::Cut, subject, format!("{tasks} removed, highest slots first")),
+        Ordering::Equal => {}
+    }
+}
 
-/// The steps for `on-change=auto` grants of the files at `targets`, with the update settings of `spec`.
-pub(super) fn reader_steps(
+/// Says which tasks `on-change=auto` may replace when the files at `targets` change, and which ones it leaves alone.
+/// The update settings are taken from `spec`.
+pub(super) fn add_auto_restart_steps(
+    plan: &mut Plan,
     state: &State,
     service: &Service,
     spec: &ServiceSpec,
-    targets: &[&str],
-) -> Vec<v1::PlanStep> {
+    targets: &[String],
+) {
     if targets.is_empty() || spec.one_off || spec.run.executor == Executor::Files || spec.run.executor.is_swarm() {
-        return Vec::new();
+        return;
     }
-    let mut replaced = Vec::new();
-    let mut kept = Vec::new();
-    for task in tasks(state, service) {
-        match reason(state, task, targets) {
-            Some(reason) => replaced.push(format!("{} ({reason})", task.name)),
-            None => kept.push(task.name.clone()),
+    let mut replaced_tasks = Vec::new();
+    let mut unaffected_tasks = Vec::new();
+    for task in live_tasks(state, service) {
+        match replacement_reason(state, task, targets) {
+            Some(reason) => replaced_tasks.push(format!("{} ({reason})", task.name)),
+            None => unaffected_tasks.push(task.name.clone()),
         }
     }
-    let subject = || service_subject(spec);
-    let mut steps = Vec::new();
-    if !replaced.is_empty() {
+
+    if !replaced_tasks.is_empty() {
         let detail = format!(
             "{} replaced unless {} the new version within {}, {}: {}",
-            counted(replaced.len(), "task"),
-            if replaced.len() == 1 { "its program reads" } else { "their programs read" },
-            seconds(spec.update.monitor_ms),
-            replacing(&spec.update),
-            named(&replaced)
+            counted(replaced_tasks.len(), "task"),
+            if replaced_tasks.len() == 1 { "its program reads" } else { "their programs read" },
+            format_duration(spec.update.monitor_ms),
+            describe_replacement_pace(&spec.update),
+            abbreviate_list(&replaced_tasks)
         );
-        steps.push(step(PlanAction::Restart, subject(), detail));
+        plan.add_step(PlanAction::Restart, service_subject(spec), detail);
     }
-    if !kept.is_empty() {
-        let detail = format!("not replaced, because they have not read any version: {}", named(&kept));
-        steps.push(step(PlanAction::Keep, subject(), detail));
+    if !unaffected_tasks.is_empty() {
+        let detail =
+            format!("not replaced, because they have not read any version: {}", abbreviate_list(&unaffected_tasks));
+        plan.add_step(PlanAction::Keep, service_subject(spec), detail);
     }
-    steps
 }
 
-/// Why the task may be replaced. `None` if it is not.
-fn reason(state: &State, task: &Task, targets: &[&str]) -> Option<String> {
-    let mut unknown = None;
+/// Says why `on-change=auto` may replace the task: it has read one of the files at `targets`, or may have. Returns
+/// `None` if it has read none of them.
+fn replacement_reason(state: &State, task: &Task, targets: &[String]) -> Option<String> {
+    let mut uncertain_reason = None;
     for target in targets {
         match will_use(state, task, target) {
             VersionInUse::Earlier(key, at_ms) => {
-                let when = when(at_ms, state.at_ms());
-                return Some(format!("has read version {} of {} {when}", key.version, name(state, &key.secret)));
+                let when = describe_time(at_ms, state.at_ms());
+                return Some(format!("has read version {} of {} {when}", key.version, state.secret_name(&key.secret)));
             }
-            VersionInUse::Unknown => unknown = Some(format!("it is unknown whether it has read {target}")),
+            VersionInUse::Unknown => uncertain_reason = Some(format!("it is unknown whether it has read {target}")),
             VersionInUse::None | VersionInUse::Present(_) => {}
         }
     }
-    unknown
+    uncertain_reason
 }
 
-fn name<'a>(state: &'a State, id: &'a SecretId) -> &'a str {
-    state.secrets().get(id).map_or(id.as_str(), |secret| secret.name.as_str())
-}
-
-/// `at 10:03 UTC`, or `3 days ago`.
-fn when(at_ms: i64, now_ms: i64) -> String {
+/// Describes a past time as `at 10:03 UTC`, or as `3 days ago` if it is at least a day ago.
+fn describe_time(at_ms: i64, now_ms: i64) -> String {
     let days = now_ms.saturating_sub(at_ms) / (DAY_MINUTES * MINUTE_MS);
     if days > 0 {
         return format!("{} ago", counted(usize::try_from(days).unwrap_or(usize::MAX), "day"));
@@ -326,51 +439,45 @@ fn when(at_ms: i64, now_ms: i64) -> String {
     format!("at {:02}:{:02} UTC", minute / 60, minute % 60)
 }
 
-fn named(tasks: &[String]) -> String {
-    let names = tasks.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-    match tasks.len().saturating_sub(NAMED) {
-        0 => names,
-        more => format!("{names} and {more} more"),
-    }
-}
-
-/// `1 at a time, stop-first, each monitored for 5s`.
-pub(super) fn replacing(settings: &RollSettings) -> String {
+/// Describes how tasks are replaced, as in `1 at a time, stop-first, each monitored for 5s`.
+pub(super) fn describe_replacement_pace(settings: &RollSettings) -> String {
     let order = match settings.order {
         RollOrder::StopFirst => "stop-first",
         RollOrder::StartFirst => "start-first",
     };
-    describe_settings(settings, Some(order))
+    describe_pace(settings, Some(order))
 }
 
-/// `1 at a time, each monitored for 5s`.
-pub(super) fn in_place(settings: &RollSettings) -> String {
-    describe_settings(settings, None)
+/// Describes how files are changed in running tasks, as in `1 at a time, each monitored for 5s`.
+pub(super) fn describe_in_place_pace(settings: &RollSettings) -> String {
+    describe_pace(settings, None)
 }
 
-fn describe_settings(settings: &RollSettings, order: Option<&str>) -> String {
+fn describe_pace(settings: &RollSettings, order: Option<&str>) -> String {
     let mut parts = vec![match settings.parallelism {
         0 => "all at once".to_owned(),
-        some => format!("{some} at a time"),
+        count => format!("{count} at a time"),
     }];
-    parts.extend(order.map(str::to_owned));
+    if let Some(order) = order {
+        parts.push(order.to_owned());
+    }
     if settings.delay_ms > 0 {
-        parts.push(format!("{} between them", seconds(settings.delay_ms)));
+        parts.push(format!("{} between them", format_duration(settings.delay_ms)));
     }
     if settings.monitor_ms > 0 {
-        parts.push(format!("each monitored for {}", seconds(settings.monitor_ms)));
+        parts.push(format!("each monitored for {}", format_duration(settings.monitor_ms)));
     }
     parts.join(", ")
 }
 
-pub(super) fn seconds(ms: u64) -> String {
+fn format_duration(ms: u64) -> String {
     if ms.is_multiple_of(1_000) { format!("{}s", ms / 1_000) } else { format!("{ms}ms") }
 }
 
-/// Whether the service checks in-place changes too, and makes them a few tasks at a time.
-pub(super) fn is_checked(service: &Service) -> bool {
-    let health: Option<&HealthCheck> = service.spec.run.health.as_ref();
-    health.is_some_and(|health| health.test.first().is_none_or(|word| word != "NONE"))
+/// Whether the service has a health check that is not disabled with `NONE`.
+pub(super) fn has_health_check(service: &Service) -> bool {
+    let Some(health) = &service.spec.run.health else { return false };
+    health.test.first().is_none_or(|kind| kind != "NONE")
 }
 
 #[cfg(test)]
@@ -380,12 +487,15 @@ mod update_settings_tests {
     #[test]
     fn settings_are_described_in_the_order_of_their_effect() {
         let mut settings = RollSettings::default();
-        assert_eq!(replacing(&settings), "1 at a time, stop-first, each monitored for 5s");
+        assert_eq!(describe_replacement_pace(&settings), "1 at a time, stop-first, each monitored for 5s");
         settings.delay_ms = 1_500;
         settings.parallelism = 0;
         settings.order = RollOrder::StartFirst;
-        assert_eq!(replacing(&settings), "all at once, start-first, 1500ms between them, each monitored for 5s");
+        assert_eq!(
+            describe_replacement_pace(&settings),
+            "all at once, start-first, 1500ms between them, each monitored for 5s"
+        );
         settings.monitor_ms = 0;
-        assert_eq!(in_place(&settings), "all at once, 1500ms between them");
+        assert_eq!(describe_in_place_pace(&settings), "all at once, 1500ms between them");
     }
 }

@@ -1,81 +1,86 @@
-//! The steps and warnings of plans that concern a Docker Swarm which a service syncs.
+//! Adds to plans what happens in the Docker Swarms into which services sync secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::v1::{CheckLevel, PlanAction, PlanCheck, PlanStep};
+use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::service::{Grant, Service};
 use wardroom_state::model::unconfirmed_copy::SwarmCopy;
 
-use super::{check, counted, step};
+use super::{Plan, counted};
 
-/// The number of tasks of each of the Swarm's services that have one of the copies.
-fn users<'a>(copies: impl Iterator<Item = &'a SwarmCopy>) -> BTreeMap<&'a str, usize> {
-    let mut users = BTreeMap::new();
-    for user in copies.flat_map(|copy| &copy.services) {
-        *users.entry(user.name.as_str()).or_default() += usize::try_from(user.tasks).unwrap_or(usize::MAX);
+/// The warning for revoking a value that is synced into a Docker Swarm.
+pub(super) const UNCONFIRMED_ERASURE: &str =
+    "Docker does not confirm erasure: the Swarm's managers keep the value in their Raft log until it is compacted";
+
+/// Counts the tasks that have one of the copies, by the name of their Swarm service.
+fn count_tasks_by_service<'a>(copies: impl Iterator<Item = &'a SwarmCopy>) -> BTreeMap<&'a str, usize> {
+    let mut task_counts = BTreeMap::new();
+    for service in copies.flat_map(|copy| &copy.services) {
+        *task_counts.entry(service.name.as_str()).or_default() += usize::try_from(service.tasks).unwrap_or(usize::MAX);
     }
-    users
+    task_counts
 }
 
-/// What a new version of the grant's secret does to the Swarm.
-pub(super) fn rotation_step(state: &State, service: &Service, grant: &Grant) -> PlanStep {
-    let subject = format!("service {}", service.spec.name);
+/// Adds the step that says which Swarm services restart when `service` syncs a new version of the grant's secret.
+pub(super) fn add_rotation_step(plan: &mut Plan, state: &State, service: &Service, grant: &Grant) {
     let copies = state.swarm_copies_of(&grant.secret).map(|(_, copy)| copy);
-    let mut users = users(copies.filter(|copy| copy.service == service.spec.name));
-    users.retain(|_, tasks| *tasks > 0);
+    let restarted: Vec<String> = count_tasks_by_service(copies.filter(|copy| copy.service == service.spec.name))
+        .into_iter()
+        .filter(|(_, tasks)| *tasks > 0)
+        .map(|(name, tasks)| format!("{name} ({})", counted(tasks, "task")))
+        .collect();
+
+    let subject = format!("service {}", service.spec.name);
     let target = &grant.target;
-    if users.is_empty() {
+    if restarted.is_empty() {
         let detail = format!("{target} gets a new version in the Docker Swarm, where no task runs with it");
-        return step(PlanAction::Swap, subject, detail);
+        plan.add_step(PlanAction::Swap, subject, detail);
+    } else {
+        let detail =
+            format!("{target} gets a new version in the Docker Swarm, which restarts {}", restarted.join(", "));
+        plan.add_step(PlanAction::Restart, subject, detail);
     }
-    let users: Vec<String> =
-        users.iter().map(|(name, tasks)| format!("{name} ({})", counted(*tasks, "task"))).collect();
-    let detail = format!("{target} gets a new version in the Docker Swarm, which restarts {}", users.join(", "));
-    step(PlanAction::Restart, subject, detail)
 }
 
-/// The Swarms' services that could not get a new version of the secret now.
-pub(super) fn rotation_checks(state: &State, secret: &SecretId) -> Vec<PlanCheck> {
-    let copies = state.swarm_copies_of(secret).map(|(_, copy)| copy);
-    let users =
-        copies.filter(|copy| !copy.revoked && state.service_of_copy(copy).is_some()).flat_map(|it| &it.services);
-    let problems: BTreeSet<&String> = users.map(|user| &user.problem).filter(|problem| !problem.is_empty()).collect();
-    problems.into_iter().map(|problem| check(CheckLevel::Warn, format!("Docker Swarm: {problem}"))).collect()
+/// Warns about each problem that would keep a Swarm service from getting a new version of the secret.
+pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &SecretId) {
+    let problems: BTreeSet<&String> = synced_copies(state, secret, None)
+        .into_iter()
+        .filter(|copy| !copy.revoked)
+        .flat_map(|copy| &copy.services)
+        .map(|service| &service.problem)
+        .filter(|problem| !problem.is_empty())
+        .collect();
+    for problem in problems {
+        plan.add_check(CheckLevel::Warn, format!("Docker Swarm: {problem}"));
+    }
 }
 
-/// What the revoke of these versions does to the Swarms that are synced, and what nobody can confirm there.
-pub(super) fn revocation(
-    state: &State,
-    secret: &SecretId,
-    is_revoked: impl Fn(u32) -> bool,
-) -> (Vec<PlanStep>, Option<PlanCheck>) {
-    let copies = state.swarm_copies_of(secret);
-    let copies = copies.filter(|(key, copy)| is_revoked(key.version) && state.service_of_copy(copy).is_some());
-    let copies: Vec<&SwarmCopy> = copies.map(|(_, copy)| copy).collect();
-    if copies.is_empty() {
-        return (Vec::new(), None);
-    }
-    let mut steps = Vec::new();
-    for (name, tasks) in users(copies.iter().copied()) {
+/// The copies of one version, or of all versions for `None`, in the Docker Swarms that a service still syncs.
+pub(super) fn synced_copies<'a>(state: &'a State, secret: &'a SecretId, version: Option<u32>) -> Vec<&'a SwarmCopy> {
+    state
+        .swarm_copies_of(secret)
+        .filter(|(key, _)| version.is_none_or(|number| number == key.version))
+        .map(|(_, copy)| copy)
+        .filter(|copy| state.service_of_copy(copy).is_some())
+        .collect()
+}
+
+/// Adds the steps that remove revoked copies from their Swarm services and from Docker's store.
+pub(super) fn add_revocation_steps(plan: &mut Plan, copies: &[&SwarmCopy]) {
+    for (name, tasks) in count_tasks_by_service(copies.iter().copied()) {
         let detail = format!("Docker restarts {} without the secret, so the service may fail", counted(tasks, "task"));
-        steps.push(step(PlanAction::Cut, format!("Swarm service {name}"), detail));
+        plan.add_step(PlanAction::Cut, format!("Swarm service {name}"), detail);
     }
     let names: Vec<&str> = copies.iter().flat_map(|copy| &copy.names).map(String::as_str).collect();
     if !names.is_empty() {
-        steps.push(step(PlanAction::Erase, "Docker's store", format!("{} removed", names.join(", "))));
+        plan.add_step(PlanAction::Erase, "Docker's store", format!("{} removed", names.join(", ")));
     }
-    let text =
-        "Docker does not confirm erasure: the Swarm's managers keep the value in their Raft log until it is compacted";
-    (steps, Some(check(CheckLevel::Warn, text)))
 }
 
-/// The step for a grant that a service of the swarm executor loses.
-pub(super) fn release_step(secret: &str, grant: &Grant) -> PlanStep {
-    let detail = format!(
-        "{} stays in the Docker Swarm but receives no new versions; revoke the secret to remove it",
-        grant.target
-    );
-    step(PlanAction::Keep, format!("secret {secret}"), detail)
+/// Says what happens when a service of the swarm executor loses a grant.
+pub(super) fn describe_removed_grant(grant: &Grant) -> String {
+    format!("{} stays in the Docker Swarm but receives no new versions; revoke the secret to remove it", grant.target)
 }

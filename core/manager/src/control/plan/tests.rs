@@ -34,11 +34,11 @@ fn db(state: &State) -> &Secret {
 }
 
 fn rotate(cluster: &TestCluster, fingerprint: Option<[u8; 32]>) -> Wire {
-    rotation(&cluster.state, db(&cluster.state), fingerprint, false, &health()).unwrap().0
+    rotation(&cluster.state, db(&cluster.state), fingerprint, false, &health()).unwrap().proto
 }
 
 fn revoke(cluster: &TestCluster, version: Option<u32>) -> Wire {
-    revocation(&cluster.state, db(&cluster.state), version, false, &health()).unwrap().0
+    revocation(&cluster.state, db(&cluster.state), version, false, &health()).unwrap().proto
 }
 
 fn steps(plan: &Wire) -> Vec<(PlanAction, &str)> {
@@ -76,7 +76,7 @@ fn rotating_to_the_current_value_is_blocked_and_to_an_older_one_warned_about() {
     let blocked = rotate(&cluster, Some(first));
     assert!(!blocked.runnable);
     assert!(texts(&blocked, CheckLevel::Blocked).contains("current version 1"));
-    assert!(Plan(blocked).check_runnable().is_err());
+    assert!(Plan { proto: blocked }.check_runnable().is_err());
     cluster.rotate("db");
     let warned = rotate(&cluster, Some(first));
     assert!(warned.runnable);
@@ -133,7 +133,7 @@ fn a_plan_is_bound_to_secret_services_and_placement() {
 fn without_a_quorum_a_plan_is_blocked() {
     let cluster = cluster();
     let health = Health { unreachable: vec!["m1".into()], ..health() };
-    let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().0;
+    let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().proto;
     assert!(!plan.runnable);
     let blocked = texts(&plan, CheckLevel::Blocked);
     assert!(blocked.contains("0 of 1 manager reachable"), "{blocked}");
@@ -143,7 +143,7 @@ fn without_a_quorum_a_plan_is_blocked() {
 fn a_leader_with_a_quorum_needs_no_status_of_the_others() {
     let cluster = cluster();
     let health = Health { unreachable: vec!["m1".into()], confirmed: true, ..health() };
-    let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().0;
+    let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().proto;
     assert!(plan.runnable);
     let warned = texts(&plan, CheckLevel::Warn);
     assert!(warned.contains("quorum: confirmed; no status yet from host-m1"), "{warned}");
@@ -167,12 +167,12 @@ fn an_update_lists_added_and_removed_files() {
     let mut spec = service.spec.clone();
     spec.grants = vec![TestCluster::grant("key", OnChange::Swap)];
     spec.mode = Mode::Replicated(1);
-    let plan = update(&cluster.state, service, &spec, &health()).unwrap().0;
+    let plan = update(&cluster.state, service, &spec, &health()).unwrap().proto;
     let found = steps(&plan);
     let wanted =
         [(PlanAction::Erase, "secret db"), (PlanAction::Create, "secret key"), (PlanAction::Cut, "service web")];
     assert_eq!(found, wanted);
-    let idle = update(&cluster.state, service, &service.spec, &health()).unwrap().0;
+    let idle = update(&cluster.state, service, &service.spec, &health()).unwrap().proto;
     assert_eq!(steps(&idle), [(PlanAction::Keep, "service web")]);
 }
 
@@ -187,7 +187,7 @@ fn the_removal_of_a_grant_names_the_programs_that_have_read_its_file() {
         cluster.run_workers();
         let web = cluster.state.find_service("web").unwrap();
         let spec = wardroom_state::model::service::ServiceSpec { grants: Vec::new(), ..web.spec.clone() };
-        let plan = services::update(&cluster.state, web, &spec, &health()).unwrap().0;
+        let plan = services::update(&cluster.state, web, &spec, &health()).unwrap().proto;
         assert_eq!(texts(&plan, CheckLevel::Warn), warning);
     }
 }

@@ -2,55 +2,74 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1::{CheckLevel, PlanAction, PlanCheck};
+use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
 use wardroom_state::model::credential::CredentialKey;
 use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::ids::{NodeId, SecretId};
 use wardroom_state::model::task::Task;
-use wardroom_state::model::unconfirmed_copy::SecretValues;
+use wardroom_state::model::unconfirmed_copy::{SecretValues, UnconfirmedCopy};
 
-use super::{Health, Plan, check};
+use super::{Health, Plan};
 
-/// More places than this are counted.
-const PLACES_NAMED: usize = 3;
+/// A warning lists at most this many locations, and counts the others.
+const LOCATIONS_MAX: usize = 3;
 
-/// Warns if copies of these versions will stay after their erasure.
-pub(super) fn check_lost(state: &State, secret: &SecretId, is_affected: impl Fn(u32) -> bool) -> Option<PlanCheck> {
-    let is_running = |key: &FileRecordKey| state.tasks().get(&key.task).is_some_and(Task::is_live);
-    let keys = state.file_records_of_secret(secret).map(|(key, _)| key);
-    let copies =
-        keys.filter(|key| is_affected(key.version)).filter_map(|key| Some((key, state.unconfirmed_copy(key)?)));
-    let lost = copies.filter(|(key, copy)| match copy.swarm() {
-        Some(copy) => state.service_of_copy(copy).is_none() || !copy.unreachable.is_empty(),
-        None => !is_running(key),
-    });
-    let mut places: BTreeSet<String> = lost.map(|(_, copy)| copy.place()).collect();
-    let versions = state.secrets().get(secret).into_iter().flat_map(|secret| secret.versions.keys());
-    for number in versions.filter(|number| is_affected(**number)) {
-        let values = SecretValues { secret: secret.clone(), version: Some(*number) };
-        let machines = state.lost_machines().filter(|(_, machine)| state.may_have(machine, &values));
-        places.extend(machines.map(|(_, machine)| machine.place()));
+/// Warns if the versions that `is_affected` selects have copies that the cluster can no longer erase.
+pub(super) fn warn_about_lost_copies(
+    plan: &mut Plan,
+    state: &State,
+    secret: &SecretId,
+    is_affected: impl Fn(u32) -> bool,
+) {
+    let locations = lost_copy_locations(state, secret, is_affected);
+    if locations.is_empty() {
+        return;
     }
-    let mut lost = places.into_iter();
-    let named: Vec<String> = lost.by_ref().take(PLACES_NAMED).collect();
-    if named.is_empty() {
-        return None;
-    }
-    let others = match lost.count() {
+    let listed: Vec<&str> = locations.iter().take(LOCATIONS_MAX).map(String::as_str).collect();
+    let others = match locations.len() - listed.len() {
         0 => String::new(),
-        others => format!(", and {others} more"),
+        count => format!(", and {count} more"),
     };
-    let text = format!("unreachable and not erased: {}{others}", named.join(", "));
-    Some(check(CheckLevel::Warn, text))
+    plan.add_check(CheckLevel::Warn, format!("unreachable and not erased: {}{others}", listed.join(", ")));
 }
 
-/// What an admin writes off.
+/// Describes where the affected versions have lost copies, including the removed machines that may have them.
+fn lost_copy_locations(state: &State, secret: &SecretId, is_affected: impl Fn(u32) -> bool) -> BTreeSet<String> {
+    let mut locations = BTreeSet::new();
+    for (key, _) in state.file_records_of_secret(secret) {
+        if is_affected(key.version)
+            && let Some(copy) = state.unconfirmed_copy(key)
+            && is_lost(state, key, copy)
+        {
+            locations.insert(copy.place());
+        }
+    }
+
+    let Some(secret) = state.secrets().get(secret) else { return locations };
+    for number in secret.versions.keys().copied().filter(|number| is_affected(*number)) {
+        let values = SecretValues { secret: secret.id.clone(), version: Some(number) };
+        let machines = state.lost_machines().filter(|(_, machine)| state.may_have(machine, &values));
+        locations.extend(machines.map(|(_, machine)| machine.place()));
+    }
+    locations
+}
+
+/// Whether nothing can erase the copy: its task has exited, or its Docker Swarm is no longer synced or has unreachable
+/// nodes.
+fn is_lost(state: &State, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
+    match copy.swarm() {
+        Some(copy) => state.service_of_copy(copy).is_none() || !copy.unreachable.is_empty(),
+        None => !state.tasks().get(&key.task).is_some_and(Task::is_live),
+    }
+}
+
+/// The copies, machines and credentials that an admin tells the cluster to stop tracking.
 #[derive(Default)]
 pub(crate) struct WriteOff {
     pub(crate) copies: Vec<FileRecordKey>,
     pub(crate) machines: Vec<NodeId>,
-    /// For which values the machines are written off. `None` for all.
+    /// The values for which the machines are written off. `None` stands for all values.
     pub(crate) values: Option<SecretValues>,
     pub(crate) credentials: Vec<CredentialKey>,
 }
@@ -58,33 +77,38 @@ pub(crate) struct WriteOff {
 pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> Plan {
     let WriteOff { copies, machines, values, credentials } = selected;
     let mut plan = Plan::new(state, health);
-    let mut in_use = None;
+    let mut current_version = None;
     for key in copies {
         let Some(copy) = state.unconfirmed_copy(key) else { continue };
         let version = format!("{} v{}", copy.secret_name, key.version);
-        plan.step(PlanAction::WriteOff, &version, copy.place());
+        plan.add_step(PlanAction::WriteOff, &version, copy.place());
         if state.secrets().get(&key.secret).is_some_and(|secret| secret.current == Some(key.version)) {
-            in_use = Some(version);
+            current_version = Some(version);
         }
     }
+
     let subject = match values {
         None => "every secret".to_owned(),
         Some(SecretValues { secret, version: None }) => state.secret_name(secret).to_owned(),
         Some(SecretValues { secret, version: Some(number) }) => format!("{} v{number}", state.secret_name(secret)),
     };
     for machine in machines.iter().filter_map(|id| state.suspect_machines().get(id)) {
-        plan.step(PlanAction::WriteOff, &subject, machine.place());
+        plan.add_step(PlanAction::WriteOff, &subject, machine.place());
     }
-    if let Some(version) = in_use {
-        plan.check(
+
+    if let Some(version) = current_version {
+        plan.add_check(
             CheckLevel::Warn,
             format!("{version} is still the current value, and a later revoke will not list these copies"),
         );
     }
     if !copies.is_empty() || !machines.is_empty() {
-        plan.check(CheckLevel::Warn, "nothing is erased: the cluster only stops reporting these copies");
+        plan.add_check(CheckLevel::Warn, "nothing is erased: the cluster only stops reporting these copies");
     }
     super::credentials::add_to_write_off(&mut plan, state, copies, credentials);
-    let keys = copies.iter().map(|key| format!("{key:?}")).chain(credentials.iter().map(|key| format!("{key:?}")));
-    plan.on_basis("write off", keys.chain(machines.iter().map(NodeId::to_string)))
+
+    let mut inputs: Vec<String> = copies.iter().map(|key| format!("{key:?}")).collect();
+    inputs.extend(credentials.iter().map(|key| format!("{key:?}")));
+    inputs.extend(machines.iter().map(NodeId::to_string));
+    plan.finish("write off", inputs)
 }

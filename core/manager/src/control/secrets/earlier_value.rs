@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ValueCheck;
-use wardroom_api::v1::{self, PlanAction};
+use wardroom_api::v1::{self, CheckLevel, PlanAction};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
@@ -18,74 +18,87 @@ use crate::wire::error::Failure;
 use crate::wire::value_origin::ValueOrigin;
 use crate::{secret_values, wire};
 
-pub(super) struct KeptValue {
+pub(super) struct EarlierValue {
     pub(super) value: SecretBytes,
     pub(super) origin: ValueOrigin,
 }
 
-/// The version whose value a request asks for.
-pub(super) fn number(value: &v1::Value) -> Option<u32> {
+/// Returns the number of the earlier version if the request is a rollback.
+pub(super) fn requested_version(value: &v1::Value) -> Option<u32> {
     match value.source {
         Some(v1::value::Source::Earlier(number)) => Some(number),
         _ => None,
     }
 }
 
-pub(super) fn open(context: &Context, secret: &SecretId, number: u32) -> Result<KeptValue, Failure> {
-    let version = context.replica.read(|state| kept(state, state.find_secret(secret.as_str())?, number).cloned())?;
+/// Decrypts the value of an earlier version. Fails if that value must not become current again.
+pub(super) fn decrypt(context: &Context, secret: &SecretId, number: u32) -> Result<EarlierValue, Failure> {
+    let version = context
+        .replica
+        .read(|state| find_restorable_version(state, state.find_secret(secret.as_str())?, number).cloned())?;
     let encrypted = version.encrypted.as_ref().expect("a kept version has its value");
     let value = secret_values::open(context, secret, &version.id, encrypted)?;
-    Ok(KeptValue { value, origin: ValueOrigin::of_version(&version.id) })
+    Ok(EarlierValue { value, origin: ValueOrigin::of_version(&version.id) })
 }
 
-/// The version, if its value may become current again.
-fn kept<'a>(state: &State, secret: &'a Secret, number: u32) -> Result<&'a Version, Failure> {
+/// Finds a version for a rollback. Fails if its value is gone, is already current, or was revoked in a later version.
+fn find_restorable_version<'a>(state: &State, secret: &'a Secret, number: u32) -> Result<&'a Version, Failure> {
     let name = &secret.name;
-    let missing = || Refusal::VersionNotFound { secret: name.to_string(), version: number };
-    let version = secret.versions.get(&number).ok_or_else(missing)?;
-    let refuse = |why: String| {
-        Err(Failure::precondition(format!("{why}; `wardroom secret versions {name}` shows which versions are kept")))
+    let Some(version) = secret.versions.get(&number) else {
+        return Err(Refusal::VersionNotFound { secret: name.to_string(), version: number }.into());
     };
     if version.encrypted.is_none() {
         let retired = if state.retire_hooks().contains_key(&secret.id) { "retired, " } else { "" };
-        let gone = format!("version {number} of {name} was {retired}revoked or destroyed");
-        return refuse(format!("{gone}, and its value cannot be restored"));
+        let problem = format!("version {number} of {name} was {retired}revoked or destroyed");
+        return Err(rollback_refusal(name, &format!("{problem}, and its value cannot be restored")));
     }
-    let same = || secret.versions.values().filter(|other| other.fingerprint == version.fingerprint);
-    if let Some(current) = same().find(|other| secret.current == Some(other.number)) {
-        return refuse(match current.number {
-            current if current == number => format!("version {number} of {name} is already the current version"),
-            current => format!("the current version {current} of {name} already has the value of version {number}"),
-        });
+
+    let with_same_value: Vec<&Version> =
+        secret.versions.values().filter(|other| other.fingerprint == version.fingerprint).collect();
+    if let Some(current) = with_same_value.iter().find(|other| secret.current == Some(other.number)) {
+        let problem = if current.number == number {
+            format!("version {number} of {name} is already the current version")
+        } else {
+            format!("the current version {} of {name} already has the value of version {number}", current.number)
+        };
+        return Err(rollback_refusal(name, &problem));
     }
-    // Retention destroys the oldest versions first, so somebody has destroyed a later one on purpose.
-    match same().find(|other| other.number > number && other.encrypted.is_none()) {
-        Some(Version { number: later, .. }) => refuse(format!(
-            "version {number} of {name} has the value of version {later}, which was revoked or destroyed"
-        )),
-        None => Ok(version),
+    // Retention destroys the oldest versions first. So if a later version with this value is gone, someone has
+    // destroyed it on purpose.
+    if let Some(later) = with_same_value.iter().find(|other| other.number > number && other.encrypted.is_none()) {
+        let problem = format!(
+            "version {number} of {name} has the value of version {}, which was revoked or destroyed",
+            later.number
+        );
+        return Err(rollback_refusal(name, &problem));
     }
+    Ok(version)
 }
 
-/// Says in the plan of a rotation which value the new version gets, and who knows it without having access any more.
-pub(super) fn name_in_plan(mut plan: Plan, state: &State, secret: &Secret, number: u32) -> Plan {
-    let creations = plan.0.steps.iter_mut().filter(|step| step.action() == PlanAction::Create);
-    creations.for_each(|step| step.detail = format!("{}, with the value of version {number}", step.detail));
+fn rollback_refusal(secret_name: &str, problem: &str) -> Failure {
+    Failure::precondition(format!("{problem}; `wardroom secret versions {secret_name}` shows which versions are kept"))
+}
+
+/// Turns the plan of a rotation into that of a rollback to version `number`. Warns if the last rollback has replaced
+/// that value, or if removed operators know it.
+pub(super) fn add_to_plan(plan: &mut Plan, state: &State, secret: &Secret, number: u32) {
+    for step in plan.proto.steps.iter_mut().filter(|step| step.action() == PlanAction::Create) {
+        step.detail = format!("{}, with the value of version {number}", step.detail);
+    }
     if was_rolled_back(secret, number) {
         let problem = format!("is the same as in version {number}, which the last rollback replaced");
-        let text = ValueCheck::Problem(&problem).to_string();
-        plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
+        plan.add_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string());
     }
-    let names = known_to(state, secret, number);
+    let names = former_readers(state, secret, number);
     if !names.is_empty() {
         let text =
             format!("the value of version {number} is known to {}, whose access was removed", copies::list(&names));
-        plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
+        plan.add_check(CheckLevel::Warn, text);
     }
-    plan
 }
 
-/// Whether the current version has replaced this one with an older value.
+/// Whether the current version is a rollback from version `number`: it directly follows that version, and has the value
+/// of an older one.
 fn was_rolled_back(secret: &Secret, number: u32) -> bool {
     let Some(current) = secret.current.and_then(|current| secret.versions.get(&current)) else { return false };
     let is_previous = secret.versions.keys().rfind(|other| **other < current.number) == Some(&number);
@@ -93,17 +106,22 @@ fn was_rolled_back(secret: &Secret, number: u32) -> bool {
         && secret.versions.values().any(|other| other.number < number && other.fingerprint == current.fingerprint)
 }
 
-/// The removed operators who could read the version.
-fn known_to(state: &State, secret: &Secret, number: u32) -> Vec<String> {
-    let shown = wire::secret_without_ends(secret);
-    let Some(version) = shown.version(number) else { return Vec::new() };
-    let former: Vec<_> = state.monitoring().former_operators.iter().map(wire::former_operator).collect();
+/// The names of the removed operators who could read the version.
+fn former_readers(state: &State, secret: &Secret, number: u32) -> Vec<String> {
+    let secret = wire::secret_without_ends(secret);
+    let Some(version) = secret.version(number) else { return Vec::new() };
+    let former_operators: Vec<_> = state.monitoring().former_operators.iter().map(wire::former_operator).collect();
     let history = wire::access_history(state);
     let now_ms = state.at_ms();
-    let knows = |name: &&String| {
-        let past = PastAccess::of(name, history.as_ref(), &former, now_ms);
-        state.operator_named(name, now_ms).is_none() && past.of_version(&shown, version).is_some()
-    };
-    let names: BTreeSet<&String> = former.iter().map(|former| &former.name).collect();
-    names.into_iter().filter(knows).cloned().collect()
+
+    let names: BTreeSet<&String> = former_operators.iter().map(|operator| &operator.name).collect();
+    let mut readers = Vec::new();
+    for name in names {
+        let is_removed = state.operator_named(name, now_ms).is_none();
+        let past_access = PastAccess::of(name, history.as_ref(), &former_operators, now_ms);
+        if is_removed && past_access.of_version(&secret, version).is_some() {
+            readers.push(name.clone());
+        }
+    }
+    readers
 }

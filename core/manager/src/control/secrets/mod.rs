@@ -25,8 +25,9 @@ pub(crate) use self::revocations::{remove, revoke};
 use crate::context::Context;
 use crate::control::admin_settings;
 use crate::control::call::{Call, CallResult, retry_if_overtaken};
-use crate::control::nodes::labels;
-use crate::control::{operator_limits, plan};
+use crate::control::nodes::changed_labels;
+use crate::control::operator_limits;
+use crate::control::plan::{self, Plan};
 use crate::hooks::SourceReply;
 use crate::secret_values::{check_end, check_template, encrypt, end_of, open, warnings};
 use crate::sources::accounts;
@@ -35,38 +36,44 @@ use crate::wire::error::Failure;
 use crate::wire::value_origin::ValueOrigin;
 use crate::{sources, wire};
 
+/// Creates a secret with its first version.
 pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> CallResult<v1::CreateSecretResponse> {
     validate::secret_name(&request.name)?;
-    wire::limits::labels(&request.labels)?;
-    let template = wire::template(&request.template_driver)?;
-    let schedule = schedule(&call, request.schedule.take())?;
+    wire::limits::check_labels(&request.labels)?;
+    let template = wire::requested_template(&request.template_driver)?;
+    let schedule = checked_schedule(&call, request.schedule.take())?;
     if request.max_age_ms == 0 && schedule.as_ref().is_some_and(Schedule::needs_age) {
         return Err(Refusal::ScheduleWithoutAge.into());
     }
     rotations::check_retire_hook(&call, &request.retire_hook)?;
     rotations::check_hours(&call, &request.rotate_hours, schedule.as_ref())?;
     source_checks::check_may_define(&call, &request.name)?;
-    // Check the name first. A source may create a login for this value, which would stay open if the secret cannot be
-    // created.
+    // Check the name before asking a source for the value. The source may create credentials, which would keep working
+    // if the secret then could not be created.
     call.replica.read(|state| check_name_is_free(state, &request.name))?;
-    source_checks::end_rehearsal_at_source(&call, &request).await?;
+    source_checks::stop_rehearsal_at_source(&call, &request).await?;
+
     let origin = ValueOrigin::of_request(request.value.as_ref());
     let SourceReply { value, value_ends_at_ms, .. } =
-        value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;
+        obtain_value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;
     check_template(template, &value)?;
     let id = SecretId::new(call.new_id());
     let version = encrypt(&call, &id, &value, origin);
-    let end = end_of(&call, &id, &version, &value, value_ends_at_ms.or(given_end(request.ends_at_ms)))?;
-    let from = match &schedule {
+    let expires_at_ms = value_ends_at_ms.or(requested_expiry(request.ends_at_ms));
+    let expiry_command = end_of(&call, &id, &version, &value, expires_at_ms)?;
+    // A source that creates values, such as a database, is followed without a polling interval.
+    let creating_source = match &schedule {
         Some(Schedule::Follow { from, every_ms: 0 }) => Some(from.as_str()),
         _ => None,
     };
-    let first = NewValue { secret: &id, version: &version.id, bytes: &value };
-    let tracks = identities::track_first(&call, &first, from, !request.retire_hook.is_empty());
+    let has_retire_hook = !request.retire_hook.is_empty();
+    let first_value = NewValue { secret: &id, version: &version.id, bytes: &value };
+    let tracking_commands = identities::track_first(&call, &first_value, creating_source, has_retire_hook);
     // Wipe the value before waiting for a quorum.
     drop(value);
+
     let version_id = version.id.to_string();
-    let command = Command::CreateSecret(CreateSecret {
+    let mut commands = vec![Command::CreateSecret(CreateSecret {
         id: id.clone(),
         name: request.name,
         labels: request.labels,
@@ -74,162 +81,269 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
         template,
         schedule,
         version,
-    });
-    let hook = (!request.retire_hook.is_empty()).then(|| rotations::set_retire_hook(&id, &request.retire_hook));
-    let hours = (!request.rotate_hours.is_empty()).then(|| rotations::set_hours(&id, &request.rotate_hours));
-    let index =
-        call.propose_all([command].into_iter().chain(end).chain(hook).chain(hours).chain(tracks).collect()).await?;
+    })];
+    if let Some(command) = expiry_command {
+        commands.push(command);
+    }
+    if has_retire_hook {
+        commands.push(rotations::set_retire_hook(&id, &request.retire_hook));
+    }
+    if !request.rotate_hours.is_empty() {
+        commands.push(rotations::set_hours(&id, &request.rotate_hours));
+    }
+    commands.extend(tracking_commands);
+    let index = call.propose_all(commands).await?;
     Ok(v1::CreateSecretResponse { id: id.to_string(), version_id, index })
 }
 
-fn given_end(at_ms: i64) -> Option<i64> {
-    (at_ms != 0).then_some(at_ms)
+/// Converts the expiry date of a request, in which 0 stands for none.
+fn requested_expiry(at_ms: i64) -> Option<i64> {
+    if at_ms == 0 { None } else { Some(at_ms) }
 }
 
-/// Whether the secret's first or next value comes from a source.
+/// Whether the new secret has a schedule, or gets its first value from a source.
 pub(crate) fn needs_source(request: &v1::CreateSecretRequest) -> bool {
     let source = request.value.as_ref().and_then(|value| value.source.as_ref());
     request.schedule.is_some() || matches!(source, Some(v1::value::Source::From(_)))
 }
 
+/// Fails if a secret or one of its versions has this name.
 fn check_name_is_free(state: &State, name: &str) -> Result<(), Refusal> {
-    let is_named =
-        |secret: &Secret| secret.name.eq_ignore_ascii_case(name) || wire::version_named(secret, name).is_some();
-    match state.find_secret(name) {
-        Ok(secret) if is_named(secret) => Err(Refusal::NameTaken { noun: Noun::Secret, name: name.to_owned() }),
-        _ => Ok(()),
+    // The lookup also finds a secret by its id, which does not count here.
+    if let Ok(secret) = state.find_secret(name)
+        && (secret.name.eq_ignore_ascii_case(name) || wire::version_named(secret, name).is_some())
+    {
+        return Err(Refusal::NameTaken { noun: Noun::Secret, name: name.to_owned() });
     }
+    Ok(())
 }
 
-/// Checks what the role of the caller allows beyond the method. Every call that changes a secret begins with this. A
-/// secret that does not exist is left to the call.
+/// Checks the extra rights that are needed to change a source or a config. Every call that changes a secret begins with
+/// this. A missing secret passes, so that the call itself reports it.
 pub(super) fn check_may_change(call: &Call, reference: &str) -> Result<(), Failure> {
-    let found = call.replica.read(|state| state.find_secret(reference).map(|it| (it.id.clone(), it.name.to_string())));
-    let Ok((id, name)) = found else { return Ok(()) };
+    let lookup = call
+        .replica
+        .read(|state| state.find_secret(reference).map(|secret| (secret.id.clone(), secret.name.to_string())));
+    let Ok((id, name)) = lookup else { return Ok(()) };
     if name.starts_with(validate::SOURCE) {
         return call.check_admin("change or remove a source");
     }
     operator_limits::check_config(call, &id)
 }
 
-/// What a rotation has read of its secret.
+/// The fields of a secret that a rotation needs, copied out of the state.
 struct RotatedSecret {
-    secret: SecretId,
-    expected: u64,
+    id: SecretId,
+    version_index: u64,
     template: Template,
     name: String,
     max_age_ms: u64,
 }
 
+/// The value to which a secret is rotated.
+struct RotationValue {
+    bytes: SecretBytes,
+    origin: ValueOrigin,
+    fingerprint: [u8; 32],
+    expires_at_ms: Option<i64>,
+    /// In a rollback, the version from which the value is taken.
+    earlier_version: Option<u32>,
+}
+
+/// Creates a new version of a secret and starts to roll it out. With `if_changed`, does nothing if the value is the
+/// current one.
 pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> CallResult<v1::RotateSecretResponse> {
-    let given = request.value.take();
-    let mut origin = ValueOrigin::of_request(given.as_ref());
-    let earlier = given.as_ref().and_then(earlier_value::number);
+    let requested_value = request.value.take();
     check_may_change(&call, &request.reference)?;
-    // First, because the secret changes when its previous account is disabled.
+    // Do this before reading the secret, because disabling its previous database account changes the secret.
     accounts::free_previous(&call, &request.reference, !request.plan_only).await;
-    let RotatedSecret { secret, expected, template, name, max_age_ms } = call.replica.read(|state| {
-        let secret = whole_secret(state, &request.reference)?;
-        source_checks::check_is_not_followed(secret, given.as_ref())?;
+    let secret = call.replica.read(|state| {
+        let secret = find_whole_secret(state, &request.reference)?;
+        source_checks::check_is_not_followed(secret, requested_value.as_ref())?;
         Ok::<_, Failure>(RotatedSecret {
-            secret: secret.id.clone(),
-            expected: secret.version_index,
+            id: secret.id.clone(),
+            version_index: secret.version_index,
             template: secret.template,
             name: secret.name.to_string(),
             max_age_ms: secret.max_age_ms,
         })
     })?;
-    let mut texts = Vec::new();
-    let mut end_ms = given_end(request.ends_at_ms);
-    let value = match (given, earlier) {
-        (None, _) if request.plan_only => {
-            texts = accounts::check_next(&call, &secret).await?;
-            None
-        }
-        (_, Some(number)) => {
-            let kept = earlier_value::open(&call, &secret, number)?;
-            origin = kept.origin;
-            Some(kept.value)
-        }
-        (given, None) => {
-            let reply = value(&call, given, &name, Some(&secret), max_age_ms).await?;
-            end_ms = reply.value_ends_at_ms.or(end_ms);
-            Some(reply.value)
-        }
-    };
-    value.as_ref().map_or(Ok(()), |value| check_template(template, value))?;
-    let root = call.keyring.master_key();
-    let fingerprint = value.as_ref().map(|value| root.fingerprint(&call.config.cluster_id, secret.as_str(), value));
-    if let Some(index) = fingerprint.filter(|_| request.if_changed).and_then(|new| is_current(&call, &secret, new)) {
+
+    if requested_value.is_none() && request.plan_only {
+        let source_warnings = accounts::check_next(&call, &secret.id).await?;
+        let plan = plan_rotation(&call, &request, &secret.id, None, source_warnings)?;
+        return Ok(v1::RotateSecretResponse { index: plan.proto.index, plan: Some(plan.proto), ..Default::default() });
+    }
+
+    let mut value =
+        obtain_rotation_value(&call, &secret, requested_value, requested_expiry(request.ends_at_ms)).await?;
+    if request.if_changed
+        && let Some(index) = index_if_current(&call, &secret.id, value.fingerprint)
+    {
         return Ok(v1::RotateSecretResponse { index, ..Default::default() });
     }
-    // Earlier releases have recorded the end of a chain's first certificate, which may be too late.
-    let kept_end = || {
-        let kept_ms = call.replica.read(|state| Some(state.value_end(&secret, earlier?)?.at_ms))?;
-        check_end(value.as_ref()?, kept_ms).ok().map(|()| kept_ms)
-    };
-    let end_ms = end_ms.or_else(kept_end);
-    let findings = value.as_ref().map(|new| new_value::judge(&call, &secret, new, request.erase_old));
-    let now_ms = call.now_ms();
-    let plan = call.plan(&request.plan_basis, |state, health| {
-        let secret = state.find_secret(secret.as_str())?;
-        // Whoever goes back needs no warning that the value was used before.
-        let mut plan =
-            plan::rotation(state, secret, fingerprint.filter(|_| earlier.is_none()), request.erase_old, health)?;
-        texts.extend(value.iter().flat_map(|value| warnings(state, secret, value, end_ms.is_some(), now_ms)));
-        plan.0.checks.extend(texts.into_iter().map(|text| v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text }));
-        plan.add_checks(findings.into_iter().flatten());
-        Ok(earlier.into_iter().fold(plan, |plan, number| earlier_value::name_in_plan(plan, state, secret, number)))
-    })?;
-    let Some(value) = value else {
-        return Ok(v1::RotateSecretResponse { index: plan.0.index, plan: Some(plan.0), ..Default::default() });
-    };
-
-    let version = encrypt(&call, &secret, &value, origin);
-    let end = end_of(&call, &secret, &version, &value, end_ms)?;
-    let version_id = version.id.clone();
-    let rotation = RotationId::new(call.new_id());
-    let command = Command::RotateSecret(RotateSecret {
-        secret: secret.clone(),
-        version,
-        rotation: rotation.clone(),
-        cause: RotationCause::Operator,
-        // Bind the command to the state that was checked: the caller may have confirmed a plan or compared the value,
-        // and an earlier version may be revoked meanwhile.
-        expected: (!request.plan_basis.is_empty() || request.if_changed || earlier.is_some()).then_some(expected),
-    });
-    let new = NewValue { secret: &secret, version: &version_id, bytes: &value };
-    let commands = identities::with_rotation(&call, &new, command);
-    drop(value);
-    let erase = request.erase_old.then(|| Command::EraseOld { rotation: rotation.clone() });
-    if erase.is_some() && !call.replica.read(State::has_format_4) {
-        let text = "old values can be erased automatically only once every manager runs this release";
-        return Err(Failure::precondition(text));
+    if value.expires_at_ms.is_none()
+        && let Some(number) = value.earlier_version
+    {
+        value.expires_at_ms = recorded_expiry(&call, &secret.id, number, &value.bytes);
     }
-    let commands = commands.into_iter().chain(end).chain(erase).collect();
+    let plan = plan_rotation(&call, &request, &secret.id, Some(&value), Vec::new())?;
+
+    let NewRotation { id: rotation_id, version_id, commands } = prepare_rotation(&call, &request, &secret, value)?;
     let index = call.carry_out(&plan, request.plan_only, commands).await?;
     if request.plan_only {
-        return Ok(v1::RotateSecretResponse { index, plan: Some(plan.0), ..Default::default() });
+        return Ok(v1::RotateSecretResponse { index, plan: Some(plan.proto), ..Default::default() });
     }
-    let (version, version_name) = call.replica.read(|state| made(state, &secret, &name, &version_id))?;
-    Ok(v1::RotateSecretResponse { plan: Some(plan.0), rotation_id: rotation.to_string(), version, version_name, index })
+    let (version, version_name) =
+        call.replica.read(|state| find_new_version(state, &secret.id, &secret.name, &version_id))?;
+    Ok(v1::RotateSecretResponse {
+        plan: Some(plan.proto),
+        rotation_id: rotation_id.to_string(),
+        version,
+        version_name,
+        index,
+    })
 }
 
-/// The number and the name of a version that was just created. Another call may have removed the secret since.
-fn made(state: &State, secret: &SecretId, name: &str, version: &VersionId) -> Result<(u32, String), Refusal> {
-    let versions = state.secrets().get(secret).map(|secret| &secret.versions);
-    let made = versions.and_then(|versions| versions.values().find(|made| made.id == *version));
-    let made = made.map(|version| (version.number, version.name.to_string()));
-    made.ok_or_else(|| Refusal::NotFound { noun: Noun::Secret, reference: name.to_owned() })
+/// Gets the value for a rotation, from an earlier version or as [`obtain_value`] does. An expiry date from a source
+/// takes precedence over `requested_expiry_ms`.
+async fn obtain_rotation_value(
+    call: &Call,
+    secret: &RotatedSecret,
+    requested_value: Option<v1::Value>,
+    requested_expiry_ms: Option<i64>,
+) -> Result<RotationValue, Failure> {
+    let earlier_version = requested_value.as_ref().and_then(earlier_value::requested_version);
+    let mut expires_at_ms = requested_expiry_ms;
+    let (bytes, origin) = if let Some(number) = earlier_version {
+        let earlier = earlier_value::decrypt(call, &secret.id, number)?;
+        (earlier.value, earlier.origin)
+    } else {
+        let origin = ValueOrigin::of_request(requested_value.as_ref());
+        let reply = obtain_value(call, requested_value, &secret.name, Some(&secret.id), secret.max_age_ms).await?;
+        if reply.value_ends_at_ms.is_some() {
+            expires_at_ms = reply.value_ends_at_ms;
+        }
+        (reply.value, origin)
+    };
+
+    check_template(secret.template, &bytes)?;
+    let fingerprint = call.keyring.master_key().fingerprint(&call.config.cluster_id, secret.id.as_str(), &bytes);
+    Ok(RotationValue { bytes, origin, fingerprint, expires_at_ms, earlier_version })
 }
 
-/// The state index at which the secret's current version has the value with this fingerprint. `None` if it has another
-/// value.
-fn is_current(context: &Context, id: &SecretId, fingerprint: [u8; 32]) -> Option<u64> {
+/// Returns the expiry date that is recorded for an earlier version, unless a certificate in its value expires sooner.
+/// That can happen because older releases recorded only the expiry of the first certificate in a chain.
+fn recorded_expiry(context: &Context, secret: &SecretId, number: u32, value: &SecretBytes) -> Option<i64> {
+    let at_ms = context.replica.read(|state| state.value_end(secret, number).map(|expiry| expiry.at_ms))?;
+    if check_end(value, at_ms).is_ok() { Some(at_ms) } else { None }
+}
+
+/// Plans a rotation, with the checks of its new value. `value` is `None` if the caller wants a plan before choosing
+/// one.
+fn plan_rotation(
+    call: &Call,
+    request: &v1::RotateSecretRequest,
+    id: &SecretId,
+    value: Option<&RotationValue>,
+    source_warnings: Vec<String>,
+) -> Result<Plan, Failure> {
+    let value_checks = match value {
+        Some(value) => new_value::plan_checks(call, id, &value.bytes, request.erase_old),
+        None => Vec::new(),
+    };
+    // With the fingerprint, the plan warns if the value was used before. A rollback needs no such warning.
+    let fingerprint = match value {
+        Some(value) if value.earlier_version.is_none() => Some(value.fingerprint),
+        _ => None,
+    };
+    let now_ms = call.now_ms();
+
+    call.make_plan(&request.plan_basis, |state, health| {
+        let secret = state.find_secret(id.as_str())?;
+        let mut plan = plan::rotation(state, secret, fingerprint, request.erase_old, health)?;
+        for text in source_warnings {
+            plan.add_check(v1::CheckLevel::Warn, text);
+        }
+        let Some(value) = value else { return Ok(plan) };
+        for text in warnings(state, secret, &value.bytes, value.expires_at_ms.is_some(), now_ms) {
+            plan.add_check(v1::CheckLevel::Warn, text);
+        }
+        plan.amend_checks(value_checks);
+        if let Some(number) = value.earlier_version {
+            earlier_value::add_to_plan(&mut plan, state, secret, number);
+        }
+        Ok(plan)
+    })
+}
+
+/// A rotation that is ready to be proposed.
+struct NewRotation {
+    id: RotationId,
+    version_id: VersionId,
+    commands: Vec<Command>,
+}
+
+/// Encrypts the value, wipes its plaintext, and builds the commands that start the rotation.
+fn prepare_rotation(
+    call: &Call,
+    request: &v1::RotateSecretRequest,
+    secret: &RotatedSecret,
+    value: RotationValue,
+) -> Result<NewRotation, Failure> {
+    let version = encrypt(call, &secret.id, &value.bytes, value.origin);
+    let expiry_command = end_of(call, &secret.id, &version, &value.bytes, value.expires_at_ms)?;
+    let version_id = version.id.clone();
+    let id = RotationId::new(call.new_id());
+    // The secret must not have changed since it was read if the caller has confirmed a plan, if the value was compared
+    // with the current one, or in a rollback, whose earlier version could be revoked in the meantime.
+    let must_be_unchanged = !request.plan_basis.is_empty() || request.if_changed || value.earlier_version.is_some();
+    let rotate = Command::RotateSecret(RotateSecret {
+        secret: secret.id.clone(),
+        version,
+        rotation: id.clone(),
+        cause: RotationCause::Operator,
+        expected: if must_be_unchanged { Some(secret.version_index) } else { None },
+    });
+    let new_value = NewValue { secret: &secret.id, version: &version_id, bytes: &value.bytes };
+    let mut commands = identities::with_rotation(call, &new_value, rotate);
+    drop(value);
+
+    if let Some(command) = expiry_command {
+        commands.push(command);
+    }
+    if request.erase_old {
+        if !call.replica.read(State::has_format_4) {
+            let text = "old values can be erased automatically only once every manager runs this release";
+            return Err(Failure::precondition(text));
+        }
+        commands.push(Command::EraseOld { rotation: id.clone() });
+    }
+    Ok(NewRotation { id, version_id, commands })
+}
+
+/// Returns the number and the name of a version that was just created. Fails if another call has removed the secret
+/// since.
+fn find_new_version(
+    state: &State,
+    id: &SecretId,
+    name: &str,
+    version_id: &VersionId,
+) -> Result<(u32, String), Refusal> {
+    if let Some(secret) = state.secrets().get(id)
+        && let Some(version) = secret.versions.values().find(|version| version.id == *version_id)
+    {
+        return Ok((version.number, version.name.to_string()));
+    }
+    Err(Refusal::NotFound { noun: Noun::Secret, reference: name.to_owned() })
+}
+
+/// Returns the index of the state if the secret's current value has this fingerprint.
+fn index_if_current(context: &Context, id: &SecretId, fingerprint: [u8; 32]) -> Option<u64> {
     context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
         let current = secret.versions.get(&secret.current?)?;
-        (current.fingerprint == fingerprint).then(|| state.index())
+        if current.fingerprint == fingerprint { Some(state.index()) } else { None }
     })
 }
 
@@ -244,139 +358,174 @@ pub(super) fn check_size(name: &str, bytes: usize) -> Result<(), Failure> {
     })
 }
 
-/// What is needed to decrypt a config outside the lock of the state.
-struct ConfigVersion {
+/// A version with its encrypted value, copied out of the state so that it can be decrypted without holding the lock.
+struct StoredVersion {
     secret: SecretId,
     version: Version,
     encrypted: EncryptedValue,
 }
 
+impl StoredVersion {
+    /// Returns `None` if the secret has no such version, or if its value is gone.
+    fn find(secret: &Secret, number: u32) -> Option<Self> {
+        let version = secret.versions.get(&number)?;
+        let encrypted = version.encrypted.clone()?;
+        Some(Self { secret: secret.id.clone(), version: version.clone(), encrypted })
+    }
+
+    fn decrypt(&self, context: &Context) -> Result<SecretBytes, Failure> {
+        open(context, &self.secret, &self.version.id, &self.encrypted)
+    }
+}
+
 /// Returns the data of a config. This is the only call that returns a stored value to a person. Configs are not secret,
 /// and are recognized by the prefix of their name.
 pub(crate) fn read_config(call: &Call, request: &v1::ReadConfigRequest) -> Result<v1::ReadConfigResponse, Failure> {
-    let ConfigVersion { secret, version, encrypted } = call.replica.read(|state| {
+    let stored = call.replica.read(|state| {
         let secret = state.for_reading().secret(&request.reference)?;
         if !secret.name.starts_with(validate::CONFIG) {
-            return Err(call.denied(format!(
+            return Err(call.deny(format!(
                 "Permission denied: {} is a secret; only tasks with a grant can read its value",
                 secret.name
             )));
         }
-        let number = (request.version != 0).then_some(request.version);
-        let number = number.or(wire::version_named(secret, &request.reference)).or(secret.current);
-        let version = number.and_then(|number| secret.versions.get(&number));
-        let encrypted = version.and_then(|version| Some((version, version.encrypted.clone()?)));
-        let (version, encrypted) =
-            encrypted.ok_or_else(|| Refusal::NoCurrentVersion { secret: secret.name.to_string() })?;
-        Ok(ConfigVersion { secret: secret.id.clone(), version: version.clone(), encrypted })
+        let number = match request.version {
+            0 => wire::version_named(secret, &request.reference).or(secret.current),
+            number => Some(number),
+        };
+        let stored = number.and_then(|number| StoredVersion::find(secret, number));
+        stored.ok_or_else(|| Refusal::NoCurrentVersion { secret: secret.name.to_string() }.into())
     })?;
-    Ok(v1::ReadConfigResponse {
-        data: open(call, &secret, &version.id, &encrypted)?.expose().to_vec(),
-        version: version.number,
-    })
+    Ok(v1::ReadConfigResponse { data: stored.decrypt(call)?.expose().to_vec(), version: stored.version.number })
 }
 
 /// Changes a secret's labels and policy, but not its value. Checks the whole request before proposing anything.
 pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> CallResult<v1::UpdateSecretResponse> {
     check_may_change(&call, &request.reference)?;
-    request.lease_ms.map_or(Ok(()), validate::lease)?;
-    request.ends_at_ms.map_or(Ok(()), |at_ms| check_new_end(&call, &request.reference, at_ms))?;
+    if let Some(lease_ms) = request.lease_ms {
+        validate::lease(lease_ms)?;
+    }
+    if let Some(at_ms) = request.ends_at_ms {
+        check_new_expiry(&call, &request.reference, at_ms)?;
+    }
     rotations::check_retire_hook(&call, request.retire_hook())?;
     if request.schedule_off && request.schedule.is_some() {
         return Err(Failure::invalid("a schedule cannot be set and removed at the same time"));
     }
-    let schedule = schedule(&call, request.schedule.take())?;
-    let schedule = schedule.map(Some).or_else(|| request.schedule_off.then_some(None));
-    let stored = call
-        .replica
-        .read(|state| whole_secret(state, &request.reference).map(|it| (it.id.clone(), it.schedule.clone())));
-    let (id, before) = stored?;
-    if let Some(Some(Schedule::Follow { from, .. })) = &schedule {
+
+    let new_schedule = checked_schedule(&call, request.schedule.take())?;
+    let (id, old_schedule) = call.replica.read(|state| {
+        find_whole_secret(state, &request.reference).map(|secret| (secret.id.clone(), secret.schedule.clone()))
+    })?;
+    if let Some(Schedule::Follow { from, .. }) = &new_schedule {
         accounts::check_may_follow(&call, &id, from)?;
     }
-    let after = schedule.as_ref().map_or(before.as_deref(), Option::as_ref);
-    let kept =
-        call.replica.read(|state| admin_settings::check_secret_update(state, &call.caller, &id, &request, after));
-    kept.map_err(|reason| call.denied(reason))?;
-    rotations::check_hours(&call, request.rotate_hours(), after)?;
+    let changes_schedule = new_schedule.is_some() || request.schedule_off;
+    let final_schedule = if changes_schedule { new_schedule.as_ref() } else { old_schedule.as_deref() };
+    call.replica
+        .read(|state| admin_settings::check_secret_update(state, &call.caller, &id, &request, final_schedule))
+        .map_err(|reason| call.deny(reason))?;
+    rotations::check_hours(&call, request.rotate_hours(), final_schedule)?;
+
     retry_if_overtaken(|| async {
-        let (id, changes) = call.replica.read(|state| {
-            let secret = whole_secret(state, &request.reference)?;
-            let mut changes = changes(secret, &request, schedule.clone())?;
-            // Hours that stayed without their schedule would surprise whoever sets the next one.
-            let hours = request.rotate_hours.as_deref().or(request.schedule_off.then_some(""));
-            if let Some(hours) = hours.filter(|hours| *hours != state.rotate_hours(&secret.id).unwrap_or_default()) {
-                changes.push(rotations::set_hours(&secret.id, hours));
-            }
-            changes.extend(request.ends_at_ms.map(|at_ms| new_end(state, secret, at_ms)).transpose()?);
-            Ok::<_, Failure>((secret.id.to_string(), changes))
+        let (id, commands) = call.replica.read(|state| {
+            let secret = find_whole_secret(state, &request.reference)?;
+            let commands = update_commands(state, secret, &request, new_schedule.as_ref())?;
+            Ok::<_, Failure>((secret.id.to_string(), commands))
         })?;
-        Ok(v1::UpdateSecretResponse { index: call.propose_all(changes).await?, id })
+        Ok(v1::UpdateSecretResponse { index: call.propose_all(commands).await?, id })
     })
     .await
 }
 
-fn check_new_end(call: &Call, reference: &str, at_ms: i64) -> Result<(), Failure> {
+/// Refuses an expiry date that would hide the expiry of a certificate in the secret's current value.
+fn check_new_expiry(call: &Call, reference: &str, at_ms: i64) -> Result<(), Failure> {
     let current = call.replica.read(|state| {
         let secret = state.find_secret(reference).ok()?;
-        let version = secret.versions.get(&secret.current?)?;
-        Some((secret.id.clone(), version.id.clone(), version.encrypted.clone()?))
+        StoredVersion::find(secret, secret.current?)
     });
-    current.map_or(Ok(()), |(secret, version, encrypted)| check_end(&open(call, &secret, &version, &encrypted)?, at_ms))
+    match current {
+        Some(current) => check_end(&current.decrypt(call)?, at_ms),
+        None => Ok(()),
+    }
 }
 
-/// Changes the end of the current value, and keeps the names of its certificate.
-fn new_end(state: &State, secret: &Secret, at_ms: i64) -> Result<Command, Refusal> {
+/// Returns the command that changes the expiry date of the current value. The recorded certificate names stay the same.
+fn set_expiry_command(state: &State, secret: &Secret, at_ms: i64) -> Result<Command, Refusal> {
     let current = secret.current.and_then(|number| secret.versions.get(&number));
     let current = current.ok_or_else(|| Refusal::NoCurrentVersion { secret: secret.name.to_string() })?;
-    let names = state.value_end(&secret.id, current.number).map(|end| end.names.clone()).unwrap_or_default();
-    let end = given_end(at_ms).map(|at_ms| ValueEnd { at_ms, names });
-    Ok(Command::SetValueEnd { secret: secret.id.clone(), version: current.id.clone(), end })
+    let names = state.value_end(&secret.id, current.number).map(|expiry| expiry.names.clone()).unwrap_or_default();
+    let expiry = requested_expiry(at_ms).map(|at_ms| ValueEnd { at_ms, names });
+    Ok(Command::SetValueEnd { secret: secret.id.clone(), version: current.id.clone(), end: expiry })
 }
 
-#[expect(clippy::option_option, reason = "`None` keeps the schedule, `Some(None)` removes it")]
-fn changes(
+/// Returns the commands for all changes in an update request. `new_schedule` is the request's schedule, if it has one.
+fn update_commands(
+    state: &State,
     secret: &Secret,
     request: &v1::UpdateSecretRequest,
-    schedule: Option<Option<Schedule>>,
+    new_schedule: Option<&Schedule>,
 ) -> Result<Vec<Command>, Failure> {
-    let needs_age = schedule.iter().flatten().any(Schedule::needs_age);
-    if needs_age && request.max_age_ms.unwrap_or(secret.max_age_ms) == 0 {
+    if new_schedule.is_some_and(Schedule::needs_age) && request.max_age_ms.unwrap_or(secret.max_age_ms) == 0 {
         return Err(Refusal::ScheduleWithoutAge.into());
     }
-    let labels = labels("secret", &secret.labels, &request.label_add, &request.label_rm)?;
-    let labels = (labels != secret.labels).then_some(labels);
-    let has_policy = labels.is_some()
-        || request.max_age_ms.is_some()
-        || request.keep_versions.is_some()
-        || request.lease_ms.is_some();
-    let policy = Command::UpdateSecret(UpdateSecret {
+    let mut commands = Vec::new();
+    if let Some(name) = &request.retire_hook {
+        commands.push(rotations::set_retire_hook(&secret.id, name));
+    }
+    // The policy must come before the schedule, because it sets the maximum age that the schedule needs.
+    if let Some(command) = policy_command(secret, request)? {
+        commands.push(command);
+    }
+    let changes_schedule = new_schedule.is_some() || request.schedule_off;
+    if changes_schedule || request.keep_ms.is_some() {
+        commands.push(Command::UpdateRetention(UpdateRetention {
+            secret: secret.id.clone(),
+            keep_ms: request.keep_ms,
+            // `None` keeps the schedule, and `Some(None)` removes it.
+            schedule: if changes_schedule { Some(new_schedule.cloned()) } else { None },
+            expected: None,
+        }));
+    }
+
+    // Removing the schedule also removes its hours, which would surprise whoever sets the next schedule.
+    if request.rotate_hours.is_some() || request.schedule_off {
+        let hours = request.rotate_hours();
+        if hours != state.rotate_hours(&secret.id).unwrap_or_default() {
+            commands.push(rotations::set_hours(&secret.id, hours));
+        }
+    }
+    if let Some(at_ms) = request.ends_at_ms {
+        commands.push(set_expiry_command(state, secret, at_ms)?);
+    }
+    Ok(commands)
+}
+
+/// Returns the command that changes the labels, the maximum age, the number of versions to keep and the lease. Returns
+/// `None` if the request changes none of them.
+fn policy_command(secret: &Secret, request: &v1::UpdateSecretRequest) -> Result<Option<Command>, Failure> {
+    let labels = changed_labels("secret", &secret.labels, &request.label_add, &request.label_rm)?;
+    let changes_labels = labels != secret.labels;
+    let changes_limits = request.max_age_ms.is_some() || request.keep_versions.is_some() || request.lease_ms.is_some();
+    if !changes_labels && !changes_limits {
+        return Ok(None);
+    }
+    Ok(Some(Command::UpdateSecret(UpdateSecret {
         secret: secret.id.clone(),
         // The new labels are based on those that were read, so another change in between must cause a conflict.
-        expected: labels.is_some().then_some(secret.version_index),
-        labels,
+        expected: if changes_labels { Some(secret.version_index) } else { None },
+        labels: if changes_labels { Some(labels) } else { None },
         max_age_ms: request.max_age_ms,
         keep_versions: request.keep_versions,
         lease_ms: request.lease_ms,
-    });
-    let has_retention = schedule.is_some() || request.keep_ms.is_some();
-    let retention = Command::UpdateRetention(UpdateRetention {
-        secret: secret.id.clone(),
-        keep_ms: request.keep_ms,
-        schedule,
-        expected: None,
-    });
-    // The policy sets the maximum age, which the schedule needs.
-    let hook = request.retire_hook.as_ref().map(|name| rotations::set_retire_hook(&secret.id, name));
-    let commands = [hook, has_policy.then_some(policy), has_retention.then_some(retention)];
-    Ok(commands.into_iter().flatten().collect())
+    })))
 }
 
-/// Reads the new schedule from the request. Only an admin may set a hook, because hooks run programs on the managers.
-fn schedule(call: &Call, given: Option<v1::Schedule>) -> Result<Option<Schedule>, Failure> {
-    let Some(mut schedule) = given.map(wire::schedule).transpose()? else {
-        return Ok(None);
-    };
+/// Checks and converts the schedule of a request. Only an admin may set a hook, because hooks run programs on the
+/// managers.
+fn checked_schedule(call: &Call, schedule: Option<v1::Schedule>) -> Result<Option<Schedule>, Failure> {
+    let Some(schedule) = schedule else { return Ok(None) };
+    let mut schedule = wire::requested_schedule(schedule)?;
     sources::set_polling_interval(call, &mut schedule)?;
     if matches!(schedule, Schedule::Hook(_)) {
         call.check_admin("set a hook")?;
@@ -385,7 +534,7 @@ fn schedule(call: &Call, given: Option<v1::Schedule>) -> Result<Option<Schedule>
 }
 
 /// Finds a secret. Refuses the name of a single version, so that a change never affects more than the caller named.
-pub(super) fn whole_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secret, Failure> {
+pub(super) fn find_whole_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secret, Failure> {
     let secret = state.find_secret(reference)?;
     match wire::version_named(secret, reference) {
         None => Ok(secret),
@@ -396,8 +545,9 @@ pub(super) fn whole_secret<'a>(state: &'a State, reference: &str) -> Result<&'a 
     }
 }
 
-/// The value for a new version: from the request, generated, or from a source. The request's own copy is wiped.
-async fn value(
+/// Gets the value for a new version: takes it out of the request, generates it, or asks a source. `secret` is `None` if
+/// the secret does not exist yet.
+async fn obtain_value(
     context: &Context,
     value: Option<v1::Value>,
     name: &str,
@@ -439,7 +589,7 @@ mod tests {
 
     #[test]
     fn a_rotation_whose_secret_was_removed_meanwhile_has_no_version() {
-        let found = made(&State::default(), &SecretId::new("s1"), "db", &VersionId::new("v1"));
+        let found = find_new_version(&State::default(), &SecretId::new("s1"), "db", &VersionId::new("v1"));
         assert_eq!(found, Err(Refusal::NotFound { noun: Noun::Secret, reference: "db".into() }));
     }
 

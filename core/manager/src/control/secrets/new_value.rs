@@ -11,68 +11,79 @@ use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
+use crate::control::plan::new_check;
 use crate::secret_values;
 use crate::sources;
 use crate::sources::identities::{key_of, variants_of};
 
-/// A retired value blocks the plan instead of failing it, because a deployment asks for a plan also to learn that its
-/// file has not changed.
-pub(super) fn judge(context: &Context, id: &SecretId, new: &SecretBytes, erase_old: bool) -> Vec<PlanCheck> {
-    let check = |level: CheckLevel, text: String| PlanCheck { level: level.into(), text };
+/// Returns the warnings and blocking checks for rotating a secret to `new_value`.
+///
+/// A retired value blocks the plan instead of causing an error, because a deployment also asks for a plan just to find
+/// out whether its file has changed.
+pub(super) fn plan_checks(
+    context: &Context,
+    id: &SecretId,
+    new_value: &SecretBytes,
+    erase_old: bool,
+) -> Vec<PlanCheck> {
     let mut checks = Vec::new();
-    let key = key_of(context, id, new);
-    let variants = variants_of(context, id, new);
-    let is_doubtful = context.replica.read(|state| {
-        state.check_key_works(id, key)?;
+    let trimmed_fingerprint = key_of(context, id, new_value);
+    let fingerprints = variants_of(context, id, new_value);
+    let [exact_fingerprint, ..] = fingerprints;
+    let may_be_revoked = context.replica.read(|state| {
+        state.check_key_works(id, trimmed_fingerprint)?;
         let secret = state.find_secret(id.as_str())?;
-        state.check_value_works(secret, variants[0])?;
-        may_be_retired(state, secret, &variants)
+        state.check_value_works(secret, exact_fingerprint)?;
+        may_be_retired(state, secret, &fingerprints)
     });
-    match is_doubtful {
-        Err(refusal) => checks.push(check(CheckLevel::Blocked, refusal.to_string())),
-        Ok(true) => checks.push(check(
-            CheckLevel::Warn,
-            ValueCheck::Problem("may have been revoked at its provider by the retire hook").to_string(),
-        )),
+    match may_be_revoked {
+        Err(refusal) => checks.push(new_check(CheckLevel::Blocked, refusal.to_string())),
+        Ok(true) => {
+            let problem = "may have been revoked at its provider by the retire hook";
+            checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+        }
         Ok(false) => {}
     }
+
     let Ok(Some(current)) = sources::current(context, id) else { return checks };
-    let secret = context.replica.read(|state| state.secrets().get(id).cloned());
-    if let Some(text) = secret.and_then(|secret| secret_values::placeholder_refusal(&secret, &current, new)) {
-        checks.push(check(CheckLevel::Blocked, text));
+    if let Some(secret) = context.replica.read(|state| state.secrets().get(id).cloned())
+        && let Some(text) = secret_values::placeholder_refusal(&secret, &current, new_value)
+    {
+        checks.push(new_check(CheckLevel::Blocked, text));
     }
-    if has_private_key(&current) && !has_private_key(new) {
+    if has_private_key(&current) && !has_private_key(new_value) {
         let problem = "has no private key, but the current value has one; check that no file was missing";
-        checks.push(check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
     }
-    if erase_old && current.len() != new.len() && key_of(context, id, &current) == key {
+    if erase_old && current.len() != new_value.len() && key_of(context, id, &current) == trimmed_fingerprint {
         let problem = "differs from the current one only in what --trim removes, so the old value would not be gone; \
                        provide another value, or omit --erase-old";
-        checks.push(check(CheckLevel::Blocked, ValueCheck::Problem(problem).to_string()));
+        checks.push(new_check(CheckLevel::Blocked, ValueCheck::Problem(problem).to_string()));
     }
     checks
 }
 
-/// Whether the hook may have revoked a key with one of these fingerprints. Refuses one that an earlier release retired.
+/// Whether the secret's retire hook may have revoked a key with one of these fingerprints. Fails if the audit log shows
+/// that an earlier release has retired such a key.
 fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> Result<bool, Refusal> {
     if !state.retire_hooks().contains_key(&secret.id) {
         return Ok(false);
     }
-    let mut is_doubtful = false;
+    let mut may_be_revoked = false;
     for version in secret.versions.values().filter(|version| fingerprints.contains(&version.fingerprint)) {
         match state.credential_of(&secret.id, version.number, Kind::Key) {
-            Some(key) => is_doubtful |= key.failure.is_some() || key.stage == Stage::WrittenOff,
+            Some(key) => may_be_revoked |= key.failure.is_some() || key.stage == Stage::WrittenOff,
             None if version.encrypted.is_some() => {}
             None if was_retired_without_record(state, secret, version) => {
                 return Err(Refusal::Retired { secret: secret.name.to_string(), version: version.number });
             }
-            None => is_doubtful = true,
+            None => may_be_revoked = true,
         }
     }
-    Ok(is_doubtful)
+    Ok(may_be_revoked)
 }
 
-/// Before format 8, only the audit log recorded it.
+/// Whether the audit log says that the version was retired. Before format 8, that was the only record of it.
 fn was_retired_without_record(state: &State, secret: &Secret, version: &Version) -> bool {
     let mut records = state.audit().rev().take_while(|record| record.at_ms >= version.created_at_ms);
     records.any(|record| match Event::parse(&record.action, &record.object, "ok", &record.detail) {

@@ -1,96 +1,127 @@
 //! Revokes and removes secrets. Both succeed only once the secret's credentials no longer work.
 
 use wardroom_api::v1;
+use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::SecretId;
 
 use crate::control::call::{Call, CallResult};
-use crate::control::cluster::key_rotation::order_at;
+use crate::control::cluster::key_rotation::dek_order_at;
 use crate::control::plan;
-use crate::control::secrets::{check_may_change, source_checks, whole_secret};
+use crate::control::secrets::{check_may_change, find_whole_secret, source_checks};
 use crate::sources::{accounts, identities, withdrawals};
 use crate::wire::error::Failure;
 use crate::{sources, wire};
 
-/// What a revocation has read of its secret.
+/// The fields of a secret that a revocation needs, copied out of the state.
 struct RevokedSecret {
-    secret: SecretId,
+    id: SecretId,
     /// `None` stands for all versions.
     version: Option<u32>,
-    expected: u64,
-    /// For an error after the change.
-    done: String,
-    /// See [`accounts::without_record`].
+    version_index: u64,
+    /// Says that the revocation itself has succeeded, for the error if its credentials then cannot be withdrawn.
+    success_note: String,
+    /// The path of the secret's database if this call must disable the accounts itself: see
+    /// [`accounts::without_record`].
     database: Option<String>,
-    is_repeated: bool,
+    /// Whether the value is already revoked, so that the call only retries the withdrawal of its credentials.
+    is_retry: bool,
 }
 
+impl RevokedSecret {
+    fn read(state: &State, request: &v1::RevokeSecretRequest) -> Result<Self, Failure> {
+        let secret = state.find_secret(&request.reference)?;
+        let version = match request.version {
+            0 => wire::version_named(secret, &request.reference),
+            number => Some(number),
+        };
+        source_checks::check_keeps_source_credentials(secret, version)?;
+        let version_suffix = version.map(|number| format!(" v{number}")).unwrap_or_default();
+        Ok(Self {
+            id: secret.id.clone(),
+            version,
+            version_index: secret.version_index,
+            success_note: format!("{}{version_suffix} is revoked", secret.name),
+            database: if version.is_none() { accounts::without_record(state, secret) } else { None },
+            is_retry: plan::repeats_revocation(state, secret, version),
+        })
+    }
+}
+
+/// Revokes or shreds one version or a whole secret. Then waits until its accounts and keys are withdrawn, unless the
+/// client follows that itself.
 pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> CallResult<v1::RevokeSecretResponse> {
     check_may_change(&call, &request.reference)?;
-    let RevokedSecret { secret, version, expected, done, database, is_repeated } = call.replica.read(|state| {
-        let secret = state.find_secret(&request.reference)?;
-        let named = wire::version_named(secret, &request.reference);
-        let version = (request.version != 0).then_some(request.version).or(named);
-        source_checks::check_keeps_login(secret, version)?;
-        let which = version.map(|number| format!(" v{number}")).unwrap_or_default();
-        Ok::<_, Failure>(RevokedSecret {
-            secret: secret.id.clone(),
-            version,
-            expected: secret.version_index,
-            done: format!("{}{which} is revoked", secret.name),
-            database: accounts::without_record(state, secret).filter(|_| version.is_none()),
-            is_repeated: plan::repeats_revocation(state, secret, version),
-        })
-    })?;
-    let plan = call.plan(&request.plan_basis, |state, health| {
+    let RevokedSecret { id: secret, version, version_index, success_note, database, is_retry } =
+        call.replica.read(|state| RevokedSecret::read(state, &request))?;
+    let plan = call.make_plan(&request.plan_basis, |state, health| {
         plan::revocation(state, state.find_secret(secret.as_str())?, version, request.shred, health)
     })?;
-    let expected = (!request.plan_basis.is_empty()).then_some(expected);
+
+    let expected = if request.plan_basis.is_empty() { None } else { Some(version_index) };
     let mut commands = match version {
         None => identities::track_before_revoke(&call, &secret),
         Some(_) => identities::track_stored(&call, &secret),
     };
     if request.shred {
         commands.push(Command::ShredSecret { secret: secret.clone(), version, expected });
-    } else if !is_repeated {
+    } else if !is_retry {
         commands.push(Command::RevokeSecret { secret: secret.clone(), version, expected });
     }
-    if is_repeated && call.replica.read(identities::has_records) {
+    if is_retry && call.replica.read(identities::has_records) {
         commands.push(accounts::retry(&secret));
     }
     if request.plan_only {
         call.rehearse(&plan, commands)?;
-        return Ok(v1::RevokeSecretResponse { index: plan.0.index, plan: Some(plan.0), order: 0 });
+        return Ok(v1::RevokeSecretResponse { index: plan.proto.index, plan: Some(plan.proto), order: 0 });
     }
+
     let index = call.propose_all(commands).await?;
-    let order = if request.shred { order_at(&call, index) } else { 0 };
+    let order = if request.shred { dek_order_at(&call, index) } else { 0 };
     if let Some(from) = database {
-        accounts::close_without_record(&call, &from, &done).await?;
+        accounts::close_without_record(&call, &from, &success_note).await?;
     } else if !request.follows_credentials {
-        withdrawals::await_closed(&call, &secret, version, &done).await?;
+        withdrawals::await_closed(&call, &secret, version, &success_note).await?;
     }
-    Ok(v1::RevokeSecretResponse { plan: Some(plan.0), index, order })
+    Ok(v1::RevokeSecretResponse { plan: Some(plan.proto), index, order })
 }
 
+/// The fields of a secret that a removal needs, copied out of the state.
+struct RemovedSecret {
+    id: SecretId,
+    /// Says that the removal itself has succeeded, for the error if its credentials then cannot be withdrawn.
+    success_note: String,
+    /// The path of the source that creates the secret's accounts or certificates, if there is one.
+    source_path: Option<String>,
+    /// The path of the secret's database if this call must disable the accounts itself: see
+    /// [`accounts::without_record`].
+    database: Option<String>,
+}
+
+/// Removes a secret, and waits until its accounts and keys are withdrawn.
 pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> CallResult<v1::RemoveSecretResponse> {
     check_may_change(&call, &request.reference)?;
-    let (secret, done, from, database) = call.replica.read(|state| {
-        let found = whole_secret(state, &request.reference)?;
-        source_checks::check_is_unused(state, found)?;
-        let from = sources::logins(found).map(str::to_owned);
-        let done = format!("{} is removed", found.name);
-        Ok::<_, Failure>((found.id.clone(), done, from, accounts::without_record(state, found)))
+    let RemovedSecret { id: secret, success_note, source_path, database } = call.replica.read(|state| {
+        let secret = find_whole_secret(state, &request.reference)?;
+        source_checks::check_is_unused(state, secret)?;
+        Ok::<_, Failure>(RemovedSecret {
+            id: secret.id.clone(),
+            success_note: format!("{} is removed", secret.name),
+            source_path: sources::logins(secret).map(str::to_owned),
+            database: accounts::without_record(state, secret),
+        })
     })?;
-    if let Some(from) = &from {
-        // The old cluster may still have the secret, and its programs the accounts.
+    if let Some(from) = &source_path {
+        // After a restore, the original cluster may still be running, and its programs may still use the accounts.
         sources::check_may_change(&call, from)?;
     }
+
     let mut commands = identities::track_before_revoke(&call, &secret);
     commands.push(Command::RemoveSecret { secret: secret.clone() });
     let index = call.propose_all(commands).await?;
     match database {
-        Some(from) => accounts::close_without_record(&call, &from, &done).await?,
-        None => withdrawals::await_closed(&call, &secret, None, &done).await?,
+        Some(from) => accounts::close_without_record(&call, &from, &success_note).await?,
+        None => withdrawals::await_closed(&call, &secret, None, &success_note).await?,
     }
     Ok(v1::RemoveSecretResponse { id: secret.to_string(), index })
 }

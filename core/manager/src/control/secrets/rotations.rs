@@ -9,49 +9,41 @@ use wardroom_state::model::secret::Schedule;
 use wardroom_state::validate::{self, SOURCE};
 
 use crate::auth::authorize;
+use crate::auth::caller::Caller;
 use crate::auth::member::Member;
 use crate::control::call::{Call, CallResult};
 use crate::control::monitoring::check_text;
 use crate::control::plan::{self, RetentionRule};
-use crate::control::secrets::{check_may_change, whole_secret};
+use crate::control::secrets::{check_may_change, find_whole_secret};
 use crate::raft::ProposeError;
 use crate::sources::identities;
 use crate::wire::error::Failure;
 use crate::wire::hours::Hours;
 
-/// Destroys the old versions of each secret together. If a secret has started to use one of them again meanwhile, all
-/// its versions stay and are missing from the result.
+/// Destroys old versions, with one change for each secret. If one of a secret's versions has come into use again since
+/// the plan was made, all versions of that secret stay, and the response does not list them.
 pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> CallResult<v1::PruneVersionsResponse> {
-    request.references.iter().try_for_each(|reference| check_may_change(&call, reference))?;
-    let is_admin = authorize::check_admin(&call.caller, "prune a source").is_ok();
-    let secrets: Vec<SecretId> = call.replica.read(|state| {
-        if request.references.is_empty() {
-            let member = Member::of(state, &call.caller);
-            let allowed = state.secrets().values().filter(|secret| is_admin || !secret.name.starts_with(SOURCE));
-            let allowed = allowed.filter(|secret| member.is_none_or(|member| member.owns(&secret.name)));
-            return Ok(allowed.map(|secret| secret.id.clone()).collect());
-        }
-        let named = request.references.iter().map(|reference| whole_secret(state, reference));
-        let mut ids = named.map(|secret| Ok(secret?.id.clone())).collect::<Result<Vec<_>, Failure>>()?;
-        ids.sort();
-        ids.dedup();
-        Ok::<_, Failure>(ids)
-    })?;
+    for reference in &request.references {
+        check_may_change(&call, reference)?;
+    }
+    let secrets = call.replica.read(|state| secrets_to_prune(state, &call.caller, &request.references))?;
     let age_ms = i64::try_from(request.older_than_ms).unwrap_or(i64::MAX);
     let rule = RetentionRule {
         newest: request.keep.unwrap_or(0),
         since_ms: if age_ms == 0 { i64::MAX } else { call.now_ms().saturating_sub(age_ms) },
     };
     let mut pruned = Vec::new();
-    let plan = call.plan(&request.plan_basis, |state, health| {
+    let plan = call.make_plan(&request.plan_basis, |state, health| {
         let (plan, versions) = plan::pruning(state, &secrets, rule, health)?;
         pruned = versions;
         Ok(plan)
     })?;
-    let mut answer = v1::PruneVersionsResponse { index: plan.0.index, plan: Some(plan.0), destroyed: Vec::new() };
+    let mut answer =
+        v1::PruneVersionsResponse { index: plan.proto.index, plan: Some(plan.proto), destroyed: Vec::new() };
     if request.plan_only {
         return Ok(answer);
     }
+
     for pruned in pruned {
         let (versions, names): (Vec<u32>, Vec<String>) = pruned.versions.into_iter().unzip();
         let command =
@@ -68,7 +60,31 @@ pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> Call
     Ok(answer)
 }
 
-/// As with the hook of a schedule, only an admin may set one, and whoever may change the secret may remove it.
+/// Returns the ids of the referenced secrets. Without references, returns those of all secrets that the caller may
+/// prune.
+fn secrets_to_prune(state: &State, caller: &Caller, references: &[String]) -> Result<Vec<SecretId>, Failure> {
+    if references.is_empty() {
+        let is_admin = authorize::check_admin(caller, "prune a source").is_ok();
+        let member = Member::of(state, caller);
+        let secrets = state
+            .secrets()
+            .values()
+            .filter(|secret| is_admin || !secret.name.starts_with(SOURCE))
+            .filter(|secret| member.is_none_or(|member| member.owns(&secret.name)));
+        return Ok(secrets.map(|secret| secret.id.clone()).collect());
+    }
+
+    let mut ids = Vec::new();
+    for reference in references {
+        ids.push(find_whole_secret(state, reference)?.id.clone());
+    }
+    ids.sort();
+    ids.dedup();
+    Ok(ids)
+}
+
+/// Checks the name of a new retire hook, and that the caller is an admin, because hooks run programs on the managers.
+/// An empty name sets no hook, and passes.
 pub(super) fn check_retire_hook(call: &Call, name: &str) -> Result<(), Failure> {
     if name.is_empty() {
         return Ok(());
@@ -80,13 +96,13 @@ pub(super) fn check_retire_hook(call: &Call, name: &str) -> Result<(), Failure> 
     Ok(validate::hook(name)?)
 }
 
-/// An empty name removes the hook.
+/// Returns the command that sets a secret's retire hook. An empty name removes the hook.
 pub(super) fn set_retire_hook(secret: &SecretId, name: &str) -> Command {
-    let hook = (!name.is_empty()).then(|| name.to_owned());
+    let hook = if name.is_empty() { None } else { Some(name.to_owned()) };
     Command::Retire { secret: secret.clone(), change: RetireChange::SetHook(hook) }
 }
 
-/// Checks the hours for a secret with this schedule. Empty ones allow any time.
+/// Checks the hours to which the rotations of a secret with this schedule are limited. An empty text allows any time.
 pub(super) fn check_hours(call: &Call, hours: &str, schedule: Option<&Schedule>) -> Result<(), Failure> {
     if hours.is_empty() {
         return Ok(());
@@ -105,8 +121,10 @@ pub(super) fn check_hours(call: &Call, hours: &str, schedule: Option<&Schedule>)
     Ok(())
 }
 
+/// Returns the command that limits a secret's scheduled rotations to certain hours. An empty text removes the limit.
 pub(super) fn set_hours(secret: &SecretId, hours: &str) -> Command {
-    Command::SetRotateHours { secret: secret.clone(), hours: (!hours.is_empty()).then(|| hours.to_owned()) }
+    let hours = if hours.is_empty() { None } else { Some(hours.to_owned()) };
+    Command::SetRotateHours { secret: secret.clone(), hours }
 }
 
 /// Pauses, resumes or cancels a running rotation.
@@ -119,8 +137,10 @@ pub(crate) async fn steer(call: Call, request: v1::SteerRotationRequest) -> Call
             return Err(Failure::invalid("choose an action for the rotation: pause, resume or cancel"));
         }
     };
-    let ids = |rotation: &Rotation| (rotation.id.clone(), rotation.secret.clone());
-    let (rotation, secret) = call.replica.read(|state| running(state, &request.reference, steer).map(ids))?;
+    let (rotation, secret) = call.replica.read(|state| {
+        let rotation = find_running_rotation(state, &request.reference, steer)?;
+        Ok::<_, Failure>((rotation.id.clone(), rotation.secret.clone()))
+    })?;
     check_may_change(&call, secret.as_str())?;
     let command = Command::SteerRotation { rotation: rotation.clone(), steer };
     let committed = call.propose(command).await?;
@@ -128,20 +148,25 @@ pub(crate) async fn steer(call: Call, request: v1::SteerRotationRequest) -> Call
 }
 
 /// Finds a running rotation by its own id, or by its secret.
-fn running<'a>(state: &'a State, reference: &str, steer: RotationSteer) -> Result<&'a Rotation, Failure> {
-    let over = |name: &str| {
-        let instead = match steer {
-            RotationSteer::Cancel => format!(", and `wardroom secret rollback {name}` undoes the last one"),
-            RotationSteer::Resume => format!(", and `wardroom secret rotate {name}` starts a new one"),
-            RotationSteer::Pause => String::new(),
-        };
-        let list = "`wardroom rotation ls` lists the finished ones";
-        Failure::precondition(format!("no rotation of '{name}' is running; {list}{instead}"))
-    };
+fn find_running_rotation<'a>(state: &'a State, reference: &str, steer: RotationSteer) -> Result<&'a Rotation, Failure> {
     if let Some(rotation) = state.rotations().get(&RotationId::new(reference)) {
-        let name = state.secrets().get(&rotation.secret).map_or("", |secret| &secret.name);
-        return Some(rotation).filter(|rotation| !rotation.phase.is_final()).ok_or_else(|| over(name));
+        if rotation.phase.is_final() {
+            let secret_name = state.secrets().get(&rotation.secret).map(|secret| secret.name.as_str());
+            return Err(not_running_failure(secret_name.unwrap_or_default(), steer));
+        }
+        return Ok(rotation);
     }
-    let secret = whole_secret(state, reference)?;
-    state.running_rotation(&secret.id).ok_or_else(|| over(&secret.name))
+    let secret = find_whole_secret(state, reference)?;
+    state.running_rotation(&secret.id).ok_or_else(|| not_running_failure(&secret.name, steer))
+}
+
+/// The error for a secret without a running rotation. It suggests the command that comes closest to `steer`.
+fn not_running_failure(name: &str, steer: RotationSteer) -> Failure {
+    let alternative = match steer {
+        RotationSteer::Cancel => format!(", and `wardroom secret rollback {name}` undoes the last one"),
+        RotationSteer::Resume => format!(", and `wardroom secret rotate {name}` starts a new one"),
+        RotationSteer::Pause => String::new(),
+    };
+    let list = "`wardroom rotation ls` lists the finished ones";
+    Failure::precondition(format!("no rotation of '{name}' is running; {list}{alternative}"))
 }

@@ -3,8 +3,9 @@
 use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange};
+use wardroom_state::model::credential::CredentialKey;
 use wardroom_state::model::file_record::FileRecordKey;
-use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::ids::{NodeId, SecretId};
 use wardroom_state::model::unconfirmed_copy::{Closure, SecretValues, UnconfirmedCopy};
 
 use crate::control::call::{Call, CallResult};
@@ -15,18 +16,20 @@ use crate::wire::error::Failure;
 /// The most copies that one call closes, so that its log entry stays small.
 const COPIES_MAX: usize = 1_000;
 
+/// Stops tracking the unconfirmed copies, lost machines or failed credentials that the request selects. Erases nothing.
 pub(crate) async fn write_off(
     call: Call,
     request: v1::WriteOffCopiesRequest,
 ) -> CallResult<v1::WriteOffCopiesResponse> {
     check_format(&call)?;
     let mut selected = WriteOff::default();
-    let plan = call.plan(&request.plan_basis, |state, health| {
-        selected = select(state, &request)?;
+    let plan = call.make_plan(&request.plan_basis, |state, health| {
+        selected = select_for_write_off(state, &request)?;
         Ok(plan::write_off(state, &selected, health))
     })?;
-    let written_off = plan.0.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect();
+    let written_off = plan.proto.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect();
     let reason = if request.reason.is_empty() { "no reason given".to_owned() } else { request.reason };
+
     let WriteOff { copies, machines, values, credentials } = selected;
     let mut commands = vec![Command::CloseCopies { copies, closure: Closure::WrittenOff { reason: reason.clone() } }];
     if !credentials.is_empty() {
@@ -36,66 +39,131 @@ pub(crate) async fn write_off(
         commands.push(Command::WriteOffMachines { nodes: machines, values, reason });
     }
     let index = call.carry_out(&plan, request.plan_only, commands).await?;
-    Ok(v1::WriteOffCopiesResponse { plan: Some(plan.0), written_off, index })
+    Ok(v1::WriteOffCopiesResponse { plan: Some(plan.proto), written_off, index })
 }
 
-/// Whether a task still renders the copy, or syncs it into a Docker Swarm. Its record is needed for a later revoke.
+/// Whether a task still renders the copy, or syncs it into a Docker Swarm. Such a copy cannot be written off, because a
+/// later revocation needs its record.
 fn is_kept_up_to_date(state: &State, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
     let Some(task) = state.tasks().get(&key.task).filter(|task| task.is_live()) else { return false };
     let is_synced = task.files.iter().any(|file| file.secret == key.secret);
     copy.swarm().is_none() || (is_synced && state.version_with_value(&key.secret, key.version).is_some())
 }
 
-/// The open copies and lost machines that the request names. A name also selects the copies of a removed secret.
-fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff, Failure> {
+/// Finds what a write-off request refers to. Fails if that is nothing.
+fn select_for_write_off(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff, Failure> {
     let v1::WriteOffCopiesRequest { reference, version, hostname, .. } = request;
-    let is_every_secret = reference.is_empty();
-    if is_every_secret && hostname.is_empty() {
+    if reference.is_empty() && hostname.is_empty() {
         return Err(Failure::invalid("specify a secret, a machine, or both"));
     }
-    let secret = if is_every_secret { None } else { state.find_secret(reference).ok().map(|secret| &secret.id) };
-    let is_named = |copy: &UnconfirmedCopy| copy.secret_name.eq_ignore_ascii_case(reference);
-    let exists = |name: &str| hostname.is_empty() || name.eq_ignore_ascii_case(hostname);
-    let copies = state
-        .unconfirmed_copies()
-        .filter(|(key, copy)| is_every_secret || Some(&key.secret) == secret || is_named(copy))
-        .filter(|(key, copy)| !is_kept_up_to_date(state, key, copy))
-        .filter(|(key, copy)| (*version == 0 || key.version == *version) && exists(&copy.hostname));
-    let copies: Vec<FileRecordKey> = copies.map(|(key, _)| key.clone()).take(COPIES_MAX).collect();
-    let values = secret.map(|id| SecretValues { secret: id.clone(), version: (*version > 0).then_some(*version) });
-    let is_meant = |machine| is_every_secret || values.as_ref().is_some_and(|values| state.may_have(machine, values));
-    let machines = state.lost_machines().filter(|(_, machine)| exists(&machine.hostname) && is_meant(machine));
-    let machines: Vec<NodeId> = machines.map(|(id, _)| id.clone()).collect();
-    let mut credentials = Vec::new();
-    // A step is not given up by accident, together with a copy.
-    let means_steps = hostname.is_empty() && copies.is_empty() && machines.is_empty();
-    for (key, credential) in state.credentials().filter(|(_, it)| means_steps && it.failure.is_some()) {
-        let is_named = Some(&key.secret) == secret || credential.secret_name.eq_ignore_ascii_case(reference);
-        let is_current = state.secrets().get(&key.secret).is_some_and(|it| it.current == Some(key.version));
-        if is_named && !is_current && (*version == 0 || key.version == *version) {
-            credentials.push(key.clone());
-        }
+    let secret = if reference.is_empty() { None } else { state.find_secret(reference).ok().map(|secret| &secret.id) };
+    let version = if *version == 0 { None } else { Some(*version) };
+    let selector = Selector { reference, secret, version, hostname };
+
+    let copies = selector.copies(state);
+    let values = secret.map(|id| SecretValues { secret: id.clone(), version });
+    let machines = selector.machines(state, values.as_ref());
+    // Credentials are selected only if nothing else matches, so that nobody gives up a withdrawal by accident while
+    // writing off a copy.
+    let selects_credentials = hostname.is_empty() && copies.is_empty() && machines.is_empty();
+    let credentials = if selects_credentials { selector.failed_credentials(state) } else { Vec::new() };
+    if copies.is_empty() && machines.is_empty() && credentials.is_empty() {
+        return Err(selector.nothing_found_failure(state));
     }
-    if !copies.is_empty() || !machines.is_empty() || !credentials.is_empty() {
-        return Ok(WriteOff { copies, machines, values, credentials });
-    }
-    if !is_every_secret && !state.unconfirmed_copies().any(|(_, copy)| is_named(copy)) {
-        state.find_secret(reference)?;
-    }
-    let subject = if is_every_secret { format!("machine {hostname}") } else { format!("secret {reference}") };
-    Err(Failure::not_found(format!(
-        "{subject} has no matching copy that can be written off. A copy on a cluster node is tracked until the node \
-         responds or is removed, a rendered file is tracked until its `render` command exits, and a copy in a Docker \
-         Swarm is tracked while it is synced"
-    )))
+    Ok(WriteOff { copies, machines, values, credentials })
 }
 
+/// The conditions of a write-off request.
+struct Selector<'a> {
+    /// The name or id of a secret. An empty text selects every secret.
+    reference: &'a str,
+    /// The secret to which `reference` resolves. `None` if it is empty, or names a secret that has been removed.
+    secret: Option<&'a SecretId>,
+    /// `None` selects every version.
+    version: Option<u32>,
+    /// An empty text selects every machine.
+    hostname: &'a str,
+}
+
+impl Selector<'_> {
+    /// Also compares the recorded name, so that the records of a removed secret can be selected.
+    fn matches_secret(&self, id: &SecretId, recorded_name: &str) -> bool {
+        self.reference.is_empty() || self.secret == Some(id) || recorded_name.eq_ignore_ascii_case(self.reference)
+    }
+
+    fn matches_version(&self, number: u32) -> bool {
+        self.version.is_none_or(|version| version == number)
+    }
+
+    fn matches_host(&self, hostname: &str) -> bool {
+        self.hostname.is_empty() || hostname.eq_ignore_ascii_case(self.hostname)
+    }
+
+    /// The matching unconfirmed copies that no task keeps up to date, up to [`COPIES_MAX`].
+    fn copies(&self, state: &State) -> Vec<FileRecordKey> {
+        state
+            .unconfirmed_copies()
+            .filter(|(key, copy)| self.matches_secret(&key.secret, &copy.secret_name))
+            .filter(|(key, copy)| !is_kept_up_to_date(state, key, copy))
+            .filter(|(key, copy)| self.matches_version(key.version) && self.matches_host(&copy.hostname))
+            .map(|(key, _)| key.clone())
+            .take(COPIES_MAX)
+            .collect()
+    }
+
+    /// The matching lost machines. If the request names a secret, only those that may have one of its `values`.
+    fn machines(&self, state: &State, values: Option<&SecretValues>) -> Vec<NodeId> {
+        state
+            .lost_machines()
+            .filter(|(_, machine)| self.matches_host(&machine.hostname))
+            .filter(|(_, machine)| {
+                self.reference.is_empty() || values.is_some_and(|values| state.may_have(machine, values))
+            })
+            .map(|(id, _)| id.clone())
+            .collect()
+    }
+
+    /// The matching credentials whose withdrawal has failed, except those of a current version.
+    fn failed_credentials(&self, state: &State) -> Vec<CredentialKey> {
+        let mut keys = Vec::new();
+        for (key, credential) in state.credentials().filter(|(_, credential)| credential.failure.is_some()) {
+            let is_current = state.secrets().get(&key.secret).is_some_and(|secret| secret.current == Some(key.version));
+            if !is_current
+                && self.matches_secret(&key.secret, &credential.secret_name)
+                && self.matches_version(key.version)
+            {
+                keys.push(key.clone());
+            }
+        }
+        keys
+    }
+
+    /// The error if nothing matches: either the secret is unknown, or it has nothing that can be written off.
+    fn nothing_found_failure(&self, state: &State) -> Failure {
+        let Self { reference, hostname, .. } = *self;
+        if !reference.is_empty()
+            && !state.unconfirmed_copies().any(|(_, copy)| copy.secret_name.eq_ignore_ascii_case(reference))
+            && let Err(refusal) = state.find_secret(reference)
+        {
+            return refusal.into();
+        }
+        let subject = if reference.is_empty() { format!("machine {hostname}") } else { format!("secret {reference}") };
+        Failure::not_found(format!(
+            "{subject} has no matching copy that can be written off. A copy on a cluster node is tracked until the \
+             node responds or is removed, a rendered file is tracked until its `render` command exits, and a copy in a \
+             Docker Swarm is tracked while it is synced"
+        ))
+    }
+}
+
+/// Records that the caller has erased unconfirmed copies. Ignores ids that are not those of unconfirmed copies.
 pub(crate) async fn confirm_erasure(
     call: Call,
     request: v1::ConfirmErasureRequest,
 ) -> CallResult<v1::ConfirmErasureResponse> {
     check_format(&call)?;
-    let copies: Option<Vec<FileRecordKey>> = request.file_records.iter().map(|id| list::file_record_key(id)).collect();
+    let copies: Option<Vec<FileRecordKey>> =
+        request.file_records.iter().map(|id| list::parse_file_record_id(id)).collect();
     let mut copies = copies.ok_or_else(|| Failure::invalid("invalid holding id"))?;
     call.replica.read(|state| copies.retain(|key| state.unconfirmed_copy(key).is_some()));
     copies.truncate(COPIES_MAX);

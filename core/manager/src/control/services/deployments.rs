@@ -1,5 +1,7 @@
-//! Checks the changes of a deployment before the first one is made. They are applied to a copy of the state, so the
-//! check refuses what the changes would, also if a service needs a secret that does not exist yet.
+//! Checks all changes of a deployment before the first one is made.
+//!
+//! The changes are applied in order to a copy of the state. The check therefore refuses exactly what the deployment
+//! would, and a service can use a secret that the same deployment creates.
 
 use wardroom_api::v1;
 use wardroom_state::command::{Command, CreateSecret, NewVersion, RotateSecret};
@@ -15,6 +17,7 @@ use crate::secret_values;
 use crate::wire;
 use crate::wire::error::Failure;
 
+/// Applies the deployment's secrets and services to a copy of the state, and fails with the first refusal.
 pub(crate) async fn check(call: &Call, request: v1::CheckDeploymentRequest) -> CallResult<v1::CheckDeploymentResponse> {
     let mut state = call.replica.read(State::clone);
     for secret in request.secrets {
@@ -22,33 +25,33 @@ pub(crate) async fn check(call: &Call, request: v1::CheckDeploymentRequest) -> C
             Some(config) => format!("config {config}"),
             None => format!("secret {}", secret.name),
         };
-        let command = secret_command(call, &state, secret);
-        command.and_then(|command| call.try_on(&mut state, command)).map_err(|failure| about(&subject, failure))?;
+        try_secret(call, &mut state, secret).map_err(|failure| prefix_refusal(&subject, failure))?;
         tokio::task::yield_now().await;
     }
     for spec in request.services {
         let subject = format!("service {}", spec.name);
-        let command = service_command(call, &state, spec);
-        command.and_then(|command| call.try_on(&mut state, command)).map_err(|failure| about(&subject, failure))?;
+        try_service(call, &mut state, spec).map_err(|failure| prefix_refusal(&subject, failure))?;
         tokio::task::yield_now().await;
     }
     Ok(v1::CheckDeploymentResponse {})
 }
 
-fn about(subject: &str, failure: Failure) -> Failure {
+fn prefix_refusal(subject: &str, failure: Failure) -> Failure {
     match failure {
         Failure::Refused { kind, text } => Failure::Refused { kind, text: format!("{subject}: {text}") },
         other => other,
     }
 }
 
-fn secret_command(call: &Call, state: &State, secret: v1::PlannedSecret) -> Result<Command, Failure> {
+/// Creates the secret in the copy of the state, or rotates it if it exists.
+fn try_secret(call: &Call, state: &mut State, secret: v1::PlannedSecret) -> Result<(), Failure> {
     validate::secret_name(&secret.name)?;
-    wire::limits::labels(&secret.labels)?;
-    let template = wire::template(&secret.template_driver)?;
+    wire::limits::check_labels(&secret.labels)?;
+    let template = wire::requested_template(&secret.template_driver)?;
     secrets::check_size(&secret.name, usize::try_from(secret.size).unwrap_or(usize::MAX))?;
     secret_values::check_is_text(template, || secret.is_text)?;
-    // The state never opens a value, so the copy needs none.
+
+    // The state machine never decrypts a value, so an empty one is enough.
     let version = NewVersion {
         id: VersionId::new(call.new_id()),
         size: secret.size,
@@ -56,16 +59,16 @@ fn secret_command(call: &Call, state: &State, secret: v1::PlannedSecret) -> Resu
         receipt_digest: [0; 32],
         fingerprint: [0; 32],
     };
-    let found = state.find_secret(&secret.name).ok().filter(|found| found.name.eq_ignore_ascii_case(&secret.name));
-    Ok(match found {
-        Some(found) => Command::RotateSecret(RotateSecret {
-            secret: found.id.clone(),
+    let command = match state.find_secret(&secret.name) {
+        // The lookup also finds a secret by its id or by the name of a version, which does not count here.
+        Ok(existing) if existing.name.eq_ignore_ascii_case(&secret.name) => Command::RotateSecret(RotateSecret {
+            secret: existing.id.clone(),
             version,
             rotation: RotationId::new(call.new_id()),
             cause: RotationCause::Operator,
             expected: None,
         }),
-        None => Command::CreateSecret(CreateSecret {
+        _ => Command::CreateSecret(CreateSecret {
             id: SecretId::new(call.new_id()),
             name: secret.name,
             labels: secret.labels,
@@ -74,21 +77,31 @@ fn secret_command(call: &Call, state: &State, secret: v1::PlannedSecret) -> Resu
             schedule: None,
             version,
         }),
-    })
+    };
+    call.apply_to_copy(state, command)
 }
 
-fn service_command(call: &Call, state: &State, mut spec: v1::ServiceSpec) -> Result<Command, Failure> {
-    let found = state.find_service(&spec.name).ok().filter(|found| found.spec.name.eq_ignore_ascii_case(&spec.name));
-    let before = found.map(|found| &found.spec);
+/// Creates the service in the copy of the state, or updates it if it exists.
+fn try_service(call: &Call, state: &mut State, mut spec: v1::ServiceSpec) -> Result<(), Failure> {
+    let existing = match state.find_service(&spec.name) {
+        // The lookup also finds a service by its id, which does not count here.
+        Ok(service) if service.spec.name.eq_ignore_ascii_case(&spec.name) => Some(service),
+        _ => None,
+    };
+    let before = existing.map(|service| &service.spec);
+    let old_grants = before.map(|before| before.grants.as_slice()).unwrap_or_default();
+
     if let Some(run) = &mut spec.run {
         wire::complete_networks(state, run);
     }
-    let spec = wire::service_spec(state, spec, before.map_or(&[], |before| &before.grants))?;
-    let spec = operator_limits::limited(state, &call.caller, spec, before).map_err(|reason| call.denied(reason))?;
-    service_limits::check_shares_stay(state, &call.caller, &spec, before).map_err(|reason| call.denied(reason))?;
+    let spec = wire::service_spec(state, spec, old_grants)?;
+    let spec = operator_limits::restrict_spec(state, &call.caller, spec, before).map_err(|reason| call.deny(reason))?;
+    service_limits::check_shares_stay(state, &call.caller, &spec, before).map_err(|reason| call.deny(reason))?;
     super::check_new_settings(&spec, before)?;
-    Ok(match found {
-        Some(found) => Command::UpdateService { id: found.id.clone(), spec, expected: None },
+
+    let command = match existing {
+        Some(service) => Command::UpdateService { id: service.id.clone(), spec, expected: None },
         None => Command::CreateService { id: ServiceId::new(call.new_id()), spec },
-    })
+    };
+    call.apply_to_copy(state, command)
 }

@@ -35,87 +35,104 @@ use crate::wire::error::Failure;
 type Stream = BoxStream<'static, Result<v1::LogLine, Status>>;
 
 /// Number of lines that may wait for a slow reader.
-const WAITING: usize = 256;
-const REFERENCES: usize = 1_000;
+const QUEUED_LINES_MAX: usize = 256;
+const REFERENCES_MAX: usize = 1_000;
 /// How long a worker may take to start its answer.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Streams the output of the requested services and tasks, until it ends or the caller loses access.
 pub(crate) async fn logs(context: &Context, request: Request<v1::LogsRequest>) -> Result<Stream, Status> {
     let caller = Caller::of(&request);
     let request = request.into_inner();
     let open = |mut leader: ControlClient<Channel>, request| async move { leader.logs(request).await };
-    if let Some(lines) = forward::stream_of_leader(context, &caller, &request, CALL_DEADLINE, open).await? {
+    if let Some(lines) = forward::open_leader_stream(context, &caller, &request, CALL_DEADLINE, open).await? {
         return Ok(lines);
     }
     let call = Call::new(context.clone(), caller, &request)?;
-    Ok(until_denied(read_here(context, request.clone())?, access_ends(call, request).boxed()))
+    let lines = collect_from_workers(context, request.clone())?;
+    Ok(until_denied(lines, wait_until_denied(call, request).boxed()))
 }
 
-/// Ends with the error as soon as there is one, so that the reader does not take that for the end of the output.
+/// Passes the lines on until `denied` completes, and then ends the stream with its error. Without the error, the reader
+/// would assume that it has seen the whole output.
 fn until_denied(lines: Stream, denied: BoxFuture<'static, Failure>) -> Stream {
-    let next = |open: Option<(Stream, BoxFuture<'static, Failure>)>| async move {
-        let (mut lines, mut denied) = open?;
+    // The state of the stream becomes `None` once the error has been sent.
+    let stream = stream::unfold(Some((lines, denied)), |state| async move {
+        let (mut lines, mut denied) = state?;
         tokio::select! {
             biased;
             failure = &mut denied => Some((Err(failure.into()), None)),
             line = lines.next() => Some((line?, Some((lines, denied)))),
         }
-    };
-    stream::unfold(Some((lines, denied)), next).boxed()
+    });
+    stream.boxed()
 }
 
-/// Waits until the caller may no longer read this output. A Unix user's connection outlasts the removal.
-async fn access_ends(call: Call, request: v1::LogsRequest) -> Failure {
+/// Waits until the caller may no longer read this output. The stream has to watch for that itself, because the
+/// connection of a Unix user stays open when the user is removed.
+async fn wait_until_denied(call: Call, request: v1::LogsRequest) -> Failure {
     let mut applied = call.replica.subscribe();
-    let reason = |state: &State| {
-        let caller = call.caller.clone().with_current_role(state);
-        if caller.subject.as_deref().is_some_and(|subject| state.subject_removed(subject)) {
-            return Some(format!("Permission denied: {} was removed", caller.identity.actor_name()));
-        }
-        match (authorize::check(Rpc::Logs.path(), &caller), team_rules::check(state, &caller, &request)) {
-            (Err(denial), _) | (_, Err(Stop::Denied(denial))) => Some(denial.to_string()),
-            _ => None,
-        }
-    };
-    let concerns = |key: &ObjectKey| matches!(key, ObjectKey::Teams | ObjectKey::Operator(_));
     loop {
-        if let Some(reason) = call.replica.read(reason) {
+        if let Some(reason) = call.replica.read(|state| denial_reason(state, &call.caller, &request)) {
             return Failure::Denied(reason);
         }
-        if !next_change(&mut applied, |applied| applied.touches(concerns)).await {
+        if !next_change(&mut applied, |applied| applied.touches(affects_access)).await {
             return Failure::Unavailable("this manager has stopped; read the logs again".into());
         }
     }
 }
 
-fn read_here(context: &Context, request: v1::LogsRequest) -> Result<Stream, Failure> {
-    if request.references.is_empty() || request.references.len() > REFERENCES {
-        return Err(Failure::invalid(format!("specify 1 to {REFERENCES} services or tasks")));
+fn affects_access(key: &ObjectKey) -> bool {
+    matches!(key, ObjectKey::Teams | ObjectKey::Operator(_))
+}
+
+/// Says why the caller may not read these logs in this state. Returns `None` if the caller may.
+fn denial_reason(state: &State, caller: &Caller, request: &v1::LogsRequest) -> Option<String> {
+    let caller = caller.clone().with_current_role(state);
+    if caller.subject.as_deref().is_some_and(|subject| state.subject_removed(subject)) {
+        return Some(format!("Permission denied: {} was removed", caller.identity.actor_name()));
     }
-    let busy = || Failure::Unavailable("too many log streams are open; try again later".into());
-    let permit = context.tables.log_reader_permits.clone().try_acquire_owned().map_err(|_| busy())?;
+    if let Err(denial) = authorize::check(Rpc::Logs.path(), &caller) {
+        return Some(denial.to_string());
+    }
+    match team_rules::check(state, &caller, request) {
+        Err(Stop::Denied(denial)) => Some(denial.to_string()),
+        Ok(()) | Err(Stop::Unresolved(_)) => None,
+    }
+}
+
+/// Starts a task that collects the requested output from the workers, and returns its lines. Runs only on the leader.
+fn collect_from_workers(context: &Context, request: v1::LogsRequest) -> Result<Stream, Failure> {
+    if request.references.is_empty() || request.references.len() > REFERENCES_MAX {
+        return Err(Failure::invalid(format!("specify 1 to {REFERENCES_MAX} services or tasks")));
+    }
+    let Ok(permit) = context.tables.log_reader_permits.clone().try_acquire_owned() else {
+        return Err(Failure::Unavailable("too many log streams are open; try again later".into()));
+    };
+
     // Subscribe before reading the state, so that no new task is missed.
     let applied = context.replica.subscribe();
-    let wanted = context.replica.read(|state| LogSelection::of(state, &request.references))?;
-    let (lines, received) = mpsc::channel(WAITING);
-    let (ended, ends) = mpsc::unbounded_channel();
-    let reading = Reading {
+    let selection = context.replica.read(|state| LogSelection::resolve(state, &request.references))?;
+    let (lines, received) = mpsc::channel(QUEUED_LINES_MAX);
+    let (end_sender, end_receiver) = mpsc::unbounded_channel();
+    let reader = LogReader {
         context: context.clone(),
         request,
-        wanted,
+        selection,
         lines,
-        ended,
-        ends,
-        asked: BTreeSet::new(),
-        away: BTreeSet::new(),
-        open: BTreeMap::new(),
+        end_sender,
+        end_receiver,
+        requested_tasks: BTreeSet::new(),
+        disconnected_nodes: BTreeSet::new(),
+        open_requests: BTreeMap::new(),
         _permit: permit,
     };
-    tokio::spawn(reading.run(applied));
+    tokio::spawn(reader.run(applied));
     let stop = context.stop.clone().cancelled_owned();
     Ok(ReceiverStream::new(received).take_until(stop).boxed())
 }
 
+/// The services and tasks whose output a client has asked for.
 struct LogSelection {
     services: BTreeSet<ServiceId>,
     tasks: BTreeSet<TaskId>,
@@ -123,7 +140,7 @@ struct LogSelection {
 
 impl LogSelection {
     /// Resolves each reference as a service by name or id, or else as a task.
-    fn of(state: &State, references: &[String]) -> Result<Self, Failure> {
+    fn resolve(state: &State, references: &[String]) -> Result<Self, Failure> {
         let mut services = BTreeSet::new();
         let mut tasks = BTreeSet::new();
         for reference in references {
@@ -143,110 +160,125 @@ impl LogSelection {
 
     /// The selected tasks that have started on a node and whose output was not requested yet. Workers have no output of
     /// tasks before their start.
-    fn new_tasks<'a>(&'a self, state: &'a State, asked: &'a BTreeSet<TaskId>) -> impl Iterator<Item = &'a Task> {
-        let of_services = self.services.iter().flat_map(|service| state.tasks_of(service));
-        let named = self.tasks.iter().filter_map(|task| state.tasks().get(task));
-        let all = of_services.chain(named);
-        all.filter(|task| task.node.is_some() && has_begun(task) && !asked.contains(&task.id))
+    fn new_tasks<'a>(
+        &'a self,
+        state: &'a State,
+        requested_tasks: &'a BTreeSet<TaskId>,
+    ) -> impl Iterator<Item = &'a Task> {
+        let service_tasks = self.services.iter().flat_map(|service| state.tasks_of(service));
+        let named_tasks = self.tasks.iter().filter_map(|task| state.tasks().get(task));
+        let tasks = service_tasks.chain(named_tasks);
+        tasks.filter(|task| task.node.is_some() && has_started(task) && !requested_tasks.contains(&task.id))
     }
 
-    fn exists(&self, state: &State) -> bool {
-        let services = self.services.iter().any(|service| state.services().contains_key(service));
-        services || self.tasks.iter().any(|task| state.tasks().contains_key(task))
+    /// Whether at least one of the selected services and tasks still exists.
+    fn any_exists(&self, state: &State) -> bool {
+        self.services.iter().any(|service| state.services().contains_key(service))
+            || self.tasks.iter().any(|task| state.tasks().contains_key(task))
     }
 }
 
 /// Whether the task's program has started. With a health check, the task still counts as starting while its program
 /// runs.
-fn has_begun(task: &Task) -> bool {
+fn has_started(task: &Task) -> bool {
     task.status.state >= TaskState::Running || !task.status.health.is_empty()
 }
 
-/// One reader, and the open requests to workers for it.
-struct Reading {
+/// Collects the output for one client, by sending log requests to the workers that run the selected tasks.
+struct LogReader {
     context: Context,
     request: v1::LogsRequest,
-    wanted: LogSelection,
+    selection: LogSelection,
     lines: Lines,
-    ended: mpsc::UnboundedSender<(String, End)>,
-    ends: mpsc::UnboundedReceiver<(String, End)>,
-    asked: BTreeSet<TaskId>,
+    /// Receives the id of each request to a worker that has ended, and how it ended.
+    end_sender: mpsc::UnboundedSender<(String, End)>,
+    end_receiver: mpsc::UnboundedReceiver<(String, End)>,
+    requested_tasks: BTreeSet<TaskId>,
     /// Workers that were disconnected, so that their output is missing.
-    away: BTreeSet<NodeId>,
-    open: BTreeMap<String, OpenRequest>,
+    disconnected_nodes: BTreeSet<NodeId>,
+    /// The requests to workers that have not ended, by their ids.
+    open_requests: BTreeMap<String, OpenRequest>,
     /// Counts against the limit of concurrent readers.
     _permit: OwnedSemaphorePermit,
 }
 
 struct OpenRequest {
     node: NodeId,
+    /// The names of the requested tasks, by their ids.
     tasks: BTreeMap<String, String>,
     /// The worker must start its answer before this time.
-    until: Instant,
+    deadline: Instant,
 }
 
-impl Drop for Reading {
+impl Drop for LogReader {
     fn drop(&mut self) {
-        for id in self.open.keys() {
+        for id in self.open_requests.keys() {
             self.context.tables.logs.forget(id);
         }
     }
 }
 
-impl Reading {
-    /// Runs until all output is sent, the reader disconnects or this manager no longer leads. If a disconnected worker
-    /// returns, ends the stream with an error that makes the reader ask again. The reader knows which lines it has.
+impl LogReader {
+    /// Runs until all output is sent, the client disconnects or this manager no longer leads. If a disconnected worker
+    /// comes back, ends the stream with an error that makes the client ask again. The client skips the lines that it
+    /// already has.
     async fn run(mut self, mut applied: broadcast::Receiver<Arc<Applied>>) {
         let mut leadership = self.context.leadership.clone();
         let stop = self.context.stop.clone();
         let logs = self.context.tables.logs.clone();
-        self.ask_for_new().await;
-        while self.request.follow || !self.open.is_empty() {
-            let late = self.open.values().map(|open| open.until).min();
+        self.request_new_tasks().await;
+        while self.request.follow || !self.open_requests.is_empty() {
+            let deadline = self.open_requests.values().map(|request| request.deadline).min();
             tokio::select! {
                 biased;
                 () = self.lines.closed() => return,
                 () = stop.cancelled() => return,
-                () = leadership.wait_for(|known| !known.mine).map(drop) => {
-                    return self.again("the leader has changed; read the logs again").await;
+                () = leadership.wait_for(|leadership| !leadership.mine).map(drop) => {
+                    return self.end_with_retry("the leader has changed; read the logs again").await;
                 }
-                () = logs.any_listens(&self.away), if self.request.follow && !self.away.is_empty() => {
-                    return self.again("a worker has reconnected; read the logs again").await;
+                () = logs.any_listens(&self.disconnected_nodes),
+                    if self.request.follow && !self.disconnected_nodes.is_empty() =>
+                {
+                    return self.end_with_retry("a worker has reconnected; read the logs again").await;
                 }
-                Some((id, end)) = self.ends.recv() => self.close(&id, end).await,
-                () = tokio::time::sleep_until(late.unwrap_or_else(Instant::now)), if late.is_some() => {
-                    self.give_up().await;
+                Some((id, end)) = self.end_receiver.recv() => self.close_request(&id, end).await,
+                () = tokio::time::sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                    self.expire_requests().await;
                 }
-                there = tasks_moved(&mut applied), if self.request.follow => {
-                    let still_exists = self.context.replica.read(|state| self.wanted.exists(state));
-                    if !there || !still_exists && self.open.is_empty() {
+                is_running = wait_for_task_change(&mut applied), if self.request.follow => {
+                    let still_exists = self.context.replica.read(|state| self.selection.any_exists(state));
+                    let is_finished = !still_exists && self.open_requests.is_empty();
+                    if !is_running || is_finished {
                         return;
                     }
-                    self.ask_for_new().await;
+                    self.request_new_tasks().await;
                 }
             }
         }
     }
 
-    async fn again(&self, why: &str) {
+    /// Sends the client an error that makes it request the logs again.
+    async fn end_with_retry(&self, reason: &str) {
         // Ignore the error: the reader has disconnected.
-        let _ = self.lines.send(Err(Status::unavailable(why))).await;
+        let _ = self.lines.send(Err(Status::unavailable(reason))).await;
     }
 
-    async fn ask_for_new(&mut self) {
+    /// Sends one log request to each worker that runs selected tasks whose output has not been requested yet.
+    async fn request_new_tasks(&mut self) {
         let mut by_node: BTreeMap<NodeId, BTreeMap<String, String>> = BTreeMap::new();
         self.context.replica.read(|state| {
-            for task in self.wanted.new_tasks(state, &self.asked) {
+            for task in self.selection.new_tasks(state, &self.requested_tasks) {
                 if let Some(node) = &task.node {
                     let tasks = by_node.entry(node.clone()).or_default();
                     tasks.insert(task.id.to_string(), task.name.clone());
                 }
             }
         });
+
         for (node, tasks) in by_node {
-            self.asked.extend(tasks.keys().map(|id| TaskId::new(id.as_str())));
+            self.requested_tasks.extend(tasks.keys().map(|id| TaskId::new(id.as_str())));
             let id = self.context.new_id();
-            let operation = v1::LogRequest {
+            let log_request = v1::LogRequest {
                 id: id.clone(),
                 follow: self.request.follow,
                 tail: self.request.tail,
@@ -254,61 +286,61 @@ impl Reading {
                 ends: self.request.ends,
                 ..v1::LogRequest::default()
             };
-            let open = OpenRequest { node: node.clone(), tasks: tasks.clone(), until: Instant::now() + WORKER_TIMEOUT };
+            let open =
+                OpenRequest { node: node.clone(), tasks: tasks.clone(), deadline: Instant::now() + WORKER_TIMEOUT };
             let logs = &self.context.tables.logs;
-            match logs.ask(node, tasks, operation, self.lines.clone(), self.ended.clone()) {
+            match logs.ask(node, tasks, log_request, self.lines.clone(), self.end_sender.clone()) {
                 Ok(()) => {
-                    self.open.insert(id, open);
+                    self.open_requests.insert(id, open);
                 }
-                Err(LogRequestError::Away) => self.miss(open, "its node is not connected").await,
+                Err(LogRequestError::Away) => self.report_disconnected(open, "its node is not connected").await,
                 Err(LogRequestError::Busy) => self.send_notice(&open, "its node has too many open log requests").await,
             }
         }
     }
 
-    async fn close(&mut self, id: &str, end: End) {
-        if let Some(open) = self.open.remove(id)
+    /// Forgets a request that has ended. If the worker's connection was lost, tells the client that output is missing.
+    async fn close_request(&mut self, id: &str, end: End) {
+        if let Some(open) = self.open_requests.remove(id)
             && end == End::Cut
         {
-            self.miss(open, "its node has disconnected").await;
+            self.report_disconnected(open, "its node has disconnected").await;
         }
     }
 
-    async fn miss(&mut self, open: OpenRequest, why: &str) {
-        self.send_notice(&open, why).await;
-        self.away.insert(open.node);
+    async fn report_disconnected(&mut self, open: OpenRequest, reason: &str) {
+        self.send_notice(&open, reason).await;
+        self.disconnected_nodes.insert(open.node);
     }
 
-    /// Gives up on workers that have not started to answer, because they hang or do not support logs. Removes the time
-    /// limit of the others.
-    async fn give_up(&mut self) {
+    /// Handles the requests whose deadline has passed. A worker that has started to answer gets unlimited time. The
+    /// others are given up, because they hang or do not support logs.
+    async fn expire_requests(&mut self) {
         let now = Instant::now();
-        let late: Vec<String> = {
-            let late = self.open.iter().filter(|(_, open)| open.until <= now);
-            late.map(|(id, _)| id.clone()).collect()
-        };
-        for id in late {
+        let overdue_ids: Vec<String> =
+            self.open_requests.iter().filter(|(_, open)| open.deadline <= now).map(|(id, _)| id.clone()).collect();
+        for id in overdue_ids {
             if self.context.tables.logs.has_begun(&id) {
-                if let Some(open) = self.open.get_mut(&id) {
-                    open.until = now + Duration::from_secs(365 * 86_400);
+                if let Some(open) = self.open_requests.get_mut(&id) {
+                    open.deadline = now + Duration::from_secs(365 * 86_400);
                 }
                 continue;
             }
             self.context.tables.logs.forget(&id);
-            if let Some(open) = self.open.remove(&id) {
+            if let Some(open) = self.open_requests.remove(&id) {
                 self.send_notice(&open, "its node is not responding").await;
             }
         }
     }
 
     /// Sends the reader one line for each task whose output is not available.
-    async fn send_notice(&self, open: &OpenRequest, why: &str) {
+    async fn send_notice(&self, open: &OpenRequest, reason: &str) {
         for (id, name) in &open.tasks {
             let line = v1::LogLine {
                 task_id: id.clone(),
                 at_ms: self.context.clock.now_ms(),
                 error: true,
-                text: format!("wardroom: the logs of {name} are not available: {why}").into_bytes(),
+                text: format!("wardroom: the logs of {name} are not available: {reason}").into_bytes(),
                 lost: false,
                 task_name: name.clone(),
                 node_id: open.node.to_string(),
@@ -322,7 +354,7 @@ impl Reading {
 }
 
 /// Waits until tasks or services have changed. Returns `false` when the replica is gone.
-async fn tasks_moved(applied: &mut broadcast::Receiver<Arc<Applied>>) -> bool {
-    let concerns = |key: &ObjectKey| matches!(key, ObjectKey::Task(_) | ObjectKey::Service(_));
-    next_change(applied, |applied| applied.touches(concerns)).await
+async fn wait_for_task_change(applied: &mut broadcast::Receiver<Arc<Applied>>) -> bool {
+    next_change(applied, |applied| applied.touches(|key| matches!(key, ObjectKey::Task(_) | ObjectKey::Service(_))))
+        .await
 }

@@ -12,7 +12,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::command::{Command, ServiceUpdate};
 use wardroom_state::model::ids::{ServiceId, TaskId};
-use wardroom_state::model::service::{Executor, Grant, Mode, OnChange, Service, ServiceSpec};
+use wardroom_state::model::service::{Executor, Mode, OnChange, Service, ServiceSpec};
 use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
@@ -23,67 +23,74 @@ use crate::wire;
 use crate::wire::error::Failure;
 
 pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> CallResult<v1::CreateServiceResponse> {
-    let mut given = request.spec.ok_or_else(|| Failure::invalid("invalid argument: the service has no spec"))?;
-    set_login(&mut given, encrypted_login(&call, request.registry_credentials).unwrap_or_default());
+    let mut requested_spec =
+        request.spec.ok_or_else(|| Failure::invalid("invalid argument: the service has no spec"))?;
+    set_registry_credentials(
+        &mut requested_spec,
+        encrypt_registry_credentials(&call, request.registry_credentials).unwrap_or_default(),
+    );
     if request.exposes_env {
         check_env_allowed(&call)?;
     }
     let spec = call.replica.read(|state| {
-        if let Some(run) = &mut given.run {
+        if let Some(run) = &mut requested_spec.run {
             wire::complete_networks(state, run);
         }
-        wire::service_spec(state, given, &[])
+        wire::service_spec(state, requested_spec, &[])
     })?;
-    let spec = operator_limits::check(&call, spec, None)?;
+    let spec = operator_limits::restrict(&call, spec, None)?;
     check_new_settings(&spec, None)?;
     let id = ServiceId::new(call.new_id());
     let committed = call.propose(Command::CreateService { id: id.clone(), spec }).await?;
     Ok(v1::CreateServiceResponse { id: id.to_string(), index: committed.index })
 }
 
-/// Refuses settings that cannot work. The state accepts them, because earlier releases have stored such specs, and a
-/// service that has one already can still be changed.
+/// Refuses settings that cannot work, unless the service already had them in `before`. The state machine accepts such
+/// settings, because earlier releases have stored them, and those services must remain changeable.
 fn check_new_settings(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
-    let mistakes = |spec: &ServiceSpec| {
-        let targets: Vec<&str> = spec.grants.iter().map(|grant| grant.target.as_str()).collect();
-        spec::mistakes::of_service(&wire::run(&spec.run), &targets)
-    };
-    let known = before.map(mistakes).unwrap_or_default();
-    match mistakes(spec).iter().find(|mistake| !known.contains(mistake)) {
-        Some(mistake) => Err(Failure::invalid(mistake.to_string())),
-        None => check_signals(spec, before),
+    let old_mistakes = before.map(find_mistakes).unwrap_or_default();
+    if let Some(mistake) = find_mistakes(spec).iter().find(|mistake| !old_mistakes.contains(mistake)) {
+        return Err(Failure::invalid(mistake.to_string()));
     }
+    check_on_change_settings(spec, before)
 }
 
-/// Refuses a new signal for a service without a process.
-fn check_signals(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
-    let mut grants = spec.grants.iter().filter(|_| spec.run.executor.is_swarm());
-    if let Some(grant) = grants.find(|grant| matches!(grant.on_change, OnChange::Signal(_) | OnChange::Restart)) {
-        return Err(Failure::invalid(format!(
-            "Docker replaces the tasks of a Swarm's services when {} changes; omit on-change",
-            grant.target
-        )));
-    }
-    let is_lost = |spec: &ServiceSpec, grant: &Grant| {
-        let is_signal = matches!(grant.on_change, OnChange::Signal(_));
-        is_signal && spec.run.executor == Executor::Files && spec.grants.contains(grant)
-    };
-    match spec.grants.iter().find(|grant| is_lost(spec, grant) && !before.is_some_and(|old| is_lost(old, grant))) {
-        Some(grant) => Err(Failure::invalid(format!(
-            "the files executor has no process to signal when {} changes; omit on-change, and give the service a \
-             reload hook",
-            grant.target
-        ))),
-        None => Ok(()),
-    }
+fn find_mistakes(spec: &ServiceSpec) -> Vec<spec::mistakes::Mistake> {
+    let targets: Vec<&str> = spec.grants.iter().map(|grant| grant.target.as_str()).collect();
+    spec::mistakes::of_service(&wire::run(&spec.run), &targets)
 }
 
-/// Records in the audit chain that a program will run in a task's container, because it can read the task's secrets.
+/// Refuses `on-change` settings that the service's executor cannot carry out.
+fn check_on_change_settings(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
+    for grant in &spec.grants {
+        if spec.run.executor.is_swarm() && matches!(grant.on_change, OnChange::Signal(_) | OnChange::Restart) {
+            return Err(Failure::invalid(format!(
+                "Docker replaces the tasks of a Swarm's services when {} changes; omit on-change",
+                grant.target
+            )));
+        }
+        if spec.run.executor == Executor::Files && matches!(grant.on_change, OnChange::Signal(_)) {
+            // An earlier release may have stored this mistake, and the service must remain changeable.
+            let is_old_mistake =
+                before.is_some_and(|before| before.run.executor == Executor::Files && before.grants.contains(grant));
+            if !is_old_mistake {
+                return Err(Failure::invalid(format!(
+                    "the files executor has no process to signal when {} changes; omit on-change, and give the service \
+                     a reload hook",
+                    grant.target
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Records in the audit log that a program will run in a task's container, because it can read the task's secrets.
 pub(crate) async fn enter(call: Call, request: v1::EnterTaskRequest) -> CallResult<v1::EnterTaskResponse> {
     let id = TaskId::new(request.task_id);
     let name = call.replica.read(|state| state.tasks().get(&id).map(|task| task.name.clone()));
     let name = name.ok_or_else(|| Failure::not_found(format!("task not found: {id}")))?;
-    let index = call.note_access("task.enter", name, request.program).await?;
+    let index = call.record_access("task.enter", name, request.program).await?;
     Ok(v1::EnterTaskResponse { index })
 }
 
@@ -99,16 +106,16 @@ pub(super) fn check_env_allowed(call: &Call) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Encrypts the login to an image registry before it is proposed, as with secret values.
-fn encrypted_login(context: &Context, credentials: Option<v1::Confidential>) -> Option<Vec<u8>> {
+/// Encrypts the credentials for an image registry, so that they are never proposed as plaintext.
+fn encrypt_registry_credentials(context: &Context, credentials: Option<v1::Confidential>) -> Option<Vec<u8>> {
     let credentials = SecretBytes::new(credentials?.take());
-    let root = context.keyring.master_key();
+    let master_key = context.keyring.master_key();
     let cluster = &context.config.cluster_id;
-    Some(root.encrypt_forwarded(&*context.random, cluster, &credentials))
+    Some(master_key.encrypt_forwarded(&*context.random, cluster, &credentials))
 }
 
-/// Sets the encrypted login, and overwrites whatever the client sent in its place.
-fn set_login(spec: &mut v1::ServiceSpec, credentials: Vec<u8>) {
+/// Puts the encrypted registry credentials into the spec, and overwrites whatever the client sent in that field.
+fn set_registry_credentials(spec: &mut v1::ServiceSpec, credentials: Vec<u8>) {
     let options = spec.run.as_mut().and_then(|run| run.options.as_mut());
     match options {
         Some(options) => options.credentials = credentials,
@@ -117,7 +124,7 @@ fn set_login(spec: &mut v1::ServiceSpec, credentials: Vec<u8>) {
     }
 }
 
-/// The present and the next spec of a service, read from one state.
+/// The current spec of a service (`before`) and its next one, read from the same state.
 struct SpecChange {
     id: ServiceId,
     spec: ServiceSpec,
@@ -127,10 +134,11 @@ struct SpecChange {
 }
 
 pub(crate) async fn update(call: Call, mut request: v1::UpdateServiceRequest) -> CallResult<v1::UpdateServiceResponse> {
-    let credentials = encrypted_login(&call, request.registry_credentials.take());
+    let credentials = encrypt_registry_credentials(&call, request.registry_credentials.take());
     retry_if_overtaken(|| try_update(&call, request.clone(), credentials.clone())).await
 }
 
+/// Makes one attempt to update a service. Without new registry `credentials`, the service keeps its current ones.
 async fn try_update(
     call: &Call,
     mut request: v1::UpdateServiceRequest,
@@ -143,25 +151,26 @@ async fn try_update(
         }
         if let Some(spec) = &mut request.spec {
             let credentials = credentials.unwrap_or_else(|| wire::registry_credentials(&service.spec.run));
-            set_login(spec, credentials);
+            set_registry_credentials(spec, credentials);
         }
         let before = service.spec.clone();
         Ok::<_, Failure>(SpecChange {
             id: service.id.clone(),
-            spec: changed(state, service, &request)?,
+            spec: updated_spec(state, service, &request)?,
             expected: service.version_index,
             before,
         })
     })?;
-    let spec = operator_limits::check(call, spec, Some(&before))?;
+    let spec = operator_limits::restrict(call, spec, Some(&before))?;
     check_new_settings(&spec, Some(&before))?;
-    let plan = call.plan(&request.plan_basis, |state, health| {
+
+    let plan = call.make_plan(&request.plan_basis, |state, health| {
         plan::update(state, state.find_service(id.as_str())?, &spec, health)
     })?;
     // The new spec is based on the one that was read, so another change in between must cause a conflict.
     let command = Command::UpdateService { id: id.clone(), spec, expected: Some(expected) };
     let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
-    Ok(v1::UpdateServiceResponse { id: id.to_string(), index, plan: Some(plan.0) })
+    Ok(v1::UpdateServiceResponse { id: id.to_string(), index, plan: Some(plan.proto) })
 }
 
 /// Returns the service to its previous spec. A second rollback undoes the first.
@@ -175,8 +184,9 @@ pub(crate) async fn roll_back(
 async fn try_roll_back(call: &Call, request: &v1::RollbackServiceRequest) -> CallResult<v1::RollbackServiceResponse> {
     let SpecChange { id, spec, expected, before } = call.replica.read(|state| {
         let service = state.find_service(&request.reference)?;
-        let missing = || Refusal::NoPreviousSpec { service: service.spec.name.clone() };
-        let previous = service.previous.clone().ok_or_else(missing)?;
+        let Some(previous) = service.previous.clone() else {
+            return Err(Refusal::NoPreviousSpec { service: service.spec.name.clone() }.into());
+        };
         Ok::<_, Failure>(SpecChange {
             id: service.id.clone(),
             spec: previous,
@@ -185,24 +195,28 @@ async fn try_roll_back(call: &Call, request: &v1::RollbackServiceRequest) -> Cal
         })
     })?;
     operator_limits::check_rollback(call, &spec, &before)?;
-    let plan = call.plan(&request.plan_basis, |state, health| {
+
+    let plan = call.make_plan(&request.plan_basis, |state, health| {
         plan::update(state, state.find_service(id.as_str())?, &spec, health)
     })?;
     let command = Command::RollbackService { id: id.clone(), expected: Some(expected) };
     let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
-    Ok(v1::RollbackServiceResponse { id: id.to_string(), index, plan: Some(plan.0) })
+    Ok(v1::RollbackServiceResponse { id: id.to_string(), index, plan: Some(plan.proto) })
 }
 
 pub(crate) async fn remove(call: Call, request: v1::RemoveServiceRequest) -> CallResult<v1::RemoveServiceResponse> {
-    let (id, spec) =
-        call.replica.read(|state| state.find_service(&request.reference).map(|it| (it.id.clone(), it.spec.clone())))?;
-    admin_settings::check_service_removal(&call.caller, &spec).map_err(|reason| call.denied(reason))?;
+    let (id, spec) = call.replica.read(|state| {
+        let service = state.find_service(&request.reference)?;
+        Ok::<_, Refusal>((service.id.clone(), service.spec.clone()))
+    })?;
+    admin_settings::check_service_removal(&call.caller, &spec).map_err(|reason| call.deny(reason))?;
     let committed = call.propose(Command::RemoveService { id: id.clone() }).await?;
     Ok(v1::RemoveServiceResponse { id: id.to_string(), index: committed.index })
 }
 
-/// The spec after the request: the whole spec that it contains, or the current one with changed grants and replicas.
-fn changed(state: &State, service: &Service, request: &v1::UpdateServiceRequest) -> Result<ServiceSpec, Failure> {
+/// Returns the service's spec after the update. The request either contains a complete new spec, or changes the grants
+/// and replicas of the current one.
+fn updated_spec(state: &State, service: &Service, request: &v1::UpdateServiceRequest) -> Result<ServiceSpec, Failure> {
     if let Some(mut spec) = request.spec.clone() {
         if !request.add.is_empty() || !request.remove.is_empty() || request.replicas.is_some() {
             return Err(Failure::invalid(
@@ -217,7 +231,8 @@ fn changed(state: &State, service: &Service, request: &v1::UpdateServiceRequest)
         }
         return wire::service_spec(state, spec, &service.spec.grants);
     }
-    let mut spec = regranted(state, &service.spec, &request.add, &request.remove)?;
+
+    let mut spec = with_changed_grants(state, &service.spec, &request.add, &request.remove)?;
     if let Some(replicas) = request.replicas {
         spec.mode = match spec.mode {
             Mode::Replicated(_) => Mode::Replicated(replicas),
@@ -228,11 +243,11 @@ fn changed(state: &State, service: &Service, request: &v1::UpdateServiceRequest)
             }
         };
     }
-    wire::checked(state, spec)
+    wire::validate_spec(state, spec)
 }
 
 /// Maximum number of services in one call.
-const SERVICES: usize = 1_000;
+const SERVICES_MAX: usize = 1_000;
 
 /// Changes all services or none, with one plan and one proposal.
 pub(crate) async fn update_grants(
@@ -242,26 +257,26 @@ pub(crate) async fn update_grants(
     if request.changes.is_empty() {
         return Err(Failure::invalid("specify at least one service to change"));
     }
-    if request.changes.len() > SERVICES {
-        return Err(Failure::invalid(format!("at most {SERVICES} services can be changed at once; send fewer")));
+    if request.changes.len() > SERVICES_MAX {
+        return Err(Failure::invalid(format!("at most {SERVICES_MAX} services can be changed at once; send fewer")));
     }
     retry_if_overtaken(|| try_update_grants(&call, &request)).await
 }
 
 async fn try_update_grants(call: &Call, request: &v1::UpdateGrantsRequest) -> CallResult<v1::UpdateGrantsResponse> {
-    let mut updates = call.replica.read(|state| updates(state, &request.changes))?;
+    let mut updates = call.replica.read(|state| grant_updates(state, &request.changes))?;
     for update in &mut updates {
         let before = call.replica.read(|state| state.services().get(&update.id).map(|service| service.spec.clone()));
-        update.spec = operator_limits::check(call, update.spec.clone(), before.as_ref())?;
+        update.spec = operator_limits::restrict(call, update.spec.clone(), before.as_ref())?;
         check_new_settings(&update.spec, before.as_ref())?;
     }
-    let plan = call.plan(&request.plan_basis, |state, health| plan::grants(state, &updates, health))?;
+    let plan = call.make_plan(&request.plan_basis, |state, health| plan::grants(state, &updates, health))?;
     let index = call.carry_out(&plan, request.plan_only, vec![Command::UpdateServices { updates }]).await?;
-    Ok(v1::UpdateGrantsResponse { plan: Some(plan.0), index })
+    Ok(v1::UpdateGrantsResponse { plan: Some(plan.proto), index })
 }
 
 /// Returns one new spec for each named service, even if a service is named several times.
-fn updates(state: &State, changes: &[v1::GrantChange]) -> Result<Vec<ServiceUpdate>, Failure> {
+fn grant_updates(state: &State, changes: &[v1::GrantChange]) -> Result<Vec<ServiceUpdate>, Failure> {
     let mut specs: BTreeMap<ServiceId, ServiceUpdate> = BTreeMap::new();
     for change in changes {
         let service = state.find_service(&change.service)?;
@@ -270,37 +285,47 @@ fn updates(state: &State, changes: &[v1::GrantChange]) -> Result<Vec<ServiceUpda
             spec: service.spec.clone(),
             expected: Some(service.version_index),
         });
-        update.spec = regranted(state, &update.spec, &change.add, &change.remove)?;
+        update.spec = with_changed_grants(state, &update.spec, &change.add, &change.remove)?;
     }
-    let checked = specs.into_values().map(|update| {
-        let spec = wire::checked(state, update.spec)?;
-        Ok(ServiceUpdate { spec, ..update })
-    });
-    checked.collect()
+
+    let mut updates = Vec::new();
+    for update in specs.into_values() {
+        let spec = wire::validate_spec(state, update.spec)?;
+        updates.push(ServiceUpdate { spec, ..update });
+    }
+    Ok(updates)
 }
 
-/// Applies the removals first, so that one request can replace the secret at a target.
-fn regranted(state: &State, spec: &ServiceSpec, add: &[v1::Grant], remove: &[String]) -> Result<ServiceSpec, Failure> {
+/// Returns the spec with grants added and removed. Removals come first, so that one request can replace the secret at a
+/// target.
+fn with_changed_grants(
+    state: &State,
+    spec: &ServiceSpec,
+    add: &[v1::Grant],
+    remove: &[String],
+) -> Result<ServiceSpec, Failure> {
     let before = &spec.grants;
     let mut spec = spec.clone();
     for reference in remove {
         remove_grants(state, &mut spec, reference)?;
     }
-    wire::limits::grants(spec.grants.len() + add.len())?;
+    wire::limits::check_grant_count(spec.grants.len() + add.len())?;
     for grant in add {
-        let granted = wire::grant(state, grant, before)?;
-        spec.grants.push(granted);
+        spec.grants.push(wire::requested_grant(state, grant, before)?);
     }
     Ok(spec)
 }
 
-/// Removes grants by secret. Grants that are pinned to a version are also found by that version's name.
+/// Removes all grants of a secret. If `reference` is the name of a version, removes only the grants pinned to it.
 fn remove_grants(state: &State, spec: &mut ServiceSpec, reference: &str) -> Result<(), Failure> {
     let secret = state.find_secret(reference)?;
     let version = wire::version_named(secret, reference);
-    let before = spec.grants.len();
-    spec.grants.retain(|grant| grant.secret != secret.id || (version.is_some() && grant.pinned != version));
-    if spec.grants.len() == before {
+    let old_count = spec.grants.len();
+    spec.grants.retain(|grant| {
+        let is_removed = grant.secret == secret.id && (version.is_none() || grant.pinned == version);
+        !is_removed
+    });
+    if spec.grants.len() == old_count {
         return Err(Failure::invalid(format!(
             "secret {reference} is not granted to service {}; `service inspect {}` shows its grants",
             spec.name, spec.name
@@ -341,7 +366,7 @@ mod tests {
             ..Default::default()
         };
         let service = cluster.state.find_service("web").unwrap();
-        let spec = changed(&cluster.state, service, &request).map_err(|failure| failure.to_string())?;
+        let spec = updated_spec(&cluster.state, service, &request).map_err(|failure| failure.to_string())?;
         Ok(spec.grants.iter().map(|grant| format!("{}={}", grant.target, grant.secret)).collect())
     }
 
@@ -374,16 +399,16 @@ mod tests {
     fn a_grant_without_on_change_keeps_its_setting_or_defaults_to_auto() {
         let cluster = cluster();
         let service = cluster.state.find_service("web").unwrap();
-        let unreachable = |secret: &str| v1::Grant { secret_name: secret.into(), ..Default::default() };
+        let default_grant = |secret: &str| v1::Grant { secret_name: secret.into(), ..Default::default() };
         let on_changes = |request: v1::UpdateServiceRequest| {
-            let spec = changed(&cluster.state, service, &request).unwrap();
+            let spec = updated_spec(&cluster.state, service, &request).unwrap();
             spec.grants.into_iter().map(|grant| grant.on_change).collect::<Vec<_>>()
         };
         let whole = v1::UpdateServiceRequest {
             spec: Some(v1::ServiceSpec {
                 run: Some(v1::RunSpec { command: vec!["sleep".into()], ..Default::default() }),
                 replicas: 1,
-                grants: vec![unreachable("alpha"), unreachable("beta")],
+                grants: vec![default_grant("alpha"), default_grant("beta")],
                 ..Default::default()
             }),
             ..Default::default()
@@ -391,7 +416,7 @@ mod tests {
         assert_eq!(on_changes(whole), [OnChange::Swap, OnChange::Auto]);
         let again = v1::UpdateServiceRequest {
             remove: vec!["alpha".into()],
-            add: vec![unreachable("alpha"), unreachable("beta")],
+            add: vec![default_grant("alpha"), default_grant("beta")],
             ..Default::default()
         };
         assert_eq!(on_changes(again), [OnChange::Swap, OnChange::Auto]);
@@ -402,7 +427,7 @@ mod tests {
         let mut cluster = cluster();
         cluster.rotate("beta");
         let grant = v1::Grant { secret_name: "beta_v2".into(), ..Default::default() };
-        let grant = wire::grant(&cluster.state, &grant, &[]).unwrap();
+        let grant = wire::requested_grant(&cluster.state, &grant, &[]).unwrap();
         assert_eq!((grant.pinned, grant.target.as_str()), (Some(2), "beta_v2"));
     }
 }

@@ -1,4 +1,4 @@
-//! Leaves out what a member may not see of other teams' services: all but names, images, grants and states.
+//! Hides the details of other teams' services from a team member, who sees only their names, images, grants and states.
 
 use wardroom_api::teams::service_of_task;
 use wardroom_api::v1::{self, change, object, watch_message};
@@ -8,51 +8,78 @@ use wardroom_state::model::ids::OperatorId;
 use crate::auth::caller::{Caller, Identity};
 use crate::auth::member::Member;
 
-pub(crate) fn hide(member: Option<Member<'_>>, object: &mut v1::Object) {
+/// Removes from a service or a task of another team what the member may not see. Callers who are not in a team see
+/// everything.
+pub(crate) fn hide_from_member(member: Option<Member<'_>>, object: &mut v1::Object) {
     let Some(member) = member else { return };
     match &mut object.kind {
-        Some(object::Kind::Service(service)) if !service.spec.iter().any(|spec| member.owns(&spec.name)) => {
-            service.hidden = true;
-            for spec in service.spec.iter_mut().chain(&mut service.previous_spec) {
-                // Only what is named here is shown, so a new setting is hidden.
-                let shown = |v1::RunSpec { executor, image, .. }| v1::RunSpec { executor, image, ..Default::default() };
-                let is_job = spec.run.iter().filter_map(|run| run.options.as_ref()).any(|options| options.job);
-                spec.run = spec.run.take().map(shown);
-                if is_job {
-                    spec.run.get_or_insert_default().options.get_or_insert_default().job = true;
-                }
-            }
-            service.update_status.iter_mut().for_each(|status| status.message.clear());
-        }
-        Some(object::Kind::Task(task)) if !member.owns(service_of_task(&task.name)) => {
-            task.hidden = true;
-            // These can quote the output of a program.
-            if !task.error.is_empty() {
-                "hidden from other teams".clone_into(&mut task.error);
-            }
-            if !["", "starting", "healthy"].contains(&task.health.as_str()) {
-                "failing".clone_into(&mut task.health);
+        Some(object::Kind::Service(service)) => {
+            let is_owned = service.spec.as_ref().is_some_and(|spec| member.owns(&spec.name));
+            if !is_owned {
+                hide_service(service);
             }
         }
+        Some(object::Kind::Task(task)) if !member.owns(service_of_task(&task.name)) => hide_task(task),
         _ => {}
     }
 }
 
-/// The message of a watch as this caller gets it. `None` once the caller has lost its access.
-pub(crate) fn for_caller(state: &State, caller: &Caller, mut message: v1::WatchMessage) -> Option<v1::WatchMessage> {
+fn hide_service(service: &mut v1::Service) {
+    service.hidden = true;
+    if let Some(spec) = &mut service.spec {
+        spec.run = spec.run.take().map(visible_part);
+    }
+    if let Some(spec) = &mut service.previous_spec {
+        spec.run = spec.run.take().map(visible_part);
+    }
+    if let Some(status) = &mut service.update_status {
+        status.message.clear();
+    }
+}
+
+/// Keeps only the settings that other teams may see. They are listed one by one, so that a new setting is hidden by
+/// default.
+fn visible_part(run: v1::RunSpec) -> v1::RunSpec {
+    let mut visible = v1::RunSpec { executor: run.executor, image: run.image, ..Default::default() };
+    if run.options.is_some_and(|options| options.job) {
+        visible.options.get_or_insert_default().job = true;
+    }
+    visible
+}
+
+/// Replaces a task's error and the text of a failed health check, because both can quote the output of its program.
+fn hide_task(task: &mut v1::Task) {
+    task.hidden = true;
+    if !task.error.is_empty() {
+        "hidden from other teams".clone_into(&mut task.error);
+    }
+    if !["", "starting", "healthy"].contains(&task.health.as_str()) {
+        "failing".clone_into(&mut task.health);
+    }
+}
+
+/// Removes from a watch message what the caller may not see, and adds the caller's identity to a snapshot. Returns
+/// `None` if the caller has been removed.
+pub(crate) fn adapt_for_caller(
+    state: &State,
+    caller: &Caller,
+    mut message: v1::WatchMessage,
+) -> Option<v1::WatchMessage> {
     if caller.subject.as_deref().is_some_and(|subject| state.subject_removed(subject)) {
         return None;
     }
     let member = Member::of(state, caller);
     match &mut message.body {
         Some(watch_message::Body::Snapshot(snapshot)) => {
-            snapshot.caller = described(state, caller);
-            snapshot.objects.iter_mut().for_each(|object| hide(member, object));
+            snapshot.caller = describe_caller(state, caller);
+            for object in &mut snapshot.objects {
+                hide_from_member(member, object);
+            }
         }
         Some(watch_message::Body::Changes(changes)) => {
             for change in &mut changes.changes {
                 if let Some(change::Action::Put(object)) = &mut change.action {
-                    hide(member, object);
+                    hide_from_member(member, object);
                 }
             }
         }
@@ -61,8 +88,11 @@ pub(crate) fn for_caller(state: &State, caller: &Caller, mut message: v1::WatchM
     Some(message)
 }
 
-fn described(state: &State, caller: &Caller) -> Option<v1::Caller> {
+fn describe_caller(state: &State, caller: &Caller) -> Option<v1::Caller> {
     let (Identity::Local(name) | Identity::Operator(_, name)) = &caller.identity else { return None };
-    let id = caller.subject.clone().filter(|id| state.operators().contains_key(&OperatorId::new(id.as_str())));
-    Some(v1::Caller { name: name.clone(), operator_id: id.unwrap_or_default() })
+    let operator_id = match &caller.subject {
+        Some(id) if state.operators().contains_key(&OperatorId::new(id.as_str())) => id.clone(),
+        _ => String::new(),
+    };
+    Some(v1::Caller { name: name.clone(), operator_id })
 }

@@ -14,7 +14,7 @@ use wardroom_state::validate;
 use crate::control::call::{Call, CallResult};
 use crate::wire::error::Failure;
 
-/// Earlier managers would ignore teams and the roles of Unix users.
+/// Fails unless all managers support teams and the roles of Unix users. An older manager would ignore both.
 pub(super) fn check_format(call: &Call) -> Result<(), Failure> {
     if call.replica.read(State::format) < 6 {
         let text = "not all managers support teams and Unix users yet; upgrade the older ones first";
@@ -23,7 +23,7 @@ pub(super) fn check_format(call: &Call) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn change(call: &Call, change: TeamChange) -> CallResult<u64> {
+async fn propose_change(call: &Call, change: TeamChange) -> CallResult<u64> {
     check_format(call)?;
     Ok(call.propose(Command::Team(change)).await?.index)
 }
@@ -32,18 +32,22 @@ pub(super) async fn create(call: Call, request: v1::CreateTeamRequest) -> CallRe
     let v1::CreateTeamRequest { name, patterns } = request;
     validate::new_team(&name, 0)?;
     validate::team_patterns(&patterns)?;
-    Ok(v1::CreateTeamResponse { index: change(&call, TeamChange::Create { name, patterns }).await? })
+    Ok(v1::CreateTeamResponse { index: propose_change(&call, TeamChange::Create { name, patterns }).await? })
 }
 
 pub(super) async fn update(call: Call, request: v1::UpdateTeamRequest) -> CallResult<v1::UpdateTeamResponse> {
     let v1::UpdateTeamRequest { name, add, remove } = request;
     validate::new_team(&name, 0)?;
-    [&add, &remove].into_iter().filter(|it| !it.is_empty()).try_for_each(|it| validate::team_patterns(it))?;
-    Ok(v1::UpdateTeamResponse { index: change(&call, TeamChange::Update { name, add, remove }).await? })
+    for patterns in [&add, &remove] {
+        if !patterns.is_empty() {
+            validate::team_patterns(patterns)?;
+        }
+    }
+    Ok(v1::UpdateTeamResponse { index: propose_change(&call, TeamChange::Update { name, add, remove }).await? })
 }
 
 pub(super) async fn remove(call: Call, request: v1::RemoveTeamRequest) -> CallResult<v1::RemoveTeamResponse> {
     validate::new_team(&request.name, 0)?;
-    call.replica.read(|state| nodes::check_has_none(state, &request.name))?;
-    Ok(v1::RemoveTeamResponse { index: change(&call, TeamChange::Remove { name: request.name }).await? })
+    call.replica.read(|state| nodes::check_team_has_no_nodes(state, &request.name))?;
+    Ok(v1::RemoveTeamResponse { index: propose_change(&call, TeamChange::Remove { name: request.name }).await? })
 }

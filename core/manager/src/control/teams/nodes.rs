@@ -1,4 +1,4 @@
-//! Checks changes of the nodes that a team has for itself. Its members can be root there.
+//! Checks changes to the nodes that belong to a team. The team's members can become root on those nodes.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use wardroom_state::model::node::{Availability, Node, Role};
 
 use crate::wire::error::Failure;
 
-/// `labels` are all those after the change, and `role` is a new one.
+/// Refuses a change to a node that would let a team read the secrets of others, or become root on a manager. `labels`
+/// are all labels after the change, and `role` is set if the role changes.
 pub(crate) fn check_change(
     state: &State,
     node: &Node,
@@ -16,29 +17,37 @@ pub(crate) fn check_change(
     role: Option<Role>,
 ) -> Result<(), Failure> {
     let hostname = &node.hostname;
-    let before = node.labels.get(NODE_LABEL);
-    let is_new = before != labels.get(NODE_LABEL);
-    if let Some(team) = before.filter(|_| is_new && node.availability != Availability::Drain) {
+    let old_team = node.labels.get(NODE_LABEL);
+    let changes_team = old_team != labels.get(NODE_LABEL);
+    if let Some(team) = old_team
+        && changes_team
+        && node.availability != Availability::Drain
+    {
         return Err(Failure::precondition(format!(
             "team {team} could become root on {hostname} and read other teams' secrets there; drain the node first, \
              and preferably reinstall it"
         )));
     }
+
     let Some(team) = labels.get(NODE_LABEL) else { return Ok(()) };
-    if role == Some(Role::Manager) || (is_new && node.is_in_raft()) {
+    if role == Some(Role::Manager) || (changes_team && node.is_in_raft()) {
         return Err(Failure::precondition(format!(
             "{hostname} cannot be both a manager and a node of team {team}, because team members can become root on \
              their nodes"
         )));
     }
-    if !is_new {
+    if !changes_team {
         return Ok(());
     }
-    let unknown =
-        || Failure::invalid(format!("there is no team {}; `wardroom team ls` lists them", team.escape_default()));
-    let patterns = state.teams().patterns.get(team).ok_or_else(unknown)?;
-    let mut unended = state.tasks_on(&node.id).filter(|task| !task.status.state.is_final());
-    match unended.find(|task| !owns(patterns, service_of_task(&task.name))) {
+
+    let Some(patterns) = state.teams().patterns.get(team) else {
+        return Err(Failure::invalid(format!(
+            "there is no team {}; `wardroom team ls` lists them",
+            team.escape_default()
+        )));
+    };
+    let mut unfinished_tasks = state.tasks_on(&node.id).filter(|task| !task.status.state.is_final());
+    match unfinished_tasks.find(|task| !owns(patterns, service_of_task(&task.name))) {
         None => Ok(()),
         Some(task) => Err(Failure::precondition(format!(
             "{hostname} runs service {}, whose secrets team {team} could read there; first run `wardroom node update \
@@ -48,8 +57,9 @@ pub(crate) fn check_change(
     }
 }
 
-/// A node without its team would take the services of all others.
-pub(super) fn check_has_none(state: &State, team: &str) -> Result<(), Failure> {
+/// Refuses to remove a team that still has a node. The services of all other teams could then run on a machine on which
+/// its members have been root.
+pub(super) fn check_team_has_no_nodes(state: &State, team: &str) -> Result<(), Failure> {
     match state.nodes().values().find(|node| node.labels.get(NODE_LABEL).is_some_and(|label| label == team)) {
         None => Ok(()),
         Some(Node { hostname, .. }) => Err(Failure::precondition(format!(

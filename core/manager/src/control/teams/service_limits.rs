@@ -1,4 +1,4 @@
-//! Checks what the service of a member refers to, and keeps it away from the workers of other teams.
+//! Checks what a team member's service refers to, and keeps the service away from the workers of other teams.
 //!
 //! A member may keep what a service has already, because an admin has allowed that. Whoever changes a service can read
 //! its secrets, so only an admin shares a secret: by granting it to the service of another team.
@@ -16,26 +16,28 @@ use crate::auth::member::Member;
 use crate::placement::satisfies;
 use crate::wire;
 
-/// Networks of every engine that lead to no machine's own network.
+/// The networks that every Docker Engine has, and that give no access to the host's network. Every team may use them.
 const COMMON_NETWORKS: [&str; 3] = ["bridge", "default", "none"];
 
-/// The spec as the member may have it. `before` is the service's current one.
-pub(crate) fn limited(
+/// Checks the spec of a member's service. If the service could break out of its container, restricts it to the team's
+/// own nodes, and fails if none of them is suitable. `before` is the service's current spec.
+pub(crate) fn restrict_spec(
     member: Member<'_>,
     mut spec: ServiceSpec,
     before: Option<&ServiceSpec>,
 ) -> Result<ServiceSpec, Denial> {
     member.check("change service", &spec.name)?;
     check_references(member, &spec, before)?;
-    let runs_the_same = |before: &ServiceSpec| {
-        // A forced restart does not change what runs.
-        let run = RunSpec { force: spec.run.force, ..before.run.clone() };
-        run == spec.run && before.grants == spec.grants && before.constraints == spec.constraints
-    };
-    let Some(setting) = way_to_others(member, &spec).filter(|_| !before.is_some_and(runs_the_same)) else {
+    let Some(setting) = setting_that_reaches_others(member, &spec) else { return Ok(spec) };
+    let is_unchanged = before.is_some_and(|before| {
+        runs_the_same(&before.run, &spec.run) && before.grants == spec.grants && before.constraints == spec.constraints
+    });
+    if is_unchanged {
+        // An admin has allowed the service to run like this.
         return Ok(spec);
-    };
-    spec.constraints.push(on_own_nodes(member));
+    }
+
+    spec.constraints.push(team_nodes_constraint(member));
     if member.state.nodes().values().any(|node| satisfies(member.state, node, &spec)) {
         return Ok(spec);
     }
@@ -49,13 +51,22 @@ pub(crate) fn limited(
     ))
 }
 
-fn on_own_nodes(member: Member<'_>) -> Constraint {
+/// Whether two run specs are equal, apart from the counter that forces a restart.
+pub(crate) fn runs_the_same(before: &RunSpec, after: &RunSpec) -> bool {
+    RunSpec { force: after.force, ..before.clone() } == *after
+}
+
+fn team_nodes_constraint(member: Member<'_>) -> Constraint {
     Constraint { key: format!("node.labels.{NODE_LABEL}"), equal: true, value: member.team.to_owned() }
 }
 
-/// The setting by which the service reaches a worker that is not the team's.
-fn way_to_others(member: Member<'_>, spec: &ServiceSpec) -> Option<&'static str> {
-    wire::way_out_of_container(member.state, &spec.run).filter(|_| !spec.constraints.contains(&on_own_nodes(member)))
+/// Names a setting with which the service could break out of its container on a worker that is not the team's. Returns
+/// `None` if there is no such setting, or if the service runs only on the team's nodes.
+fn setting_that_reaches_others(member: Member<'_>, spec: &ServiceSpec) -> Option<&'static str> {
+    if spec.constraints.contains(&team_nodes_constraint(member)) {
+        return None;
+    }
+    wire::way_out_of_container(member.state, &spec.run)
 }
 
 /// Refuses a member's deployment that lacks a shared secret, because the member could not grant it again.
@@ -78,7 +89,7 @@ pub(crate) fn check_shares_stay(
     ))
 }
 
-/// The same for a rollback.
+/// Refuses a member's rollback to a spec that lacks a shared secret, because the member could not grant it again.
 pub(crate) fn check_rollback_keeps_shares(
     member: Member<'_>,
     previous: &ServiceSpec,
@@ -96,58 +107,96 @@ pub(crate) fn check_rollback_keeps_shares(
     ))
 }
 
+/// Returns `("config", name without its prefix)` for a config, and `("secret", name)` for any other secret.
 fn noun_and_name(secret: &str) -> (&'static str, &str) {
-    secret.strip_prefix(CONFIG).map_or(("secret", secret), |config| ("config", config))
+    match secret.strip_prefix(CONFIG) {
+        Some(config) => ("config", config),
+        None => ("secret", secret),
+    }
 }
 
+/// Checks that the team owns the secrets, the stack, the networks and the volumes that the spec refers to. References
+/// that the service already had in `before` are allowed.
 fn check_references(member: Member<'_>, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
-    let had_grant = |grant: &Grant| {
-        let mut grants = before.iter().flat_map(|before| &before.grants);
-        grants.any(|had| had.secret == grant.secret && had.pinned == grant.pinned)
-    };
-    for grant in spec.grants.iter().filter(|grant| !had_grant(grant)) {
-        let owned = member.check_secret(&format!("let {} read", spec.name), member.state.secret_name(&grant.secret));
-        owned.map_err(|denial| denial.and("only an admin can share it, even if the service had it before"))?;
+    for grant in &spec.grants {
+        if !before.is_some_and(|before| has_grant(before, grant)) {
+            member
+                .check_secret(&format!("let {} read", spec.name), member.state.secret_name(&grant.secret))
+                .map_err(|denial| denial.and("only an admin can share it, even if the service had it before"))?;
+        }
     }
     if before.is_none_or(|before| before.labels.get(STACK_LABEL) != spec.labels.get(STACK_LABEL)) {
         member.check_stack(&spec.name, &spec.labels)?;
     }
-    for used in wire::run(&spec.run).options.iter().flat_map(|options| &options.networks).filter(|used| !used.external)
-    {
-        used.own.iter().try_for_each(|network| member.check_stack(&used.name, &network.labels))?;
+    check_networks(member, spec, before)?;
+    check_volumes(member, spec, before)
+}
+
+/// Whether the spec grants the same secret, with the same pinned version if any.
+fn has_grant(spec: &ServiceSpec, grant: &Grant) -> bool {
+    spec.grants.iter().any(|other| other.secret == grant.secret && other.pinned == grant.pinned)
+}
+
+/// Checks that the team owns the networks that the service defines, and those that it starts to use.
+fn check_networks(member: Member<'_>, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
+    let options = wire::run(&spec.run).options.unwrap_or_default();
+    for network in &options.networks {
+        if !network.external
+            && let Some(settings) = &network.own
+        {
+            member.check_stack(&network.name, &settings.labels)?;
+        }
     }
-    // On its own nodes, a team reaches everything anyway.
-    let is_of_machine = |name: &str| name == "host" || name.starts_with("container:");
-    let had_network = |name: &String| before.is_some_and(|before| before.run.networks.contains(name));
-    for name in spec.run.networks.iter().filter(|name| !had_network(name) && !is_of_machine(name)) {
-        if !COMMON_NETWORKS.contains(&name.as_str()) {
+
+    for name in &spec.run.networks {
+        let was_used = before.is_some_and(|before| before.run.networks.contains(name));
+        // These networks restrict the service to the team's own nodes, where the team can access everything anyway.
+        let is_host_or_container = name == "host" || name.starts_with("container:");
+        if !was_used && !is_host_or_container && !COMMON_NETWORKS.contains(&name.as_str()) {
             member.check("use network", name)?;
         }
     }
-    let had_volume = |name: &str| before.is_some_and(|before| volumes(before).any(|had| had == name));
-    for name in volumes(spec).filter(|name| !had_volume(name)) {
-        // A template can expand to any text, which only a pattern that ends with `*` matches.
-        let name = name.split_once("{{").map_or(name.to_owned(), |(start, _)| format!("{start}{{{{...}}}}"));
+    Ok(())
+}
+
+/// Checks that the team owns the named volumes that the service starts to use.
+fn check_volumes(member: Member<'_>, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
+    for name in volume_names(spec) {
+        let was_used = before.is_some_and(|before| volume_names(before).any(|old_name| old_name == name));
+        if was_used {
+            continue;
+        }
+        // A template in the name can expand to any text. Only a pattern that ends with `*` matches its placeholder.
+        let name = match name.split_once("{{") {
+            Some((prefix, _)) => format!("{prefix}{{{{...}}}}"),
+            None => name.to_owned(),
+        };
         member.check("use volume", &name)?;
     }
     Ok(())
 }
 
-fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+fn volume_names(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let named = spec.run.mounts.iter().filter(|mount| mount.kind == MountKind::Volume && !mount.source.is_empty());
     named.map(|mount| mount.source.as_str())
 }
 
-/// A config can be a program, so a member changes it only if the member could change what its services run.
+/// The specs that grant a secret, among the services that use it. Previous specs count too, because a rollback brings
+/// them back.
+pub(crate) fn specs_with_grant<'a>(state: &'a State, secret: &'a SecretId) -> impl Iterator<Item = &'a ServiceSpec> {
+    let specs = state.services_with(secret).flat_map(|service| std::iter::once(&service.spec).chain(&service.previous));
+    specs.filter(|spec| spec.grants.iter().any(|grant| grant.secret == *secret))
+}
+
+/// Refuses a member's change to a config that is used by another team's service, or by one that can reach the workers
+/// of others. A config can be a program, so changing it changes what those services run.
 pub(crate) fn check_config(member: Member<'_>, secret: &SecretId) -> Result<(), Denial> {
     let Some(config) = member.state.secret_name(secret).strip_prefix(CONFIG) else { return Ok(()) };
-    let services = member.state.services_with(secret);
-    // A rollback brings the previous spec back.
-    let specs = services.flat_map(|service| std::iter::once(&service.spec).chain(&service.previous));
-    let mut readers = specs.filter(|spec| spec.grants.iter().any(|grant| grant.secret == *secret));
-    match readers.find(|spec| !member.owns(&spec.name) || way_to_others(member, spec).is_some()) {
-        None => Ok(()),
-        Some(spec) => Err(member
-            .denial(format!("change config {config}"), format!("service {} could run it outside the team", spec.name))),
+    for spec in specs_with_grant(member.state, secret) {
+        if !member.owns(&spec.name) || setting_that_reaches_others(member, spec).is_some() {
+            let reason = format!("service {} could run it outside the team", spec.name);
+            return Err(member.denial(format!("change config {config}"), reason));
+        }
     }
+    Ok(())
 }
