@@ -17,7 +17,7 @@ use crate::fixture::{Fleet, in_time};
 
 /// What a worker has received so far.
 #[derive(Clone, Default)]
-pub(crate) struct Held {
+pub(crate) struct WorkerState {
     /// Values by version id.
     pub(crate) values: BTreeMap<String, Vec<u8>>,
     keys: BTreeMap<String, Vec<u8>>,
@@ -29,7 +29,7 @@ pub(crate) struct Held {
 
 /// A worker that follows every assignment at once.
 pub(crate) struct Agent {
-    pub(crate) held: watch::Receiver<Held>,
+    pub(crate) received: watch::Receiver<WorkerState>,
     task: JoinHandle<()>,
 }
 
@@ -60,7 +60,7 @@ impl Agent {
             fleet.addresses().iter().map(|address| line(address, &tls)).collect()
         };
         let hostname = format!("host-{node_id}");
-        let (sender, held) = watch::channel(Held::default());
+        let (sender, received) = watch::channel(WorkerState::default());
         let task = tokio::spawn(async move {
             loop {
                 for line in &lines {
@@ -79,16 +79,16 @@ impl Agent {
                 }
             }
         });
-        Self { held, task }
+        Self { received, task }
     }
 
-    pub(crate) async fn until(&mut self, what: &str, holds: impl Fn(&Held) -> bool) {
-        in_time(what, self.held.wait_for(|held| holds(held))).await.unwrap();
+    pub(crate) async fn until(&mut self, what: &str, condition: impl Fn(&WorkerState) -> bool) {
+        in_time(what, self.received.wait_for(|received| condition(received))).await.unwrap();
     }
 
     /// The values that the worker's tasks can read now.
     pub(crate) fn values(&self) -> BTreeSet<Vec<u8>> {
-        self.held.borrow().values.values().cloned().collect()
+        self.received.borrow().values.values().cloned().collect()
     }
 }
 
@@ -96,14 +96,14 @@ impl Agent {
 async fn serve(
     mut client: DispatcherClient<Channel>,
     hostname: &str,
-    shared: &watch::Sender<Held>,
+    shared: &watch::Sender<WorkerState>,
 ) -> Result<(), Status> {
     let mut session =
         client.session(v1::SessionRequest { hostname: hostname.into(), ..Default::default() }).await?.into_inner();
     let opened = session.message().await?.ok_or_else(|| Status::unavailable("no session"))?;
     let session_id = opened.session_id;
-    let mut held = Held { sessions: shared.borrow().sessions + 1, ..Held::default() };
-    shared.send_replace(held.clone());
+    let mut received = WorkerState { sessions: shared.borrow().sessions + 1, ..WorkerState::default() };
+    shared.send_replace(received.clone());
     let inventory = v1::ReportRequest { session_id: session_id.clone(), inventory: true, ..Default::default() };
     client.report(inventory).await?;
     let offer = TransitOffer::new(&OsRandom);
@@ -125,8 +125,9 @@ async fn serve(
                 if let Some(offer) = offer.take() {
                     transit = Some(offer.decryptor(&message.transit_key).expect("the first message has a key"));
                 }
-                let report = take_in(&mut held, message, transit.as_mut().expect("there was a first message"));
-                shared.send_replace(held.clone());
+                let decryptor = transit.as_mut().expect("there was a first message");
+                let report = apply_message(&mut received, message, decryptor);
+                shared.send_replace(received.clone());
                 client.report(v1::ReportRequest { session_id: session_id.clone(), ..report }).await?;
             }
             _ = beats.tick() => {
@@ -136,7 +137,11 @@ async fn serve(
     }
 }
 
-fn take_in(held: &mut Held, message: v1::AssignmentsMessage, transit: &mut TransitDecryptor) -> v1::ReportRequest {
+fn apply_message(
+    received: &mut WorkerState,
+    message: v1::AssignmentsMessage,
+    transit: &mut TransitDecryptor,
+) -> v1::ReportRequest {
     let mut report = v1::ReportRequest::default();
     for change in message.changes {
         match change.change.unwrap() {
@@ -145,17 +150,19 @@ fn take_in(held: &mut Held, message: v1::AssignmentsMessage, transit: &mut Trans
                 let opened = transit
                     .open(&id, &secret.encrypted)
                     .expect("the value belongs to this stream and arrives in order");
-                held.ever.insert(id.clone());
-                held.values.insert(id.clone(), opened.value.expose().to_vec());
-                held.keys.insert(id, opened.digest_key.expose().to_vec());
+                received.ever.insert(id.clone());
+                received.values.insert(id.clone(), opened.value.expose().to_vec());
+                received.keys.insert(id, opened.digest_key.expose().to_vec());
             }
-            Change::Task(task) => apply_assignment(held, task, &mut report),
+            Change::Task(task) => apply_assignment(received, task, &mut report),
             Change::SecretRemoved(id) => {
-                assert!(held.values.remove(&id).is_some(), "a withdrawn value was sent before");
+                assert!(received.values.remove(&id).is_some(), "a withdrawn value was sent before");
             }
-            Change::TaskForgotten(id) => assert!(!held.tasks.contains_key(&id), "a forgotten task has ended before"),
+            Change::TaskForgotten(id) => {
+                assert!(!received.tasks.contains_key(&id), "a forgotten task has ended before");
+            }
             Change::TaskRemoved(id) => {
-                let task = held.tasks.remove(&id).expect("a withdrawn task was assigned before");
+                let task = received.tasks.remove(&id).expect("a withdrawn task was assigned before");
                 report
                     .receipts
                     .extend(task.files.iter().map(|file| receipt(&id, file, v1::FileRecordState::Erased, None)));
@@ -165,21 +172,21 @@ fn take_in(held: &mut Held, message: v1::AssignmentsMessage, transit: &mut Trans
     report
 }
 
-fn apply_assignment(held: &mut Held, task: v1::TaskAssignment, report: &mut v1::ReportRequest) {
+fn apply_assignment(received: &mut WorkerState, task: v1::TaskAssignment, report: &mut v1::ReportRequest) {
     let stops = task.desired() > v1::TaskState::Running;
     let files = if stops { Vec::new() } else { task.files.clone() };
-    let before = held.tasks.get(&task.id).map(|task| task.files.clone()).unwrap_or_default();
+    let before = received.tasks.get(&task.id).map(|task| task.files.clone()).unwrap_or_default();
     let state = if stops { v1::TaskState::Shutdown } else { v1::TaskState::Running };
     report.tasks.push(v1::TaskReport { task_id: task.id.clone(), state: state.into(), ..Default::default() });
     for file in &files {
-        let value = held.values.get(&file.version_id).expect("values come before the tasks that use them");
-        let digest = receipt_digest(&held.keys[&file.version_id], value);
+        let value = received.values.get(&file.version_id).expect("values come before the tasks that use them");
+        let digest = receipt_digest(&received.keys[&file.version_id], value);
         report.receipts.push(receipt(&task.id, file, v1::FileRecordState::Present, Some(digest)));
     }
     for gone in before.iter().filter(|old| !files.iter().any(|new| new.version_id == old.version_id)) {
         report.receipts.push(receipt(&task.id, gone, v1::FileRecordState::Erased, None));
     }
-    held.tasks.insert(task.id.clone(), v1::TaskAssignment { files, ..task });
+    received.tasks.insert(task.id.clone(), v1::TaskAssignment { files, ..task });
 }
 
 fn receipt(task: &str, file: &v1::SecretFile, state: v1::FileRecordState, digest: Option<[u8; 32]>) -> v1::Receipt {

@@ -60,14 +60,14 @@ pub(crate) fn foreign(fleet: &Fleet, node_id: &str) -> NodeTls {
 }
 
 /// A channel with the certificate of `tls`.
-pub(crate) fn with(fleet: &Fleet, place: usize, tls: &NodeTls) -> Channel {
-    line(&fleet.addresses()[place], tls)
+pub(crate) fn with(fleet: &Fleet, manager_index: usize, tls: &NodeTls) -> Channel {
+    line(&fleet.addresses()[manager_index], tls)
 }
 
 /// A channel without a certificate, like that of a joining machine.
-pub(crate) fn nobody(fleet: &Fleet, place: usize, token: &JoinToken) -> Channel {
+pub(crate) fn nobody(fleet: &Fleet, manager_index: usize, token: &JoinToken) -> Channel {
     let tls = JoinTls::new(token.pin(), Arc::new(SystemClock));
-    let address = fleet.addresses()[place].clone();
+    let address = fleet.addresses()[manager_index].clone();
     channel::lazy(move || {
         let address = address.clone();
         let tls = tls.clone();
@@ -81,8 +81,8 @@ pub(crate) fn nobody(fleet: &Fleet, place: usize, token: &JoinToken) -> Channel 
 /// Creates a join token, and returns it with its text.
 pub(crate) async fn token(fleet: &Fleet, request: v1::RotateJoinTokenRequest) -> (JoinToken, Vec<u8>) {
     let mut control = fleet.control(fleet.follower());
-    let made = control.rotate_join_token(request).await.unwrap().into_inner();
-    let text = SecretBytes::new(made.token.unwrap().take());
+    let response = control.rotate_join_token(request).await.unwrap().into_inner();
+    let text = SecretBytes::new(response.token.unwrap().take());
     (JoinToken::parse(text.expose()).unwrap(), text.expose().to_vec())
 }
 

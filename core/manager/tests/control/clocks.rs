@@ -1,4 +1,4 @@
-//! Tests that a manager's wrong clock moves no time by which the cluster waits.
+//! Tests that a wrong clock on one manager does not affect the cluster time, on which all waits are based.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -43,7 +43,7 @@ impl Clock for WrongClock {
     }
 }
 
-/// Three managers that begin with these errors, and their clocks.
+/// Starts three managers whose clocks are ahead by these amounts, and also returns the clocks.
 async fn start(ahead_ms: [i64; 3]) -> (Fleet, [Arc<WrongClock>; 3]) {
     let clocks = ahead_ms.map(|ms| Arc::new(WrongClock::new(ms)));
     let dependencies = clocks.each_ref().map(|clock| Arc::<WrongClock>::clone(clock) as Arc<dyn Clock>);

@@ -40,7 +40,7 @@ pub(crate) struct Fleet {
     locals: Vec<Channel>,
     pub(crate) disks: Vec<MemDisk>,
     pub(crate) root: Root,
-    /// How often the managers have renewed the login of a source.
+    /// How often the managers have renewed the credentials of a source.
     pub(crate) renewals: watch::Sender<usize>,
 }
 
@@ -51,7 +51,7 @@ impl Fleet {
         Self::start_with_clocks(workers, std::array::from_fn(|_| Arc::new(SystemClock) as Arc<dyn Clock>)).await
     }
 
-    /// Does the same, with a clock for each manager.
+    /// Like [`Self::start`], with a separate clock for each manager.
     pub(crate) async fn start_with_clocks(workers: u32, clocks: [Arc<dyn Clock>; 3]) -> Self {
         let root = Root::create(CLUSTER, &SystemClock, &OsRandom).unwrap();
         let master_key = MasterKey::generate(&OsRandom);
@@ -82,11 +82,10 @@ impl Fleet {
     }
 
     async fn bootstrap(&self, master_key: &MasterKey, workers: u32) {
-        let peer = |(place, manager): (usize, &Manager)| {
-            let raft_id = place as u64 + 1;
-            (raft_id, Peer { address: manager.address().to_owned(), node_id: format!("m{raft_id}") })
-        };
-        let members: BTreeMap<u64, Peer> = self.managers.iter().enumerate().map(peer).collect();
+        let mut members = BTreeMap::new();
+        for (raft_id, manager) in (1_u64..).zip(&self.managers) {
+            members.insert(raft_id, Peer { address: manager.address().to_owned(), node_id: format!("m{raft_id}") });
+        }
         let managers = members.iter().map(|(raft_id, peer)| Node {
             address: peer.address.clone(),
             raft_id: *raft_id,
@@ -139,22 +138,22 @@ impl Fleet {
     }
 
     /// An operator who uses the local socket of one manager.
-    pub(crate) fn control(&self, place: usize) -> ControlClient<tonic::transport::Channel> {
-        channel::control(self.local(place))
+    pub(crate) fn control(&self, manager_index: usize) -> ControlClient<tonic::transport::Channel> {
+        channel::control(self.local(manager_index))
     }
 
-    /// A user whom the group of a manager's socket admits.
-    pub(crate) fn unix_user(&self, place: usize, name: &str) -> ControlClient<Channel> {
+    /// A Unix user who connects to a manager's local socket as a member of the socket's group.
+    pub(crate) fn unix_user(&self, manager_index: usize, name: &str) -> ControlClient<Channel> {
         let (local, incoming) = local_channel();
         let user = LocalUser { name: name.to_owned(), login: None, is_by_group: true };
         let connect = move |stream| LocalConnection { stream: Box::new(stream), user: user.clone() };
-        self.managers[place].serve_local(ReceiverStream::new(incoming).map(connect));
+        self.managers[manager_index].serve_local(ReceiverStream::new(incoming).map(connect));
         channel::control(local)
     }
 
     /// The local socket of one manager, for any service.
-    pub(crate) fn local(&self, place: usize) -> Channel {
-        self.locals[place].clone()
+    pub(crate) fn local(&self, manager_index: usize) -> Channel {
+        self.locals[manager_index].clone()
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
@@ -191,10 +190,10 @@ fn local_channel() -> (Channel, mpsc::Receiver<DuplexStream>) {
 }
 
 /// Waits until the manager's state meets the condition, which is checked after each change.
-pub(crate) async fn until(manager: &Manager, what: &str, holds: impl Fn(&State) -> bool) {
+pub(crate) async fn until(manager: &Manager, what: &str, condition: impl Fn(&State) -> bool) {
     let mut indices = manager.replica().indices();
     in_time(what, async {
-        while !manager.replica().read(&holds) {
+        while !manager.replica().read(&condition) {
             indices.changed().await.unwrap();
         }
     })
@@ -240,11 +239,11 @@ struct FakeHooks {
 
 impl Hooks for FakeHooks {
     fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, std::io::Result<SecretBytes>> {
-        let made = match hook {
+        let result = match hook {
             "give" => Ok(SecretBytes::new(format!("given to {secret}").into_bytes())),
             _ => Err(std::io::Error::other("it failed with exit status: 1")),
         };
-        std::future::ready(made).boxed()
+        std::future::ready(result).boxed()
     }
 
     /// The definition of a source is the value that it returns.

@@ -1,4 +1,4 @@
-//! Tests that administrators can change keys, and see an unlock key only after the audit chain has recorded it.
+//! Tests that administrators can change keys, and see an unlock key only after the audit log has recorded it.
 
 use tonic::Code;
 use wardroom_api::v1;
@@ -39,12 +39,12 @@ pub(crate) struct Audited {
 }
 
 /// Actor, object and detail of the audit records with that action, oldest first.
-pub(crate) fn audited(fleet: &Fleet, place: usize, action: &str) -> Vec<Audited> {
+pub(crate) fn audited(fleet: &Fleet, manager_index: usize, action: &str) -> Vec<Audited> {
     let records = |state: &State| {
         let records = state.audit().filter(|record| record.action == action);
         records.map(|record| summary(&record.actor, &record.object, &record.detail)).collect()
     };
-    fleet.managers[place].replica().read(records)
+    fleet.managers[manager_index].replica().read(records)
 }
 
 fn summary(actor: &str, object: &str, detail: &str) -> Audited {
@@ -54,8 +54,8 @@ fn summary(actor: &str, object: &str, detail: &str) -> Audited {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unlock_key_is_shown_only_with_autolock_and_after_its_audit_record() {
     let fleet = Fleet::start(0).await;
-    let place = fleet.follower();
-    let mut control = fleet.control(place);
+    let manager_index = fleet.follower();
+    let mut control = fleet.control(manager_index);
     let none = show(&mut control, 0).await;
     assert!(none.key.is_none() && none.shares.is_empty(), "nothing locks");
     let refused = control.rotate_unlock_key(v1::RotateUnlockKeyRequest::default()).await.unwrap_err();
@@ -67,14 +67,18 @@ async fn an_unlock_key_is_shown_only_with_autolock_and_after_its_audit_record() 
     autolock(&mut control, true).await;
     autolock(&mut control, true).await;
     let epoch = |state: &State| state.keys().unlock_epoch();
-    assert_eq!(fleet.managers[place].replica().read(epoch), 2, "autolock is on already, so there is no new key");
-    assert!(audited(&fleet, place, "unlock-key.read").is_empty());
+    assert_eq!(
+        fleet.managers[manager_index].replica().read(epoch),
+        2,
+        "autolock is on already, so there is no new key"
+    );
+    assert!(audited(&fleet, manager_index, "unlock-key.read").is_empty());
     let shown = show(&mut control, 0).await;
     // The call returns only after this manager has applied the record.
-    assert_eq!(audited(&fleet, place, "unlock-key.read"), [summary("admin:test", "epoch 2", "whole")]);
+    assert_eq!(audited(&fleet, manager_index, "unlock-key.read"), [summary("admin:test", "epoch 2", "whole")]);
     assert_eq!(shown.epoch, 2);
     let check = |state: &State| state.keys().unlock_key.as_ref().unwrap().check;
-    assert_eq!(key(shown).check(), fleet.managers[place].replica().read(check));
+    assert_eq!(key(shown).check(), fleet.managers[manager_index].replica().read(check));
 
     for (epoch, text) in [
         (1, "there is no unlock key of epoch 1: the first key"),
@@ -85,7 +89,11 @@ async fn an_unlock_key_is_shown_only_with_autolock_and_after_its_audit_record() 
         assert_eq!(unknown.code(), Code::NotFound);
         assert!(unknown.message().starts_with(text), "{}", unknown.message());
     }
-    assert_eq!(audited(&fleet, place, "unlock-key.read").len(), 1, "a refused request is not recorded as an access");
+    assert_eq!(
+        audited(&fleet, manager_index, "unlock-key.read").len(),
+        1,
+        "a refused request is not recorded as an access"
+    );
     autolock(&mut control, false).await;
     assert!(show(&mut control, 0).await.key.is_none());
     fleet.stop().await;
@@ -94,8 +102,8 @@ async fn an_unlock_key_is_shown_only_with_autolock_and_after_its_audit_record() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rotation_keeps_the_old_key_for_a_manager_that_is_down() {
     let fleet = Fleet::start(0).await;
-    let place = fleet.leader();
-    let mut control = fleet.control(place);
+    let manager_index = fleet.leader();
+    let mut control = fleet.control(manager_index);
     autolock(&mut control, true).await;
     let first = key(show(&mut control, 0).await);
     assert_eq!(keep(&mut control, 2).await.unwrap(), 1);
@@ -119,18 +127,18 @@ async fn a_rotation_keeps_the_old_key_for_a_manager_that_is_down() {
     assert!(!second.equals(&first));
     // The earlier key is still available, because the manager that is down may need it.
     assert!(key(show(&mut control, 2).await).equals(&first));
-    let reads = audited(&fleet, place, "unlock-key.read");
+    let reads = audited(&fleet, manager_index, "unlock-key.read");
     let epochs: Vec<&str> = reads.iter().map(|read| read.object.as_str()).collect();
     assert_eq!(epochs, ["epoch 2", "epoch 3", "epoch 2"]);
-    assert_eq!(audited(&fleet, place, "unlock-key.rotate"), [summary("admin:test", "test", "epoch 2 -> 3")]);
+    assert_eq!(audited(&fleet, manager_index, "unlock-key.rotate"), [summary("admin:test", "test", "epoch 2 -> 3")]);
     fleet.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deks_are_rotated_on_request_and_by_a_shred() {
     let fleet = Fleet::start(0).await;
-    let place = fleet.follower();
-    let mut control = fleet.control(place);
+    let manager_index = fleet.follower();
+    let mut control = fleet.control(manager_index);
     let create = v1::CreateSecretRequest {
         name: "db".into(),
         value: Some(v1::Value::from_bytes(b"value".to_vec())),
@@ -149,12 +157,12 @@ async fn deks_are_rotated_on_request_and_by_a_shred() {
     assert_eq!(planned.order, 0);
     let shredded = control.revoke_secret(shred(false)).await.unwrap().into_inner();
     assert_eq!(shredded.order, 2);
-    until(&fleet.managers[place], "the value is gone", |state| {
+    until(&fleet.managers[manager_index], "the value is gone", |state| {
         let db = state.find_secret("db").unwrap();
         db.versions[&1].encrypted.is_none()
     })
     .await;
-    let records = audited(&fleet, place, "secret.shred");
+    let records = audited(&fleet, manager_index, "secret.shred");
     assert_eq!(records.len(), 1);
     assert!(records[0].detail.starts_with("v1: DEK order 2"), "{records:?}");
 

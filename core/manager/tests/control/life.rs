@@ -38,8 +38,8 @@ fn service(name: &str, replicas: u32, secrets: &[&str]) -> v1::CreateServiceRequ
 }
 
 fn verified(state: &State, version: u32) -> usize {
-    let held = state.file_records().iter().filter(|(key, _)| key.version == version);
-    held.filter(|(_, file_record)| file_record.state == FileRecordState::Present && file_record.verified).count()
+    let records = state.file_records().iter().filter(|(key, _)| key.version == version);
+    records.filter(|(_, file_record)| file_record.state == FileRecordState::Present && file_record.verified).count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -62,7 +62,7 @@ async fn a_secret_can_be_managed_entirely_through_a_follower() {
     // Each worker has confirmed the value that its tasks need, and has no others.
     until(manager, "four proven files", |state| verified(state, 1) == 4).await;
     assert_eq!(one.values(), BTreeSet::from([FIRST.to_vec()]));
-    assert_eq!(other.held.borrow().tasks.len(), 2);
+    assert_eq!(other.received.borrow().tasks.len(), 2);
     let request =
         v1::ListRequest { kind: v1::Kind::FileRecord.into(), secret: "db_password".into(), ..Default::default() };
     assert_eq!(list(&mut control, request).await.len(), 4);
@@ -73,7 +73,7 @@ async fn a_secret_can_be_managed_entirely_through_a_follower() {
     assert_eq!(refused.message(), "secret 'db_password' is in use by the following service: web");
 
     rotate(&fleet, follower).await;
-    one.until("the old value is withdrawn", |held| held.values.len() == 1).await;
+    one.until("the old value is withdrawn", |received| received.values.len() == 1).await;
     assert_eq!(one.values(), BTreeSet::from([SECOND.to_vec()]));
 
     // A revoked secret is erased everywhere. Its value is destroyed after the receipts.
@@ -85,7 +85,7 @@ async fn a_secret_can_be_managed_entirely_through_a_follower() {
         secret.versions.values().all(|version| version.state == VersionState::Destroyed && version.encrypted.is_none())
     })
     .await;
-    other.until("nothing is left", |held| held.values.is_empty()).await;
+    other.until("nothing is left", |received| received.values.is_empty()).await;
     control.remove_secret(v1::RemoveSecretRequest { reference: "db_password".into() }).await.unwrap();
 
     let reported = manager.replica().read(|state| {
@@ -144,16 +144,16 @@ async fn a_worker_gets_its_own_assignments_only() {
     until(&fleet.managers[0], "w1 is ready", |state| state.find_node("host-w1").unwrap().message.is_empty()).await;
     control.create_secret(create("alpha", b"alpha-value")).await.unwrap();
     control.create_service(service("first", 1, &["alpha"])).await.unwrap();
-    one.until("the first task", |held| held.tasks.len() == 1).await;
+    one.until("the first task", |received| received.tasks.len() == 1).await;
 
     let mut other = Agent::start(&fleet, "w2");
     control.create_secret(create("beta", b"beta-value")).await.unwrap();
-    other.until("a session", |held| held.sessions == 1).await;
+    other.until("a session", |received| received.sessions == 1).await;
     control.create_service(service("second", 1, &["beta"])).await.unwrap();
     until(&fleet.managers[0], "both are proven", |state| verified(state, 1) == 2).await;
     assert_eq!(one.values(), BTreeSet::from([b"alpha-value".to_vec()]));
     assert_eq!(other.values(), BTreeSet::from([b"beta-value".to_vec()]));
-    assert_eq!((one.held.borrow().ever.len(), other.held.borrow().ever.len()), (1, 1));
+    assert_eq!((one.received.borrow().ever.len(), other.received.borrow().ever.len()), (1, 1));
     fleet.stop().await;
 }
 
@@ -166,15 +166,15 @@ async fn work_continues_under_a_new_leader() {
     let mut control = fleet.control(follower);
     control.create_secret(create("db_password", FIRST)).await.unwrap();
     control.create_service(service("web", 1, &["db_password"])).await.unwrap();
-    agent.until("the first value", |held| held.values.len() == 1).await;
-    let sessions = agent.held.borrow().sessions;
+    agent.until("the first value", |received| received.values.len() == 1).await;
+    let sessions = agent.received.borrow().sessions;
 
     fleet.managers[led].shutdown().await;
     // The call waits for the election and then runs on the new leader.
     let rotate =
         v1::RotateSecretRequest { reference: "db_password".into(), value: value(SECOND).into(), ..Default::default() };
     control.rotate_secret(rotate).await.unwrap();
-    agent.until("a session with the new leader", |held| held.sessions > sessions).await;
+    agent.until("a session with the new leader", |received| received.sessions > sessions).await;
     until(&fleet.managers[follower], "the rotation is done", |state| {
         state.rotations().values().all(|rotation| rotation.phase == RotationPhase::Done)
     })
@@ -192,7 +192,7 @@ async fn a_generated_value_is_delivered_and_never_shown() {
     let request = v1::CreateSecretRequest { name: "token".into(), value, ..Default::default() };
     control.create_secret(request).await.unwrap();
     control.create_service(service("web", 1, &["token"])).await.unwrap();
-    agent.until("the value", |held| held.values.len() == 1).await;
+    agent.until("the value", |received| received.values.len() == 1).await;
     let values = agent.values();
     let made = values.first().unwrap();
     assert!(made.len() == 32 && made.iter().all(u8::is_ascii_alphanumeric));

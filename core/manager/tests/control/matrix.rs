@@ -113,36 +113,36 @@ async fn try_call(channel: &Channel, path: &str) -> (char, String) {
 }
 
 /// A channel to one manager for every column.
-async fn callers(fleet: &Fleet, place: usize) -> Vec<(&'static str, Channel)> {
+async fn callers(fleet: &Fleet, manager_index: usize) -> Vec<(&'static str, Channel)> {
     let (worker_token, _) = token(fleet, for_any_number(v1::Role::Worker)).await;
-    let name = |role: &str| format!("{role}-{place}");
+    let name = |role: &str| format!("{role}-{manager_index}");
     let viewer = operator(fleet, &name("viewer"), v1::OperatorRole::Viewer).await;
     let changer = operator(fleet, &name("operator"), v1::OperatorRole::Operator).await;
     let admin = operator(fleet, &name("admin"), v1::OperatorRole::Admin).await;
     let gone = operator(fleet, &name("gone"), v1::OperatorRole::Admin).await;
-    let mut control = fleet.control(place);
+    let mut control = fleet.control(manager_index);
     let remove = v1::RemoveOperatorRequest { reference: gone.id.clone() };
     control.remove_operator(remove).await.unwrap();
-    let gone_node = format!("w{}", place + 2);
+    let gone_node = format!("w{}", manager_index + 2);
     let remove = v1::RemoveNodeRequest { reference: gone_node.clone(), force: true, ..Default::default() };
     control.remove_node(remove).await.unwrap();
     let gone_tls = fleet.worker_tls(&gone_node);
-    until(&fleet.managers[place], "both are removed", |state| {
+    until(&fleet.managers[manager_index], "both are removed", |state| {
         state.subject_removed(&gone_node) && state.subject_removed(&gone.id)
     })
     .await;
     vec![
-        ("none", nobody(fleet, place, &worker_token)),
-        ("worker", with(fleet, place, &fleet.worker_tls("w1"))),
-        ("manager", with(fleet, place, &fleet.tls("m2", Role::Manager))),
-        ("viewer", with(fleet, place, &viewer.tls)),
-        ("operator", with(fleet, place, &changer.tls)),
-        ("admin", with(fleet, place, &admin.tls)),
-        ("local", fleet.local(place)),
-        ("gone-node", with(fleet, place, &gone_tls)),
-        ("gone-admin", with(fleet, place, &gone.tls)),
-        ("expired", with(fleet, place, &expired(fleet, "w1"))),
-        ("foreign", with(fleet, place, &foreign(fleet, "m2"))),
+        ("none", nobody(fleet, manager_index, &worker_token)),
+        ("worker", with(fleet, manager_index, &fleet.worker_tls("w1"))),
+        ("manager", with(fleet, manager_index, &fleet.tls("m2", Role::Manager))),
+        ("viewer", with(fleet, manager_index, &viewer.tls)),
+        ("operator", with(fleet, manager_index, &changer.tls)),
+        ("admin", with(fleet, manager_index, &admin.tls)),
+        ("local", fleet.local(manager_index)),
+        ("gone-node", with(fleet, manager_index, &gone_tls)),
+        ("gone-admin", with(fleet, manager_index, &gone.tls)),
+        ("expired", with(fleet, manager_index, &expired(fleet, "w1"))),
+        ("foreign", with(fleet, manager_index, &foreign(fleet, "m2"))),
     ]
 }
 
@@ -166,8 +166,8 @@ fn expected(columns: &[(&str, Channel)]) -> BTreeMap<String, Vec<char>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_method_can_be_called_only_by_the_callers_in_the_table() {
     let fleet = Fleet::start(4).await;
-    for place in [fleet.leader(), fleet.follower()] {
-        let columns = callers(&fleet, place).await;
+    for manager_index in [fleet.leader(), fleet.follower()] {
+        let columns = callers(&fleet, manager_index).await;
         let expected = expected(&columns);
         let methods: Vec<&str> = expected.keys().map(String::as_str).collect();
         let paths: Vec<&str> = Rpc::ALL.iter().map(|rpc| rpc.path()).collect();
@@ -189,31 +189,33 @@ async fn every_method_can_be_called_only_by_the_callers_in_the_table() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_denied_caller_gets_the_reason_and_is_recorded() {
     let fleet = Fleet::start(4).await;
-    let place = fleet.follower();
-    let columns: BTreeMap<&str, Channel> = callers(&fleet, place).await.into_iter().collect();
+    let manager_index = fleet.follower();
+    let columns: BTreeMap<&str, Channel> = callers(&fleet, manager_index).await.into_iter().collect();
     let denial = async |name: &str, method: &str| try_call(&columns[name], &format!("/wardroom.v1.{method}")).await.1;
-    let gone_node = format!("w{}", place + 2);
+    let gone_node = format!("w{}", manager_index + 2);
     assert_eq!(
         denial("gone-node", "Dispatcher/Session").await,
         format!("Permission denied: node {gone_node} was removed from swarm")
     );
     assert_eq!(
         denial("gone-admin", "Control/List").await,
-        format!("Permission denied: operator gone-{place} was removed or renewed")
+        format!("Permission denied: operator gone-{manager_index} was removed or renewed")
     );
     let viewer = denial("viewer", "Control/CreateSecret").await;
     assert!(
-        viewer.starts_with(&format!("Permission denied: viewer viewer-{place} may not create secrets; this requires ")),
+        viewer.starts_with(&format!(
+            "Permission denied: viewer viewer-{manager_index} may not create secrets; this requires "
+        )),
         "{viewer}"
     );
     assert!(denial("none", "Control/List").await.contains("a caller without a certificate"));
     for (actor, method) in [
         (format!("worker:{gone_node}"), "Dispatcher/Session"),
-        (format!("remote-admin:gone-{place}"), "Control/List"),
-        (format!("viewer:viewer-{place}"), "Control/CreateSecret"),
+        (format!("remote-admin:gone-{manager_index}"), "Control/List"),
+        (format!("viewer:viewer-{manager_index}"), "Control/CreateSecret"),
         ("nobody".to_owned(), "Control/List"),
     ] {
-        until(&fleet.managers[place], "the denied call is in the audit chain", |state| {
+        until(&fleet.managers[manager_index], "the denied call is in the audit chain", |state| {
             state
                 .audit()
                 .any(|record| record.action == "access.refuse" && record.actor == actor && record.object == method)

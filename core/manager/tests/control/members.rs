@@ -9,8 +9,8 @@ use crate::agent::line;
 use crate::callers::{operator, with};
 use crate::fixture::{Fleet, in_time, until};
 
-/// Repeats a call until it gets a refusal. The manager closes the connections of whom it removes, and so it may also
-/// close one that was opened right after the removal.
+/// Repeats a call until it is refused, and returns the reason. The manager closes the connections of a removed caller,
+/// and may also close one that was opened right after the removal, before it has answered.
 async fn refusal<T>(call: impl AsyncFn() -> Result<T, Status>) -> String {
     let refused = async {
         loop {

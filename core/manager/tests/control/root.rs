@@ -69,7 +69,7 @@ async fn a_node_renews_its_certificate_and_leaves() {
 async fn a_root_rotation_does_not_disconnect_nodes_or_operators() {
     let fleet = Fleet::start(2).await;
     let mut agent = Agent::start(&fleet, "w1");
-    agent.until("a session", |held| held.sessions == 1).await;
+    agent.until("a session", |received| received.sessions == 1).await;
     let ada = operator(&fleet, "ada", v1::OperatorRole::Viewer).await;
     let (old_token, old_text) = token(&fleet, for_any_number(v1::Role::Worker)).await;
     let mut control = fleet.control(fleet.follower());
@@ -97,7 +97,7 @@ async fn a_root_rotation_does_not_disconnect_nodes_or_operators() {
     // Old certificates stay valid: the worker's session continues, and the operator can connect.
     let mut viewer = channel::control(with(&fleet, 0, &ada.tls));
     viewer.status(v1::StatusRequest {}).await.unwrap();
-    assert_eq!(agent.held.borrow().sessions, 1);
+    assert_eq!(agent.received.borrow().sessions, 1);
 
     // Every node renews its certificate under the new root and trusts both roots. Nodes that have not renewed yet
     // accept the new certificates.

@@ -1,4 +1,4 @@
-//! Tests that Unix users have their roles, and that the members of a team reach nothing of others.
+//! Tests that Unix users have their roles, and that the members of a team can access nothing of other teams.
 
 mod admin_settings;
 mod random_requests;
@@ -27,7 +27,7 @@ async fn create_team(admin: &mut Control, name: &str, patterns: &[&str]) -> Resu
     admin.create_team(v1::CreateTeamRequest { name: name.into(), patterns }).await.map(drop)
 }
 
-/// The user is connected to a follower, which knows the user by then.
+/// Adds a Unix user with a role and a team. Returns a client on a follower that has already applied that change.
 async fn person(fleet: &Fleet, name: &str, role: OperatorRole, team: &str) -> Control {
     let add = v1::AddOperatorRequest {
         name: name.into(),
@@ -75,9 +75,9 @@ async fn view(control: &mut Control) -> ClusterView {
 }
 
 #[track_caller]
-fn assert_denied<T>(answer: Result<T, Status>, words: &str) {
+fn assert_denied<T>(answer: Result<T, Status>, expected_text: &str) {
     let status = answer.err().expect("the call is refused");
-    assert!(status.code() == Code::PermissionDenied && status.message().contains(words), "{status:?}");
+    assert!(status.code() == Code::PermissionDenied && status.message().contains(expected_text), "{status:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -197,7 +197,7 @@ async fn a_member_reaches_no_worker_but_those_of_the_team() {
     create_team(&mut admin, "billing", &["billing_*"]).await.unwrap();
     let mut of_other_stack = container("shop_api", &[]);
     of_other_stack.labels.insert(teams::STACK_LABEL.into(), "billing".into());
-    for (spec, words) in [
+    for (spec, expected_text) in [
         (mount(v1::MountKind::Volume, "billing_data"), "use volume billing_data"),
         (mount(v1::MountKind::Volume, "{{\"shop_\"}}"), "use volume"),
         (network("billing_default"), "use network billing_default"),
@@ -207,7 +207,7 @@ async fn a_member_reaches_no_worker_but_those_of_the_team() {
         (of_other_stack, "stack billing"),
         (process(), "the team has no suitable node"),
     ] {
-        assert_denied(create(&mut ben, spec).await, words);
+        assert_denied(create(&mut ben, spec).await, expected_text);
     }
     let give = |node: &str| v1::UpdateNodeRequest {
         reference: node.into(),

@@ -38,7 +38,7 @@ enum Method {
 }
 
 use Method as M;
-/// Those that grant are more frequent, and so are those that create, so that objects remain.
+/// The methods to draw from. Those that grant or create are listed more often, so that enough objects remain.
 const METHODS: [Method; 22] = [
     M::CreateSecret,
     M::CreateSecret,
@@ -194,21 +194,25 @@ async fn send(method: Method, control: &mut Control, dice: &Dice, view: &Cluster
     }
 }
 
-/// What the team does not own, without what the leader changes by itself.
+/// Describes the objects that the team does not own, without the fields that the leader changes by itself.
 fn foreign(view: &ClusterView, team: &v1::Team) -> BTreeMap<String, String> {
-    let secrets = view.secrets.values().map(|it| {
-        let newest = it.versions.iter().rev().take(it.keep_versions as usize);
+    let secrets = view.secrets.values().map(|secret| {
+        let newest = secret.versions.iter().rev().take(secret.keep_versions as usize);
         let values: Vec<bool> = newest.map(|version| version.key_check.is_empty()).collect();
-        (it.name.as_str(), format!("secret {}", it.id), format!("{} {:?} {values:?}", it.current, it.labels))
+        (
+            secret.name.as_str(),
+            format!("secret {}", secret.id),
+            format!("{} {:?} {values:?}", secret.current, secret.labels),
+        )
     });
     // The revocation of a team's own secret removes its grants everywhere.
-    let services = view.services.values().map(|it| {
-        let grants = it.spec.iter().flat_map(|spec| &spec.grants);
+    let services = view.services.values().map(|service| {
+        let grants = service.spec.iter().flat_map(|spec| &spec.grants);
         let grants: Vec<&v1::Grant> = grants.filter(|grant| !owns(&team.patterns, &grant.secret_name)).collect();
-        (service_name(it), format!("service {}", it.id), format!("{grants:?}"))
+        (service_name(service), format!("service {}", service.id), format!("{grants:?}"))
     });
     let networks = view.cluster.iter().flat_map(|cluster| &cluster.networks);
-    let networks = networks.map(|it| (it.name.as_str(), format!("network {}", it.name), String::new()));
+    let networks = networks.map(|network| (network.name.as_str(), format!("network {}", network.name), String::new()));
     let all = secrets.chain(services).chain(networks);
     all.filter(|(name, ..)| !owns(&team.patterns, name)).map(|(_, key, facts)| (key, facts)).collect()
 }
@@ -218,7 +222,8 @@ fn breach(before: &ClusterView, after: &ClusterView, member: &str) -> Option<Str
     let operator = before.operators.values().find(|operator| operator.name == member).unwrap();
     let team = access::team_of(before, operator).unwrap();
     let listed = Reach::of(before, operator);
-    let grants = access::services(after, team).into_iter().flat_map(|it| &it.spec).flat_map(|spec| &spec.grants);
+    let grants =
+        access::services(after, team).into_iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.grants);
     let mut received = grants.filter_map(|grant| before.secrets.get(&grant.secret_id));
     if let Some(secret) = received.find(|secret| listed.way(secret).is_none()) {
         return Some(format!("a service of {} receives {}", team.name, secret.name));
@@ -226,8 +231,8 @@ fn breach(before: &ClusterView, after: &ClusterView, member: &str) -> Option<Str
     (foreign(before, team) != foreign(after, team)).then(|| format!("{member} has changed what others own"))
 }
 
-/// With a `hole`, that method skips the rules, as if it had none. Returns the first breach, or else the methods that
-/// members were allowed, and those that they were denied.
+/// Plays random requests. If `hole` is set, that method skips the team rules. Returns the first breach as an error, or
+/// else the methods that members were allowed and those that they were denied.
 async fn play(seed: u64, hole: Option<Method>) -> Result<[BTreeSet<Method>; 2], String> {
     let dice = Dice(SeededRandom::new(seed));
     let (fleet, mut admin) = start().await;
