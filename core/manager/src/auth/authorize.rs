@@ -7,15 +7,16 @@ use wardroom_state::model::operator::OperatorRole::{Admin, Operator, Viewer};
 use crate::auth::caller::{Caller, Identity};
 use crate::auth::denial::Denial;
 
-/// Checks whether a caller may call a method.
+/// Checks whether the caller's role allows the gRPC method at `path`. An unknown method is denied to everyone.
 pub(crate) fn check(path: &str, caller: &Caller) -> Result<(), Denial> {
     let Some(rpc) = Rpc::with_path(path) else {
         return Err(Denial::NoRule { method: short(path) });
     };
     let rights = rpc.rights();
-    if admits(rights.callers, &caller.identity) {
+    if is_allowed(rights.callers, &caller.identity) {
         return Ok(());
     }
+
     let action = match rights.action {
         Some(action) => action.to_owned(),
         None => format!("call {}", short(path)),
@@ -23,30 +24,34 @@ pub(crate) fn check(path: &str, caller: &Caller) -> Result<(), Denial> {
     Err(wrong_role(rights.callers, caller, action))
 }
 
-/// Checks that the caller is an administrator, for the parts of an operator's call that only administrators may use.
+/// Checks that the caller is an admin. Handlers use this for admin-only options of a method that operators may call.
 pub(crate) fn check_admin(caller: &Caller, action: &str) -> Result<(), Denial> {
-    if admits(Callers::Admins, &caller.identity) { Ok(()) } else { Err(not_an_admin(caller, action)) }
+    if is_allowed(Callers::Admins, &caller.identity) { Ok(()) } else { Err(not_an_admin(caller, action)) }
 }
 
-/// The denial for a caller who is known to be no administrator.
+/// Builds the denial that says that `action` requires the admin role. It does not check the caller's role.
 pub(crate) fn not_an_admin(caller: &Caller, action: &str) -> Denial {
     wrong_role(Callers::Admins, caller, action.to_owned())
 }
 
-fn admits(callers: Callers, caller: &Identity) -> bool {
-    match callers {
-        Callers::Viewers(_) => matches!(caller, Identity::Local(_) | Identity::Operator(Admin | Operator | Viewer, _)),
-        Callers::Operators(_) => matches!(caller, Identity::Local(_) | Identity::Operator(Admin | Operator, _)),
-        Callers::Admins => matches!(caller, Identity::Local(_) | Identity::Operator(Admin, _)),
-        Callers::Machine => matches!(caller, Identity::Local(_)),
-        Callers::Nodes => matches!(caller, Identity::Worker(_) | Identity::Manager(_)),
-        Callers::Managers => matches!(caller, Identity::Manager(_)),
-        Callers::Joiners => matches!(caller, Identity::Nobody | Identity::Worker(_) | Identity::Manager(_)),
+/// Whether the identity is one of the `allowed` callers of a method.
+fn is_allowed(allowed: Callers, identity: &Identity) -> bool {
+    match allowed {
+        Callers::Viewers(_) => {
+            matches!(identity, Identity::Local(_) | Identity::Operator(Admin | Operator | Viewer, _))
+        }
+        Callers::Operators(_) => matches!(identity, Identity::Local(_) | Identity::Operator(Admin | Operator, _)),
+        Callers::Admins => matches!(identity, Identity::Local(_) | Identity::Operator(Admin, _)),
+        Callers::Machine => matches!(identity, Identity::Local(_)),
+        Callers::Nodes => matches!(identity, Identity::Worker(_) | Identity::Manager(_)),
+        Callers::Managers => matches!(identity, Identity::Manager(_)),
+        Callers::Joiners => matches!(identity, Identity::Nobody | Identity::Worker(_) | Identity::Manager(_)),
     }
 }
 
-fn wrong_role(callers: Callers, caller: &Caller, action: String) -> Denial {
-    let requirement = match callers {
+/// Builds the denial that tells the caller which role or certificate `action` requires.
+fn wrong_role(allowed: Callers, caller: &Caller, action: String) -> Denial {
+    let requirement = match allowed {
         Callers::Viewers(_) => "this requires the viewer, operator or admin role",
         Callers::Operators(_) => "this requires the operator or admin role",
         Callers::Admins => "this requires the admin role",
@@ -55,10 +60,10 @@ fn wrong_role(callers: Callers, caller: &Caller, action: String) -> Denial {
         Callers::Managers => "use a manager's certificate",
         Callers::Joiners => "only joining nodes may call it",
     };
-    Denial::WrongRole { caller: who(&caller.identity), action, requirement }
+    Denial::WrongRole { caller: describe_identity(&caller.identity), action, requirement }
 }
 
-fn who(identity: &Identity) -> String {
+fn describe_identity(identity: &Identity) -> String {
     match identity {
         Identity::Local(name) => format!("administrator {name}"),
         Identity::Operator(role, name) => format!("{} {name}", role.as_str()),
@@ -69,7 +74,9 @@ fn who(identity: &Identity) -> String {
     }
 }
 
-/// Shortens `/wardroom.v1.Control/List` to `Control/List`. Other paths are only cut to a maximum length.
+/// Shortens `/wardroom.v1.Control/List` to `Control/List`. The result has at most 64 characters, because a caller can
+/// send any path.
+// RENAME: short_method_name
 pub(crate) fn short(path: &str) -> String {
     path.strip_prefix("/wardroom.v1.").unwrap_or(path).chars().take(64).collect()
 }

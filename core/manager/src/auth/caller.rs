@@ -1,15 +1,15 @@
-//! Defines the identity of a caller: proven by its connection, or vouched for by a manager.
+//! Defines the identity of a caller. It comes from the caller's connection, or from the manager that forwards its call.
 //!
-//! The audit chain and forwarded calls write an identity as a kind and a name:
+//! The audit log and forwarded calls write an identity as a kind and a name:
 //!
 //! ```text
 //! admin:root         an admin at a manager's local socket
-//! admin:root (ada)   the same, who has logged in as another user, as before `sudo`
-//! user:ada           a user of the socket's group at a locked manager, which knows no roles
+//! admin:root (ada)   an admin at the local socket who logged in as another user, for example before `sudo`
+//! user:ada           a user in the socket's group at a locked manager, which cannot look up roles
 //! viewer:ada         an operator's certificate or Unix user, with the name from the state
 //! operator:ada
 //! remote-admin:ada   an admin's certificate; `admin:ada` is a local user
-//! runner:ci          a worker that a runner's token has admitted, when it asks for secrets
+//! runner:ci          a worker that joined with a runner's token, when it asks for secrets
 //! unlisted:<id>      an operator's certificate that the state does not list, or a Unix user without a role
 //! manager:<node id>  a node's certificate
 //! worker:<node id>
@@ -18,44 +18,49 @@
 
 use http::HeaderMap;
 use tonic::Request;
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{Ascii, MetadataValue};
 use wardroom_state::State;
 use wardroom_state::command::Actor;
 use wardroom_state::model::ids::OperatorId;
 use wardroom_state::model::operator::OperatorRole;
 use wardroom_state::model::team::GROUP_ADMIN;
 
-/// Metadata of a forwarded call: the original caller and its address. Accepted only from managers.
+/// The header of a forwarded call that names the original caller. It is accepted only from managers.
+// RENAME: ACTOR_HEADER
 pub(crate) const ACTOR: &str = "wardroom-actor";
+/// The header of a forwarded call that has the original caller's address. It is accepted only from managers.
 pub(crate) const FROM: &str = "wardroom-from";
-/// Metadata of a forwarded call: the id in the caller's certificate. Accepted only from managers.
+/// The header of a forwarded call that has the original caller's subject. It is accepted only from managers.
 pub(crate) const SUBJECT: &str = "wardroom-subject";
-/// Metadata of a denied call that is forwarded to be recorded: the number of calls it represents. Accepted only from
-/// managers.
+/// A manager forwards denied calls to the leader for the audit log. This header says how many calls one forwarded call
+/// represents. It is accepted only from managers.
+// RENAME: COUNT_HEADER
 pub(crate) const COUNT: &str = "wardroom-count";
 
-/// The identity that a connection has proven.
+/// Who a caller is, according to its certificate or its Unix user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Identity {
     /// An admin at the local socket, identified by the kernel.
     Local(String),
     /// An operator's certificate or Unix user, with the operator's name from the state.
     Operator(OperatorRole, String),
-    /// The id in an operator's certificate that the state does not list, for example after a restore from an older
-    /// backup.
+    /// An operator's certificate whose id the state does not list, for example after a restore from an older backup, or
+    /// a Unix user without a role.
     Unlisted(String),
     Manager(String),
     Worker(String),
+    /// A caller without a certificate.
     Nobody,
 }
 
 impl Identity {
-    /// The identity of an operator that names a Unix user.
+    /// The identity of a Unix user who has been given `role`. An admin gets the full rights of the local socket.
+    // RENAME: for_unix_user
     pub(crate) fn of_unix_user(role: OperatorRole, name: String) -> Self {
         if role == OperatorRole::Admin { Self::Local(name) } else { Self::Operator(role, name) }
     }
 
-    /// The name for the audit chain, as listed above.
+    /// The identity as it is written in the audit log and in forwarded calls, for example `viewer:ada`.
     pub(crate) fn actor_name(&self) -> String {
         match self {
             Self::Local(user) => format!("admin:{user}"),
@@ -69,9 +74,11 @@ impl Identity {
 
     /// Parses the result of [`Self::actor_name`]. Any other text gives `Nobody`.
     fn from_actor_name(text: &str) -> Self {
-        let Some((prefix, name)) = text.split_once(':').filter(|(_, name)| !name.is_empty()) else {
+        let Some((prefix, name)) = text.split_once(':') else { return Self::Nobody };
+        if name.is_empty() {
             return Self::Nobody;
-        };
+        }
+
         let name = name.to_owned();
         match prefix {
             "admin" => Self::Local(name),
@@ -80,8 +87,10 @@ impl Identity {
             "worker" => Self::Worker(name),
             _ => {
                 let roles = [OperatorRole::Viewer, OperatorRole::Operator, OperatorRole::Admin, OperatorRole::Runner];
-                let role = roles.into_iter().find(|role| operator_prefix(*role) == prefix);
-                role.map_or(Self::Nobody, |role| Self::Operator(role, name))
+                match roles.into_iter().find(|role| operator_prefix(*role) == prefix) {
+                    Some(role) => Self::Operator(role, name),
+                    None => Self::Nobody,
+                }
             }
         }
     }
@@ -103,103 +112,128 @@ fn operator_prefix(role: OperatorRole) -> &'static str {
     }
 }
 
-/// The caller of one request. Each connection has a caller as its connect info, which is copied into the extensions of
-/// its requests.
+/// The caller of one request. The server stores a caller with each connection, and copies it into the extensions of
+/// each request on that connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) identity: Identity,
-    /// The id of a node or an operator, or the subject of an admin by the socket's group. `None` for root.
+    /// The id by which the caller's removal and team are looked up: the id of a node or an operator, or [`GROUP_ADMIN`]
+    /// and a user name for a user in the socket's group. It is `None` for root.
     pub(crate) subject: Option<String>,
-    /// `local` or an address.
+    /// The caller's network address, or `local` for the local socket.
     pub(crate) from: String,
     /// Whether another manager forwarded the call. Such a call is not forwarded again.
     pub(crate) forwarded: bool,
 }
 
 impl Caller {
-    /// The caller that the access check has attached to the request. Without one it is nobody.
+    /// Returns the caller that the access check has attached to the request, or [`Identity::Nobody`] if there is none.
+    // RENAME: from_request
     pub(crate) fn of<T>(request: &Request<T>) -> Self {
-        let known = request.extensions().get::<Self>().cloned();
-        known.unwrap_or_else(|| Self::new(Identity::Nobody, "unknown"))
+        match request.extensions().get::<Self>() {
+            Some(caller) => caller.clone(),
+            None => Self::new(Identity::Nobody, "unknown"),
+        }
     }
 
     pub(crate) fn new(identity: Identity, from: impl Into<String>) -> Self {
         Self { subject: identity.node_id().map(str::to_owned), identity, from: from.into(), forwarded: false }
     }
 
+    /// A caller whose certificate contains the id `subject`.
     pub(crate) fn certified(identity: Identity, subject: impl Into<String>, from: impl Into<String>) -> Self {
         Self { subject: Some(subject.into()), ..Self::new(identity, from) }
     }
 
-    /// The Unix user of an admin by the socket's group.
+    /// The name of the Unix user, if the caller has access only as a member of the socket's group.
     pub(crate) fn group_user(&self) -> Option<&str> {
         self.subject.as_deref()?.strip_prefix(GROUP_ADMIN)
     }
 
-    /// Gives a user of the socket's group the role that the state has for that user.
+    /// Gives a user in the socket's group the role that the state has for that user. Other callers are unchanged, and
+    /// so are users whom the group makes admins. Any other user without a role becomes [`Identity::Unlisted`].
+    // RENAME: with_unix_user_role
     pub(crate) fn with_role(self, state: &State) -> Self {
-        let Some(user) = self.group_user().filter(|user| !state.teams().is_group_admin(user)) else { return self };
-        let Some(operator) = state.teams().unix_users.get(user).and_then(|id| state.operators().get(id)) else {
+        let Some(user) = self.group_user() else { return self };
+        if state.teams().is_group_admin(user) {
+            return self;
+        }
+
+        let operator = state.teams().unix_users.get(user).and_then(|id| state.operators().get(id));
+        let Some(operator) = operator else {
             return Self { identity: Identity::Unlisted(user.to_owned()), ..self };
         };
         let identity = Identity::of_unix_user(operator.role, operator.name.clone());
         Self { identity, subject: Some(operator.id.to_string()), ..self }
     }
 
-    /// The caller of a stream, with the role that its operator has by now.
+    /// Looks up an operator's role again, because it can change while a stream is open. Other callers are unchanged.
     pub(crate) fn with_current_role(self, state: &State) -> Self {
-        let operator = self.subject.as_deref().and_then(|id| state.operators().get(&OperatorId::new(id)));
-        let Some(operator) = operator else { return self };
+        let Some(subject) = self.subject.as_deref() else { return self };
+        let Some(operator) = state.operators().get(&OperatorId::new(subject)) else { return self };
         Self { identity: Identity::Operator(operator.role, operator.name.clone()), ..self }
     }
 
-    /// The original caller: the one in the headers if a manager forwards the call, or else the connected caller.
+    /// Returns the caller that the headers name, if `self` is a manager that forwards a call. Otherwise returns `self`,
+    /// because nobody else may act for another caller.
+    // RENAME: original_caller
     pub(crate) fn resolve(&self, headers: &HeaderMap) -> Self {
-        let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
-        match (&self.identity, text(ACTOR)) {
-            (Identity::Manager(_), Some(actor)) => Self {
-                identity: Identity::from_actor_name(&actor),
-                subject: text(SUBJECT),
-                from: text(FROM).unwrap_or_else(|| self.from.clone()),
-                forwarded: true,
-            },
-            _ => self.clone(),
+        let (Identity::Manager(_), Some(actor)) = (&self.identity, header_text(headers, ACTOR)) else {
+            return self.clone();
+        };
+        Self {
+            identity: Identity::from_actor_name(actor),
+            subject: header_text(headers, SUBJECT).map(str::to_owned),
+            from: header_text(headers, FROM).unwrap_or(&self.from).to_owned(),
+            forwarded: true,
         }
     }
 
-    /// Names this caller in a call that a manager forwards for it; see [`Self::resolve`].
+    /// Adds the headers that name this caller to a request that a manager forwards on its behalf.
+    // RENAME: add_forwarding_headers
     pub(crate) fn vouch<M>(&self, mut request: Request<M>) -> Request<M> {
-        let text = |text: &str| {
-            let printable: String =
-                text.chars().map(|c| if c.is_ascii_graphic() || c == ' ' { c } else { '?' }).collect();
-            MetadataValue::try_from(printable).expect("printable ASCII is valid metadata")
-        };
-        request.metadata_mut().insert(ACTOR, text(&self.identity.actor_name()));
-        request.metadata_mut().insert(FROM, text(&self.from));
+        request.metadata_mut().insert(ACTOR, header_value(&self.identity.actor_name()));
+        request.metadata_mut().insert(FROM, header_value(&self.from));
         if let Some(subject) = &self.subject {
-            request.metadata_mut().insert(SUBJECT, text(subject));
+            request.metadata_mut().insert(SUBJECT, header_value(subject));
         }
         request
     }
 
-    /// How many denied calls this call represents. More than one only if a manager forwards them with a count.
+    /// How many denied calls this call represents in the audit log. This is 1, unless a manager forwards the call with
+    /// a count.
+    // RENAME: denied_call_count
     pub(crate) fn stands_for(&self, headers: &HeaderMap) -> u32 {
-        let counted = headers.get(COUNT).and_then(|count| count.to_str().ok()?.parse().ok());
-        match (&self.identity, headers.contains_key(ACTOR), counted) {
-            (Identity::Manager(_), true, Some(count)) => count,
+        let is_forwarded = matches!(self.identity, Identity::Manager(_)) && headers.contains_key(ACTOR);
+        match header_text(headers, COUNT) {
+            Some(count) if is_forwarded => count.parse().unwrap_or(1),
             _ => 1,
         }
     }
 
-    /// The host that the caller connects from, without the port. For local callers, `local`.
+    /// The host that the caller connects from, without the port, or `local` for the local socket.
     pub(crate) fn host(&self) -> &str {
-        let host = self.from.rsplit_once(':').map_or(self.from.as_str(), |(host, _)| host);
+        let host = match self.from.rsplit_once(':') {
+            Some((host, _port)) => host,
+            None => &self.from,
+        };
         host.trim_start_matches('[').trim_end_matches(']')
     }
 
+    /// The caller as it is recorded in proposals and in the audit log.
     pub(crate) fn actor(&self) -> Actor {
         Actor { name: self.identity.actor_name(), from: self.from.clone() }
     }
+}
+
+fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// Converts text to a header value, with `?` in place of each character that is not printable ASCII.
+fn header_value(text: &str) -> MetadataValue<Ascii> {
+    let printable: String = text.chars().map(|c| if c.is_ascii_graphic() || c == ' ' { c } else { '?' }).collect();
+    MetadataValue::try_from(printable).expect("printable ASCII is valid metadata")
 }
 
 #[cfg(test)]

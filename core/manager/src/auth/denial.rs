@@ -1,13 +1,13 @@
 //! Defines why the access rules refuse a call.
 
-/// Why a caller may not make a call. The caller gets the text, and the audit chain records it.
+/// Why a caller may not make a call. The text is sent to the caller and recorded in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Denial {
     #[error("Permission denied: no rule allows {method}")]
     NoRule { method: String },
     #[error("Permission denied: {caller} may not {action}; {requirement}")]
     WrongRole { caller: String, action: String, requirement: &'static str },
-    /// An operator would run a program on a manager, which only administrators may.
+    /// An operator tried to run a program on a manager, which by default only admins may do.
     #[error("{0}; alternatively, an admin can allow it with `wardroom swarm update --operators-on-managers`")]
     OperatorOnManager(#[source] Box<Denial>),
     #[error("Permission denied: {member} may not {action}: {reason}")]
@@ -31,7 +31,8 @@ pub(crate) enum Denial {
 }
 
 impl Denial {
-    /// Adds a remark to the reason for which a team's member is denied.
+    /// Appends a remark to the reason of an [`Self::OutsideTeam`] denial. Other denials are returned unchanged.
+    // RENAME: with_remark
     pub(crate) fn and(mut self, remark: &str) -> Self {
         if let Self::OutsideTeam { reason, .. } = &mut self {
             *reason = format!("{reason}; {remark}");

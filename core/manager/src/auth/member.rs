@@ -11,82 +11,107 @@ use wardroom_state::validate::{CONFIG, SOURCE};
 use crate::auth::caller::Caller;
 use crate::auth::denial::Denial;
 
-/// The most characters of a caller's text in a denial.
-const SHOWN_MAX: usize = 128;
+/// A denial quotes at most this many characters of a name that the caller has sent.
+const QUOTED_CHARS_MAX: usize = 128;
 
-/// An operator in a team, in one state.
+/// An operator who is restricted by a team, together with the state in which its access is checked.
 #[derive(Clone, Copy)]
 pub(crate) struct Member<'a> {
     pub(crate) state: &'a State,
     name: &'a str,
     pub(crate) team: &'a str,
+    /// The patterns of the names that the team owns.
     pub(crate) patterns: &'a [String],
 }
 
 impl<'a> Member<'a> {
-    /// `None` if no team limits the caller.
+    /// Returns `None` if the caller is not restricted by a team.
+    // RENAME: for_caller
     pub(crate) fn of(state: &'a State, caller: &Caller) -> Option<Self> {
         Self::with_id(state, &OperatorId::new(caller.subject.as_deref()?))
     }
 
+    /// Returns `None` if the operator does not exist or is not in a team.
+    // RENAME: for_operator
     pub(crate) fn with_id(state: &'a State, id: &OperatorId) -> Option<Self> {
         let (team, patterns) = state.teams().of(id)?;
-        Some(Self { state, name: &state.operators().get(id)?.name, team, patterns })
+        let operator = state.operators().get(id)?;
+        Some(Self { state, name: &operator.name, team, patterns })
     }
 
+    /// Whether the name matches one of the team's patterns.
     pub(crate) fn owns(&self, name: &str) -> bool {
         owns(self.patterns, name)
     }
 
     /// Whether the team owns the secret or config, or an admin has granted it to one of the team's services.
     pub(crate) fn can_read(&self, secret: &Secret) -> bool {
-        // The index also lists services that have the secret only in their previous spec.
+        // `services_with` also returns services that have the secret only in their previous spec. Those do not count.
         let specs = self.state.services_with(&secret.id).map(|service| &service.spec);
-        let granted = specs.filter(|spec| spec.grants.iter().any(|grant| grant.secret == secret.id));
-        teams::access(self.patterns, &secret.name, granted.map(|spec| spec.name.as_str())).is_some()
+        let specs_with_grant = specs.filter(|spec| spec.grants.iter().any(|grant| grant.secret == secret.id));
+        let service_names = specs_with_grant.map(|spec| spec.name.as_str());
+        teams::access(self.patterns, &secret.name, service_names).is_some()
     }
 
-    /// `action` ends with the noun of the name: `change service`.
+    /// Checks that the team owns `name`. The denial puts `action` before the name, so `action` has to end with the kind
+    /// of object, as in `change service`.
+    // RENAME: check_owns
     pub(crate) fn check(&self, action: &str, name: &str) -> Result<(), Denial> {
-        if self.owns(name) { Ok(()) } else { Err(self.not_owned(action, name, |patterns| owns(patterns, name))) }
+        if self.owns(name) {
+            return Ok(());
+        }
+        Err(self.not_owned(action, name, |patterns| owns(patterns, name)))
     }
 
-    /// The same for a secret, a config or a source, which its name tells apart.
+    /// Checks that the team owns a secret, a config or a source. The prefix of `name` shows which of these it is, and
+    /// the denial puts that noun after `verb`.
     pub(crate) fn check_secret(&self, verb: &str, name: &str) -> Result<(), Denial> {
         if self.owns(name) {
             return Ok(());
         }
-        let config = name.strip_prefix(CONFIG).map(|name| ("config", name));
-        let source = name.strip_prefix(SOURCE).map(|name| ("source", name));
-        let (noun, shown) = config.or(source).unwrap_or(("secret", name));
-        Err(self.not_owned(&format!("{verb} {noun}"), shown, |patterns| owns(patterns, name)))
+        let (noun, display_name) = if let Some(config) = name.strip_prefix(CONFIG) {
+            ("config", config)
+        } else if let Some(source) = name.strip_prefix(SOURCE) {
+            ("source", source)
+        } else {
+            ("secret", name)
+        };
+        Err(self.not_owned(&format!("{verb} {noun}"), display_name, |patterns| owns(patterns, name)))
     }
 
-    /// Refuses to make an object a part of another team's stack, whose removal and pruning would then fail.
+    /// Checks that `labels` do not add the object `name` to another team's stack. That team could then no longer remove
+    /// or prune its stack.
     pub(crate) fn check_stack(&self, name: &str, labels: &BTreeMap<String, String>) -> Result<(), Denial> {
         let Some(stack) = labels.get(STACK_LABEL) else { return Ok(()) };
-        let prefix = format!("{stack}_");
-        if name.strip_prefix(CONFIG).unwrap_or(name).starts_with(&prefix) || self.owns(&prefix) {
+        let stack_prefix = format!("{stack}_");
+        let is_named_after_stack = name.strip_prefix(CONFIG).unwrap_or(name).starts_with(&stack_prefix);
+        if is_named_after_stack || self.owns(&stack_prefix) {
             return Ok(());
         }
-        Err(self.not_owned("add objects to stack", stack, |patterns| owns(patterns, &prefix)))
+        Err(self.not_owned("add objects to stack", stack, |patterns| owns(patterns, &stack_prefix)))
     }
 
+    /// Checks that the team owns `from`, which is a path at a source.
     pub(crate) fn check_path(&self, from: &str) -> Result<(), Denial> {
-        let is_owner = |patterns: &[String]| owns_path(patterns, from);
-        if is_owner(self.patterns) { Ok(()) } else { Err(self.not_owned("use the path", from, is_owner)) }
+        if owns_path(self.patterns, from) {
+            return Ok(());
+        }
+        Err(self.not_owned("use the path", from, |patterns| owns_path(patterns, from)))
     }
 
+    /// Builds the denial for an object that the team does not own. `is_owner` tests the patterns of a team, so that the
+    /// denial can name the team that does own the object.
     fn not_owned(&self, action: &str, name: &str, is_owner: impl Fn(&[String]) -> bool) -> Denial {
         let owner = self.state.teams().patterns.iter().find(|(_, patterns)| is_owner(patterns));
         let reason = match owner {
             Some((team, _)) => format!("team {team} owns it"),
             None => format!("the team owns only names that match {}", self.patterns.join(" or ")),
         };
-        let shown: String = name.escape_default().take(SHOWN_MAX).collect();
-        self.denial(format!("{action} {shown}"), reason)
+        let display_name: String = name.escape_default().take(QUOTED_CHARS_MAX).collect();
+        self.denial(format!("{action} {display_name}"), reason)
     }
 
+    /// Builds the denial that says that this member may not do `action`, and why.
     pub(crate) fn denial(&self, action: impl Into<String>, reason: impl Into<String>) -> Denial {
         let member = format!("{} of team {}", self.name, self.team);
         Denial::OutsideTeam { member, action: action.into(), reason: reason.into() }

@@ -1,7 +1,7 @@
-//! Applies a method's team rule from `wardroom_api::rights` to the request of a member.
+//! Applies a method's team rule from `wardroom_api::rights` to the request of a team member.
 //!
-//! This file checks what a request names, and denies a request for which it has no check. What a service refers to is
-//! known once its spec is resolved, and `control::teams::service_limits` checks it then.
+//! This file checks the objects that a request names, and denies any request for which it has no check. The objects
+//! that a service refers to are known only after its spec is resolved, so `control::teams::service_limits` checks them.
 
 use wardroom_api::rights::{Callers, TeamRule};
 use wardroom_api::teams::service_of_task;
@@ -16,95 +16,106 @@ use crate::auth::caller::Caller;
 use crate::auth::denial::Denial;
 use crate::auth::member::Member;
 
-/// Why a member's request goes no further.
+/// Why a member's request is rejected.
 #[derive(Debug, thiserror::Error)]
+// RENAME: TeamRuleError
 pub(crate) enum Stop {
     #[error(transparent)]
     Denied(#[from] Denial),
-    /// The reference names no object. It could name one of another team a moment later.
+    /// A reference in the request matches no object. The request must not continue, because the reference could match
+    /// another team's object a moment later.
     #[error(transparent)]
     Unresolved(#[from] Refusal),
 }
 
+/// Checks that the caller's team may make the request. A caller who is not in a team always passes.
 pub(crate) fn check<R: RpcRequest>(state: &State, caller: &Caller, request: &R) -> Result<(), Stop> {
     let Some(member) = Member::of(state, caller) else { return Ok(()) };
     match R::RPC.rights().callers {
         Callers::Viewers(TeamRule::AnyRequest) | Callers::Operators(TeamRule::AnyRequest) => Ok(()),
-        Callers::Viewers(_) | Callers::Operators(_) => check_names(member, request.to_ref()),
+        Callers::Viewers(_) | Callers::Operators(_) => check_named_objects(member, request.to_ref()),
         _ => Err(not_for_teams(member)),
     }
 }
 
-fn check_names(member: Member<'_>, request: RequestRef<'_>) -> Result<(), Stop> {
+/// Checks that the member's team can access every object that the request names. Denies all other kinds of request.
+fn check_named_objects(member: Member<'_>, request: RequestRef<'_>) -> Result<(), Stop> {
     match request {
         RequestRef::CreateSecret(request) => {
             member.check_secret("create", &request.name)?;
             member.check_stack(&request.name, &request.labels)?;
-            paths(member, None, [path_of_value(request.value.as_ref()), path_of_schedule(request.schedule.as_ref())])?;
+            check_source_path(member, None, path_of_value(request.value.as_ref()))?;
+            check_source_path(member, None, path_of_schedule(request.schedule.as_ref()))?;
         }
         RequestRef::RotateSecret(request) => {
-            let secret = secret(member, "rotate", &request.reference)?;
-            paths(member, Some(secret), [path_of_value(request.value.as_ref())])?;
+            let secret = find_owned_secret(member, "rotate", &request.reference)?;
+            check_source_path(member, Some(secret), path_of_value(request.value.as_ref()))?;
         }
         RequestRef::UpdateSecret(request) => {
-            let secret = secret(member, "change", &request.reference)?;
+            let secret = find_owned_secret(member, "change", &request.reference)?;
             member.check_stack(&secret.name, &request.label_add)?;
-            paths(member, Some(secret), [path_of_schedule(request.schedule.as_ref())])?;
+            check_source_path(member, Some(secret), path_of_schedule(request.schedule.as_ref()))?;
         }
-        RequestRef::RevokeSecret(request) => _ = secret(member, "revoke", &request.reference)?,
-        RequestRef::RemoveSecret(request) => _ = secret(member, "remove", &request.reference)?,
-        // Without references, the call takes only the team's secrets.
+        RequestRef::RevokeSecret(request) => {
+            find_owned_secret(member, "revoke", &request.reference)?;
+        }
+        RequestRef::RemoveSecret(request) => {
+            find_owned_secret(member, "remove", &request.reference)?;
+        }
+        // If the request has no references, its handler prunes only the team's secrets.
         RequestRef::PruneVersions(request) => {
             for reference in &request.references {
-                secret(member, "prune", reference)?;
+                find_owned_secret(member, "prune", reference)?;
             }
         }
-        RequestRef::SteerRotation(request) => {
-            let rotation = member.state.rotations().get(&RotationId::new(request.reference.as_str()));
-            let reference = rotation.map_or(request.reference.as_str(), |rotation| rotation.secret.as_str());
-            secret(member, "steer the rotation of", reference)?;
-        }
+        RequestRef::SteerRotation(request) => check_rotation(member, &request.reference)?,
         RequestRef::ConfirmErasure(request) => {
             for id in &request.file_records {
-                // The id is `node/task/secret/version/target`, and the secret may have been removed.
-                let secret = id.split('/').nth(2).unwrap_or_default();
-                let copy = member.state.unconfirmed_copies().find(|(key, _)| key.secret.as_str() == secret);
-                member.check_secret("confirm the erasure of", copy.map_or(secret, |(_, copy)| &copy.secret_name))?;
+                check_erasure_confirmation(member, id)?;
             }
         }
-        RequestRef::ReadConfig(request) => {
-            let config = member.state.for_reading().secret(&request.reference)?;
-            if !config.name.starts_with(CONFIG) || !member.can_read(config) {
-                member.check_secret("read", &config.name)?;
-            }
-        }
+        RequestRef::ReadConfig(request) => check_config_read(member, &request.reference)?,
         RequestRef::TestSource(request) => {
-            // A list has only what is below the path.
-            let is_own_directory = request.list && member.check_path(&format!("{}/", request.from)).is_ok();
-            if !is_own_directory {
+            // A listing shows only what is below the path, so it is enough that the team owns that.
+            let lists_own_directory = request.list && member.check_path(&format!("{}/", request.from)).is_ok();
+            if !lists_own_directory {
                 member.check_path(&request.from)?;
             }
         }
         RequestRef::CreateService(request) => {
             if let Some(spec) = &request.spec {
-                new_service(member, spec)?;
+                check_new_service(member, spec)?;
             }
         }
-        RequestRef::UpdateService(request) => service(member, "change service", &request.reference)?,
-        RequestRef::RollbackService(request) => service(member, "change service", &request.reference)?,
-        RequestRef::RemoveService(request) => service(member, "remove service", &request.reference)?,
+        RequestRef::UpdateService(request) => check_service(member, "change service", &request.reference)?,
+        RequestRef::RollbackService(request) => check_service(member, "change service", &request.reference)?,
+        RequestRef::RemoveService(request) => check_service(member, "remove service", &request.reference)?,
         RequestRef::UpdateGrants(request) => {
-            request.changes.iter().try_for_each(|change| service(member, "change service", &change.service))?;
+            for change in &request.changes {
+                check_service(member, "change service", &change.service)?;
+            }
         }
         RequestRef::CheckDeployment(request) => {
-            request.secrets.iter().try_for_each(|secret| member.check_secret("deploy", &secret.name))?;
-            request.services.iter().try_for_each(|spec| member.check("deploy service", &spec.name))?;
+            for secret in &request.secrets {
+                member.check_secret("deploy", &secret.name)?;
+            }
+            for spec in &request.services {
+                member.check("deploy service", &spec.name)?;
+            }
         }
-        RequestRef::Logs(request) => request.references.iter().try_for_each(|reference| output(member, reference))?,
-        // The call refuses all changes of operators but these.
+        RequestRef::Logs(request) => {
+            for reference in &request.references {
+                check_logs(member, reference)?;
+            }
+        }
+        // Only networks are checked here, because the handler allows all other changes only to admins.
         RequestRef::UpdateCluster(request) => {
-            request.network_add.iter().try_for_each(|network| new_network(member, network))?;
-            request.network_rm.iter().try_for_each(|name| member.check("remove network", name))?;
+            for network in &request.network_add {
+                check_new_network(member, network)?;
+            }
+            for name in &request.network_rm {
+                member.check("remove network", name)?;
+            }
         }
         _ => return Err(not_for_teams(member)),
     }
@@ -115,52 +126,95 @@ fn not_for_teams(member: Member<'_>) -> Stop {
     member.denial("make this call", "no team may").into()
 }
 
-fn secret<'a>(member: Member<'a>, verb: &str, reference: &str) -> Result<&'a Secret, Stop> {
+/// Looks up a secret, and checks that the team owns it. `verb` describes the attempted action in the denial.
+fn find_owned_secret<'a>(member: Member<'a>, verb: &str, reference: &str) -> Result<&'a Secret, Stop> {
     let secret = member.state.find_secret(reference)?;
     member.check_secret(verb, &secret.name)?;
     Ok(secret)
 }
 
-fn service(member: Member<'_>, action: &str, reference: &str) -> Result<(), Stop> {
-    Ok(member.check(action, &member.state.find_service(reference)?.spec.name)?)
+/// Checks that the team owns the secret of a rotation. `reference` is the rotation's id, or refers to the secret.
+fn check_rotation(member: Member<'_>, reference: &str) -> Result<(), Stop> {
+    let secret_reference = match member.state.rotations().get(&RotationId::new(reference)) {
+        Some(rotation) => rotation.secret.as_str(),
+        None => reference,
+    };
+    find_owned_secret(member, "steer the rotation of", secret_reference)?;
+    Ok(())
 }
 
-fn new_network(member: Member<'_>, new: &v1::ClusterNetwork) -> Result<(), Denial> {
-    member.check("create network", &new.name)?;
-    let Some(network) = &new.network else { return Ok(()) };
-    if !network.subnets.is_empty() {
-        let reason = "it would become a route on the nodes; omit it, or ask an admin to create the network";
-        return Err(member.denial(format!("choose the subnet of network {}", new.name), reason));
+/// Checks that the team owns the secret of a file record, whose id is `node/task/secret/version/target`.
+fn check_erasure_confirmation(member: Member<'_>, file_record_id: &str) -> Result<(), Denial> {
+    let secret_id = file_record_id.split('/').nth(2).unwrap_or_default();
+    // The secret may have been removed, so its name is taken from one of its unconfirmed copies.
+    let secret_name = match member.state.unconfirmed_copies().find(|(key, _)| key.secret.as_str() == secret_id) {
+        Some((_, copy)) => &copy.secret_name,
+        None => secret_id,
+    };
+    member.check_secret("confirm the erasure of", secret_name)
+}
+
+/// Checks that the team owns the object, or that it is a config that one of the team's services was granted.
+fn check_config_read(member: Member<'_>, reference: &str) -> Result<(), Stop> {
+    let config = member.state.for_reading().secret(reference)?;
+    if config.name.starts_with(CONFIG) && member.can_read(config) {
+        return Ok(());
     }
-    member.check_stack(&new.name, &network.labels)
+    Ok(member.check_secret("read", &config.name)?)
 }
 
-fn new_service(member: Member<'_>, spec: &v1::ServiceSpec) -> Result<(), Denial> {
+/// Looks up a service, and checks that the team owns it.
+fn check_service(member: Member<'_>, action: &str, reference: &str) -> Result<(), Stop> {
+    let service = member.state.find_service(reference)?;
+    Ok(member.check(action, &service.spec.name)?)
+}
+
+/// Checks that the team owns the name and the stack of a new network, and that the member does not choose its subnets.
+fn check_new_network(member: Member<'_>, network: &v1::ClusterNetwork) -> Result<(), Denial> {
+    member.check("create network", &network.name)?;
+    let Some(settings) = &network.network else { return Ok(()) };
+    if !settings.subnets.is_empty() {
+        let reason = "it would become a route on the nodes; omit it, or ask an admin to create the network";
+        return Err(member.denial(format!("choose the subnet of network {}", network.name), reason));
+    }
+    member.check_stack(&network.name, &settings.labels)
+}
+
+/// Checks that the team owns the name of a new service. A one-off service gets a denial that suggests a runner instead.
+fn check_new_service(member: Member<'_>, spec: &v1::ServiceSpec) -> Result<(), Denial> {
     if spec.one_off && !member.owns(&spec.name) {
         return Err(member.denial("run programs on a manager", "use the token of a runner of the team"));
     }
     member.check("create service", &spec.name)
 }
 
-/// The reference names a service, or a task, which outlasts its service.
-fn output(member: Member<'_>, reference: &str) -> Result<(), Stop> {
-    let service = match member.state.for_reading().service(reference) {
+/// Checks that the team owns the service whose logs are requested. `reference` refers to a service or to a task. A task
+/// can outlive its service, so the service's name is taken from the task's name.
+fn check_logs(member: Member<'_>, reference: &str) -> Result<(), Stop> {
+    let service_name = match member.state.for_reading().service(reference) {
         Ok(service) => service.spec.name.as_str(),
-        Err(unknown) => service_of_task(&member.state.for_reading().task(reference).map_err(|_| unknown)?.name),
+        Err(no_such_service) => match member.state.for_reading().task(reference) {
+            Ok(task) => service_of_task(&task.name),
+            Err(_) => return Err(no_such_service.into()),
+        },
     };
-    Ok(member.check("read the output of service", service)?)
+    Ok(member.check("read the output of service", service_name)?)
 }
 
-/// A path that the secret follows already was an admin's choice, or the team's.
-fn paths<const N: usize>(member: Member<'_>, secret: Option<&Secret>, paths: [Option<&str>; N]) -> Result<(), Stop> {
-    let followed = match secret.and_then(|secret| secret.schedule.as_deref()) {
-        Some(Schedule::Follow { from, .. }) => Some(from.as_str()),
-        _ => None,
-    };
-    let mut new = paths.into_iter().flatten().filter(|path| Some(*path) != followed);
-    Ok(new.try_for_each(|path| member.check_path(path))?)
+/// Checks that the team owns the source path of a request, if it has one. The path that `secret` already follows is
+/// always allowed, because either an admin or the team has chosen it.
+fn check_source_path(member: Member<'_>, secret: Option<&Secret>, path: Option<&str>) -> Result<(), Denial> {
+    let Some(path) = path else { return Ok(()) };
+    if let Some(secret) = secret
+        && let Some(Schedule::Follow { from, .. }) = secret.schedule.as_deref()
+        && from == path
+    {
+        return Ok(());
+    }
+    member.check_path(path)
 }
 
+/// The source path from which the value is read, if it comes from a source.
 fn path_of_value(value: Option<&v1::Value>) -> Option<&str> {
     match value?.source.as_ref()? {
         v1::value::Source::From(from) => Some(from),
@@ -168,6 +222,7 @@ fn path_of_value(value: Option<&v1::Value>) -> Option<&str> {
     }
 }
 
+/// The source path that the schedule follows, if it follows one.
 fn path_of_schedule(schedule: Option<&v1::Schedule>) -> Option<&str> {
     match schedule?.source.as_ref()? {
         v1::schedule::Source::Follow(follow) => Some(&follow.from),

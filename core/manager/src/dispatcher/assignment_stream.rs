@@ -14,12 +14,14 @@ use wardroom_state::model::ids::NodeId;
 
 use crate::context::Context;
 use crate::context::wakeups::{self, ChangedTasks};
-use crate::dispatcher::assignments::{Sent, receipts_for_unsent_files};
+use crate::dispatcher::assignments::{AssignmentUpdate, SentAssignments, receipts_for_unsent_files};
 use crate::dispatcher::delivery;
-use crate::dispatcher::instructions::removed;
+use crate::dispatcher::instructions::node_removed_error;
+use crate::raft::ProposeError;
 use crate::wire::limits;
 
-/// How long a message is held back in slow motion. Heartbeats and reports are not, so no worker seems to have failed.
+/// How long each message is delayed in a demo's slow motion. Heartbeats and reports are not delayed, so that no worker
+/// appears to have failed.
 const SLOW_MOTION_PAUSE: Duration = Duration::from_secs(3);
 
 /// One worker's stream of assignments. No messages are queued: a slow worker's next message contains all changes since
@@ -27,114 +29,125 @@ const SLOW_MOTION_PAUSE: Duration = Duration::from_secs(3);
 pub(crate) struct AssignmentStream {
     context: Context,
     node: NodeId,
-    over: CancellationToken,
-    /// Whether the worker's inventory has been applied.
-    inventoried: watch::Receiver<bool>,
+    session_ended: CancellationToken,
+    /// Whether the worker's inventory of this session has been applied.
+    has_inventory: watch::Receiver<bool>,
     changes: broadcast::Receiver<ChangedTasks>,
-    /// Whether an erasure still has to be recorded with the next change.
-    is_unsettled: bool,
-    sent: Sent,
+    /// Whether recording an erasure has failed. The next change then examines all tasks, in order to try again.
+    must_retry_erasures: bool,
+    sent: SentAssignments,
     transit: TransitEncryptor,
-    /// This manager's public key for the first message. The worker needs it to decrypt the values.
-    transit_key: Vec<u8>,
+    /// This manager's public key, which the worker needs to decrypt the values. The first message takes it from here.
+    public_key: Vec<u8>,
 }
 
 impl AssignmentStream {
-    /// Streams the messages of one session. Only the holder of `transit_key` can decrypt the values.
+    /// Streams the messages of one session. Only the holder of the private key for `worker_key` can decrypt the values.
     pub(crate) fn open(
         context: Context,
         node: NodeId,
-        over: CancellationToken,
-        inventoried: watch::Receiver<bool>,
-        transit_key: &[u8],
+        session_ended: CancellationToken,
+        has_inventory: watch::Receiver<bool>,
+        worker_key: &[u8],
     ) -> Result<impl Stream<Item = Result<v1::AssignmentsMessage, Status>> + use<>, TransitError> {
         let offer = TransitOffer::new(&*context.random);
-        let offered = offer.public().to_vec();
+        let public_key = offer.public().to_vec();
         let changes = context.tables.wakeups.assignments.open(&node);
-        let feed = Self {
+        let stream = Self {
             context,
             node,
-            over,
-            inventoried,
+            session_ended,
+            has_inventory,
             changes,
-            is_unsettled: false,
-            sent: Sent::default(),
-            transit: offer.encryptor(transit_key)?,
-            transit_key: offered,
+            must_retry_erasures: false,
+            sent: SentAssignments::default(),
+            transit: offer.encryptor(worker_key)?,
+            public_key,
         };
-        Ok(stream::unfold(Some(feed), |feed| async {
-            let mut feed = feed?;
-            match feed.next().await? {
+
+        Ok(stream::unfold(Some(stream), |stream| async {
+            let mut stream = stream?;
+            match stream.next_message().await? {
                 Ok(message) => {
-                    let mut is_slowed = feed.context.consensus.timing.slow_motion();
-                    let _ = timeout(SLOW_MOTION_PAUSE, is_slowed.wait_for(|is_slowed| !is_slowed)).await;
-                    Some((Ok(message), Some(feed)))
+                    let mut slow_motion = stream.context.consensus.timing.slow_motion();
+                    let _ = timeout(SLOW_MOTION_PAUSE, slow_motion.wait_for(|is_on| !is_on)).await;
+                    Some((Ok(message), Some(stream)))
                 }
+                // An error is the last item of the stream.
                 Err(status) => Some((Err(status), None)),
             }
         }))
     }
 
-    /// The next message, or `None` when the session is over.
-    async fn next(&mut self) -> Option<Result<v1::AssignmentsMessage, Status>> {
+    /// Waits until the worker's assignments change, and returns the message for that change. Returns an error if the
+    /// node was removed, and `None` when the session has ended for another reason.
+    async fn next_message(&mut self) -> Option<Result<v1::AssignmentsMessage, Status>> {
         loop {
             let changed = tokio::select! {
                 biased;
-                () = self.over.cancelled() => None,
+                () = self.session_ended.cancelled() => return self.removal_error().map(Err),
                 () = self.context.stop.cancelled() => return None,
-                Ok(()) = self.inventoried.changed() => Some(ChangedTasks::All),
-                changed = wakeups::next(&mut self.changes) => Some(changed),
+                Ok(()) = self.has_inventory.changed() => ChangedTasks::All,
+                changed = wakeups::next(&mut self.changes) => changed,
             };
-            let changed = changed.map(|changed| if self.is_unsettled { ChangedTasks::All } else { changed });
-            let node = &self.node;
-            let sent = &mut self.sent;
-            let compared = self.context.replica.read(|state| {
+            let changed = if self.must_retry_erasures { ChangedTasks::All } else { changed };
+
+            let (node, sent) = (&self.node, &mut self.sent);
+            let difference = self.context.replica.read(|state| {
                 if !state.nodes().contains_key(node) {
-                    return Err(removed(node));
+                    return None;
                 }
-                Ok(changed.map(|changed| {
-                    let tasks = sent.changed(state, node, changed);
-                    (sent.step(state, node, &tasks), receipts_for_unsent_files(state, &tasks, sent))
-                }))
+                let tasks = sent.changed_task_ids(state, node, changed);
+                let update = sent.next_update(state, node, &tasks);
+                Some((update, receipts_for_unsent_files(state, &tasks, sent)))
             });
-            let (step, unseen) = match compared {
-                Ok(compared) => compared?,
-                Err(removed) => return Some(Err(removed)),
+            let Some((update, receipts)) = difference else {
+                return Some(Err(node_removed_error(&self.node)));
             };
-            self.is_unsettled = !self.settle(unseen).await;
-            let Some(step) = step else { continue };
-            let root = self.context.keyring.master_key();
-            let message = delivery::message(&root, &self.context.config.cluster_id, step, &mut self.transit);
-            return Some(match message {
-                Ok(message) => {
-                    Ok(v1::AssignmentsMessage { transit_key: std::mem::take(&mut self.transit_key), ..message })
-                }
-                Err(error) => {
-                    tracing::error!(node = %self.node, %error, "cannot decrypt a secret value");
-                    Err(Status::internal("this manager cannot decrypt a secret value; see its log"))
-                }
-            });
+
+            self.must_retry_erasures = self.record_erasures(receipts).await.is_err();
+            if let Some(update) = update {
+                return Some(self.encrypt_update(update));
+            }
         }
     }
 
-    /// Confirms the erasure of files that this worker never learned of, because it cannot send receipts for them.
-    /// Returns whether that was recorded, or has to wait for the worker's inventory.
-    async fn settle(&self, receipts: Vec<Receipt>) -> bool {
-        if !*self.inventoried.borrow() {
-            return true;
+    /// The error for the worker, if its node has been removed from the cluster.
+    fn removal_error(&self) -> Option<Status> {
+        let exists = self.context.replica.read(|state| state.nodes().contains_key(&self.node));
+        if exists { None } else { Some(node_removed_error(&self.node)) }
+    }
+
+    /// Builds the message for an update, with its values encrypted for this worker.
+    fn encrypt_update(&mut self, update: AssignmentUpdate) -> Result<v1::AssignmentsMessage, Status> {
+        let master_key = self.context.keyring.master_key();
+        match delivery::build_message(&master_key, &self.context.config.cluster_id, update, &mut self.transit) {
+            Ok(message) => Ok(v1::AssignmentsMessage { transit_key: std::mem::take(&mut self.public_key), ..message }),
+            Err(error) => {
+                tracing::error!(node = %self.node, %error, "cannot decrypt a secret value");
+                Err(Status::internal("this manager cannot decrypt a secret value; see its log"))
+            }
         }
-        for receipts in receipts.chunks(limits::REPORTED) {
+    }
+
+    /// Proposes the receipts for files that this worker never learned of. Does nothing until the worker's inventory has
+    /// been applied; the stream examines all tasks again at that point.
+    async fn record_erasures(&self, receipts: Vec<Receipt>) -> Result<(), ProposeError> {
+        if !*self.has_inventory.borrow() {
+            return Ok(());
+        }
+        for batch in receipts.chunks(limits::REPORTED) {
             let command = Command::Report {
                 node: self.node.clone(),
                 tasks: Vec::new(),
-                receipts: receipts.to_vec(),
+                receipts: batch.to_vec(),
                 inventory: false,
             };
             if let Err(error) = self.context.proposer.propose_as_system(command).await {
                 tracing::debug!(node = %self.node, %error, "could not record an erasure that needs no receipt");
-                return false;
+                return Err(error);
             }
         }
-        true
+        Ok(())
     }
 }

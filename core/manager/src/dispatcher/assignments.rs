@@ -15,34 +15,48 @@ use crate::runner;
 use crate::stale_values::may_use_old_value;
 use crate::wire::{self, SameNames};
 
-/// A version for a worker without its value, and the value as stored in the state.
+/// A version that has to be sent to a worker: its message, which has no value yet, and its value as the state has it.
 pub(crate) type UnsentVersion = (v1::SecretAssignment, EncryptedValue);
 
-/// What this session's worker has been sent so far.
+/// What has been sent to the worker in this session.
 #[derive(Debug, Default)]
-pub(crate) struct Sent {
-    /// Every task of the worker that the state lists, including ended ones. The worker may have output of each.
+pub(crate) struct SentAssignments {
+    /// Every task of the worker that the state lists. This includes ended tasks, because the worker keeps their logs.
     tasks: BTreeMap<TaskId, SentTask>,
     /// The versions that the worker has.
     versions: BTreeMap<VersionId, SentVersion>,
-    /// `results_in` of the last message. 0 before the first message, which is complete.
+    /// The number of messages that have been sent, which is the `results_in` of the last one.
     sequence: u64,
 }
 
 #[derive(Debug, Default)]
 struct SentVersion {
-    /// How many files of the worker's tasks need it.
-    files: usize,
-    /// The lease that it was last sent with. `None` until it is sent.
+    /// How many files of the worker's tasks need this version.
+    file_count: usize,
+    /// The lease that the version was last sent with, or `None` until it is sent.
     lease_ms: Option<u64>,
 }
 
 #[derive(Debug, Default)]
 struct SentTask {
-    /// `None` if the worker does not need the task any more.
+    /// The assignment that was last sent, or `None` if the worker no longer needs the task.
     assignment: Option<v1::TaskAssignment>,
-    /// The files that were sent with it, as long as they may exist.
+    /// The files that were sent with any assignment of the task, for as long as they may exist.
     files: BTreeSet<SentFile>,
+}
+
+impl SentTask {
+    /// Adds the task's current files, and forgets earlier files that no longer exist.
+    fn update_files(&mut self, state: &State, task: &Task) {
+        let live_records = state.file_records_of_task(&task.id).filter(|(_, record)| record.is_live());
+        let live_files: BTreeSet<SentFile> = live_records.map(|(key, _)| SentFile::from_key(key)).collect();
+        self.files.retain(|file| live_files.contains(file));
+        self.files.extend(task.files.iter().map(|file| SentFile {
+            secret: file.secret.clone(),
+            version: file.version,
+            target: file.target.clone(),
+        }));
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,32 +67,48 @@ struct SentFile {
 }
 
 impl SentFile {
-    fn of(key: &FileRecordKey) -> Self {
+    fn from_key(key: &FileRecordKey) -> Self {
         Self { secret: key.secret.clone(), version: key.version, target: key.target.clone() }
     }
 }
 
-/// One message to send.
+/// The content of one message to a worker, before its values are encrypted for that worker.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct AssignmentUpdate {
+    /// Whether the message lists all of the worker's assignments, and not only the changes.
     pub(crate) complete: bool,
+    /// The sequence number of the previous message, so that the worker can detect a gap.
     pub(crate) applies_to: u64,
+    /// The sequence number of this message.
     pub(crate) results_in: u64,
     pub(crate) versions: Vec<UnsentVersion>,
     pub(crate) tasks: Vec<v1::TaskAssignment>,
+    /// The tasks that are no longer assigned to the worker.
     pub(crate) tasks_removed: Vec<TaskId>,
     pub(crate) versions_removed: Vec<VersionId>,
+    /// The tasks that the state no longer lists, so that the worker can delete their logs.
     pub(crate) tasks_forgotten: Vec<TaskId>,
-    /// In the complete message only: tasks that the worker has reported as started.
+    /// The tasks that the worker has reported as started. Only a complete message has them.
     pub(crate) started: BTreeSet<TaskId>,
 }
 
-/// Whether the worker still needs the task. An ended task stays assigned until its last file is erased.
-fn concerns_the_worker(state: &State, task: &Task) -> bool {
-    !task.status.state.is_final() || state.file_records_of_task(&task.id).any(|(_, file_record)| file_record.is_live())
+impl AssignmentUpdate {
+    fn has_changes(&self) -> bool {
+        !self.versions.is_empty()
+            || !self.tasks.is_empty()
+            || !self.tasks_removed.is_empty()
+            || !self.versions_removed.is_empty()
+            || !self.tasks_forgotten.is_empty()
+    }
 }
 
-fn assignment(state: &State, task: &Task) -> v1::TaskAssignment {
+/// Whether the worker still needs the task. An ended task stays assigned until its last file is erased.
+fn is_still_assigned(state: &State, task: &Task) -> bool {
+    !task.status.state.is_final() || state.file_records_of_task(&task.id).any(|(_, record)| record.is_live())
+}
+
+/// Describes the task for its worker. The description contains no secret values.
+fn task_assignment(state: &State, task: &Task) -> v1::TaskAssignment {
     let service = state.services().get(&task.service);
     let spec = service.map(|service| &service.spec);
     // An ended task is never started again under the same id, whatever its last desired state was.
@@ -94,7 +124,7 @@ fn assignment(state: &State, task: &Task) -> v1::TaskAssignment {
         service_name: spec.map(|spec| spec.name.clone()).unwrap_or_default(),
         service_labels: spec.map(|spec| spec.labels.clone()).unwrap_or_default(),
         slot: task.slot,
-        withdrawn: withdrawn(state, task),
+        withdrawn: withdrawn_files(state, task),
         swarm_values: match spec {
             Some(spec) if state.syncs_swarm(task) => wire::assigned_swarm_values(state, &spec.name),
             _ => Vec::new(),
@@ -102,39 +132,45 @@ fn assignment(state: &State, task: &Task) -> v1::TaskAssignment {
     }
 }
 
-/// Replaced files of the task that the worker erases even if a program has them open.
-fn withdrawn(state: &State, task: &Task) -> Vec<v1::ReplacedFile> {
-    let erasure_pending = state.file_records_of_task(&task.id).filter(|(_, file_record)| file_record.erasure_pending);
-    let withdrawn = erasure_pending.filter(|(key, _)| {
-        let mut files = task.files.iter();
-        files.find(|file| file.target == key.target).is_some_and(|file| !may_stay_open(state, task, file, key))
-    });
+/// Lists the task's replaced files that the worker must erase even if a program has them open.
+fn withdrawn_files(state: &State, task: &Task) -> Vec<v1::ReplacedFile> {
+    let mut withdrawn = Vec::new();
+    for (key, _) in state.file_records_of_task(&task.id).filter(|(_, record)| record.erasure_pending) {
+        let Some(replacement) = task.files.iter().find(|file| file.target == key.target) else { continue };
+        if !may_stay_open(state, task, replacement, key) {
+            withdrawn.push(v1::ReplacedFile {
+                secret_id: key.secret.to_string(),
+                version: key.version,
+                target: key.target.clone(),
+            });
+        }
+    }
     withdrawn
-        .map(|(key, _)| v1::ReplacedFile {
-            secret_id: key.secret.to_string(),
-            version: key.version,
-            target: key.target.clone(),
-        })
-        .collect()
 }
 
-/// Whether the task's program may keep the file that `file` has replaced open. It may until its rotation has ended, or
-/// until the task itself is replaced, but not if the value was revoked or destroyed.
-fn may_stay_open(state: &State, task: &Task, file: &SecretFile, replaced: &FileRecordKey) -> bool {
-    let version = state.version_with_value(&replaced.secret, replaced.version);
-    let rotation = state.running_rotation(&replaced.secret);
-    // A rotation that is rolled back ends once no worker has the failed version.
-    let is_rotated = rotation.is_some_and(|rotation| rotation.to != replaced.version);
-    let service = state.services().get(&task.service);
-    let is_replaced_soon = || service.is_some_and(|service| may_use_old_value(state, service, task, file));
-    version.is_some() && (is_rotated || is_replaced_soon())
+/// Whether the task's program may keep a `replaced` file open. It may do so until the rotation has ended, or until the
+/// task itself is replaced, but never after the value was revoked or destroyed.
+fn may_stay_open(state: &State, task: &Task, replacement: &SecretFile, replaced: &FileRecordKey) -> bool {
+    if state.version_with_value(&replaced.secret, replaced.version).is_none() {
+        return false;
+    }
+    // The rotation's own version is excluded, because a rollback ends only after the failed version is erased.
+    if state.running_rotation(&replaced.secret).is_some_and(|rotation| rotation.to != replaced.version) {
+        return true;
+    }
+    state.services().get(&task.service).is_some_and(|service| may_use_old_value(state, service, task, replacement))
 }
 
+/// How long the node may keep the secret's values without contact with a leader. 0 means that there is no limit.
 fn lease_ms(state: &State, node: &NodeId, secret: &SecretId) -> u64 {
-    runner::lease_ms(state, node, state.secrets().get(secret).map_or(0, |secret| secret.lease_ms))
+    let secret_lease_ms = match state.secrets().get(secret) {
+        Some(secret) => secret.lease_ms,
+        None => 0,
+    };
+    runner::lease_ms(state, node, secret_lease_ms)
 }
 
-/// The version of a file without its value, and the value. Every file of a live task has one.
+/// Prepares the file's version for sending. Returns `None` if it has no value, which cannot happen for a live task.
 fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<UnsentVersion> {
     let secret = state.secrets().get(&file.secret)?;
     let encrypted = state.version_with_value(&file.secret, file.version)?.encrypted.clone()?;
@@ -149,113 +185,139 @@ fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<Uns
     Some((assignment, encrypted))
 }
 
-/// Erasures that only the leader can confirm: files that were assigned and withdrawn before the worker learned of them,
-/// so the worker will never send a receipt. Only valid after the worker's inventory of this session.
-pub(crate) fn receipts_for_unsent_files(state: &State, tasks: &BTreeSet<TaskId>, sent: &Sent) -> Vec<Receipt> {
-    let file_records = tasks.iter().flat_map(|task| state.file_records_of_task(task));
-    let unseen = file_records.filter(|(key, file_record)| {
-        file_record.erasure_pending && file_record.state == FileRecordState::Pending && !sent.has_sent(key)
-    });
-    unseen
-        .map(|(key, _)| Receipt {
-            task: key.task.clone(),
-            secret: key.secret.clone(),
-            version: key.version,
-            target: key.target.clone(),
-            state: FileRecordState::Erased,
-            digest: None,
-            message: String::new(),
-        })
-        .collect()
+/// Creates erasure receipts for files that were assigned and withdrawn before they were sent to the worker. The worker
+/// never learns of these files, so only the leader can confirm that they do not exist.
+///
+/// The receipts are valid only after this session's inventory, because an earlier session may have sent the files.
+pub(crate) fn receipts_for_unsent_files(
+    state: &State,
+    tasks: &BTreeSet<TaskId>,
+    sent: &SentAssignments,
+) -> Vec<Receipt> {
+    let mut receipts = Vec::new();
+    for (key, record) in tasks.iter().flat_map(|task| state.file_records_of_task(task)) {
+        if record.erasure_pending && record.state == FileRecordState::Pending && !sent.has_sent_file(key) {
+            receipts.push(Receipt {
+                task: key.task.clone(),
+                secret: key.secret.clone(),
+                version: key.version,
+                target: key.target.clone(),
+                state: FileRecordState::Erased,
+                digest: None,
+                message: String::new(),
+            });
+        }
+    }
+    receipts
 }
 
-impl Sent {
-    /// The ids of the changed tasks of that node.
-    pub(crate) fn changed(&self, state: &State, node: &NodeId, changed: ChangedTasks) -> BTreeSet<TaskId> {
+impl SentAssignments {
+    /// Lists the ids of the changed tasks. [`ChangedTasks::All`] includes tasks that were sent and no longer exist.
+    pub(crate) fn changed_task_ids(&self, state: &State, node: &NodeId, changed: ChangedTasks) -> BTreeSet<TaskId> {
         match changed {
             ChangedTasks::These(tasks) => tasks,
             ChangedTasks::All => {
-                let listed = state.tasks_on(node).map(|task| &task.id);
-                listed.chain(self.tasks.keys()).cloned().collect()
+                let tasks_in_state = state.tasks_on(node).map(|task| &task.id);
+                tasks_in_state.chain(self.tasks.keys()).cloned().collect()
             }
         }
     }
 
-    /// The next message, or `None` if nothing has changed. Only these tasks can have changed. The first message is
-    /// complete, even if it is empty.
-    pub(crate) fn step(&mut self, state: &State, node: &NodeId, tasks: &BTreeSet<TaskId>) -> Option<AssignmentUpdate> {
+    /// Compares `changed_tasks` with what the worker was sent, and returns the difference, which then counts as sent.
+    /// Returns `None` if there is no difference, except that the first message is sent even if it is empty.
+    pub(crate) fn next_update(
+        &mut self,
+        state: &State,
+        node: &NodeId,
+        changed_tasks: &BTreeSet<TaskId>,
+    ) -> Option<AssignmentUpdate> {
         let mut update = AssignmentUpdate {
             complete: self.sequence == 0,
             applies_to: self.sequence,
             results_in: self.sequence + 1,
             ..AssignmentUpdate::default()
         };
-        let before = tasks.iter().filter_map(|id| self.tasks.get(id)?.assignment.as_ref());
-        let before: Vec<VersionId> = before.flat_map(versions).collect();
-        for version in &before {
-            self.versions.entry(version.clone()).and_modify(|sent| sent.files -= 1);
-        }
-        for id in tasks {
-            if let Some(task) = state.tasks().get(id).filter(|task| task.node.as_ref() == Some(node)) {
-                self.compare(state, node, task, &mut update);
-            } else if let Some(before) = self.tasks.remove(id) {
-                update.tasks_removed.extend(before.assignment.map(|_| id.clone()));
-                update.tasks_forgotten.push(id.clone());
+
+        // Release the versions of the changed tasks. `update_task` counts those again that are still needed.
+        let released_versions = self.release_versions(changed_tasks);
+        for id in changed_tasks {
+            match state.tasks().get(id) {
+                Some(task) if task.node.as_ref() == Some(node) => self.update_task(state, node, task, &mut update),
+                _ => self.forget_task(id, &mut update),
             }
         }
-        for version in before {
-            if self.versions.get(&version).is_some_and(|sent| sent.files == 0) {
+        for version in released_versions {
+            if self.versions.get(&version).is_some_and(|sent| sent.file_count == 0) {
                 self.versions.remove(&version);
                 update.versions_removed.push(version);
             }
         }
-        let AssignmentUpdate { versions, tasks, tasks_removed, versions_removed, tasks_forgotten, .. } = &update;
-        let removes = !tasks_removed.is_empty() || !versions_removed.is_empty() || !tasks_forgotten.is_empty();
-        if !update.complete && versions.is_empty() && tasks.is_empty() && !removes {
+
+        if !update.complete && !update.has_changes() {
             return None;
         }
         self.sequence += 1;
         Some(update)
     }
 
-    /// Adds to the message how a task that the state lists differs from what the worker was sent.
-    fn compare(&mut self, state: &State, node: &NodeId, task: &Task, update: &mut AssignmentUpdate) {
-        let sent = self.tasks.entry(task.id.clone()).or_default();
-        if !concerns_the_worker(state, task) {
-            let before = std::mem::take(sent);
-            update.tasks_removed.extend(before.assignment.map(|_| task.id.clone()));
-            return;
-        }
-        let assignment = assignment(state, task);
-        for (version, file) in versions(&assignment).zip(&task.files) {
-            let sent = self.versions.entry(version).or_default();
-            sent.files += 1;
-            // The lease travels with the value, so the value is sent again when its lease changes.
-            let lease_ms = lease_ms(state, node, &file.secret);
-            if sent.lease_ms.replace(lease_ms) != Some(lease_ms) {
-                update.versions.extend(unsent_version(state, node, file));
+    /// Subtracts the files that were sent for these tasks from the file counts of their versions. Returns the versions.
+    fn release_versions(&mut self, tasks: &BTreeSet<TaskId>) -> Vec<VersionId> {
+        let assignments = tasks.iter().filter_map(|id| self.tasks.get(id)?.assignment.as_ref());
+        let versions: Vec<VersionId> = assignments.flat_map(needed_versions).collect();
+        for version in &versions {
+            if let Some(sent) = self.versions.get_mut(version) {
+                sent.file_count -= 1;
             }
         }
+        versions
+    }
+
+    /// Adds to `update` that a task no longer exists, if the worker knows of that task.
+    fn forget_task(&mut self, id: &TaskId, update: &mut AssignmentUpdate) {
+        let Some(sent_task) = self.tasks.remove(id) else { return };
+        if sent_task.assignment.is_some() {
+            update.tasks_removed.push(id.clone());
+        }
+        update.tasks_forgotten.push(id.clone());
+    }
+
+    /// Adds to `update` how the task and its versions differ from what the worker was sent.
+    fn update_task(&mut self, state: &State, node: &NodeId, task: &Task, update: &mut AssignmentUpdate) {
+        let sent_task = self.tasks.entry(task.id.clone()).or_default();
+        if !is_still_assigned(state, task) {
+            if sent_task.assignment.is_some() {
+                update.tasks_removed.push(task.id.clone());
+            }
+            *sent_task = SentTask::default();
+            return;
+        }
+
+        let assignment = task_assignment(state, task);
+        for (version, file) in needed_versions(&assignment).zip(&task.files) {
+            let sent_version = self.versions.entry(version).or_default();
+            sent_version.file_count += 1;
+            // The lease is part of the value's message, so the value is sent again when its lease changes.
+            let lease_ms = lease_ms(state, node, &file.secret);
+            if sent_version.lease_ms != Some(lease_ms) {
+                sent_version.lease_ms = Some(lease_ms);
+                if let Some(version) = unsent_version(state, node, file) {
+                    update.versions.push(version);
+                }
+            }
+        }
+
         if update.complete && task.is_live() && task.status.state >= TaskState::Starting {
             update.started.insert(task.id.clone());
         }
-        if sent.assignment.as_ref() != Some(&assignment) {
-            let live = state.file_records_of_task(&task.id).filter(|(_, file_record)| file_record.is_live());
-            let live: BTreeSet<SentFile> = live.map(|(key, _)| SentFile::of(key)).collect();
-            sent.files.retain(|file| live.contains(file));
-            let files = task.files.iter();
-            sent.files.extend(files.map(|file| SentFile {
-                secret: file.secret.clone(),
-                version: file.version,
-                target: file.target.clone(),
-            }));
-            sent.assignment = Some(assignment.clone());
+        if sent_task.assignment.as_ref() != Some(&assignment) {
+            sent_task.update_files(state, task);
+            sent_task.assignment = Some(assignment.clone());
             update.tasks.push(assignment);
         }
     }
 
-    fn has_sent(&self, key: &FileRecordKey) -> bool {
-        self.tasks.get(&key.task).is_some_and(|task| task.files.contains(&SentFile::of(key)))
+    fn has_sent_file(&self, key: &FileRecordKey) -> bool {
+        self.tasks.get(&key.task).is_some_and(|task| task.files.contains(&SentFile::from_key(key)))
     }
 
     #[cfg(test)]
@@ -264,8 +326,8 @@ impl Sent {
     }
 }
 
-/// The versions that a task needs, for each of its files. A task that is being stopped needs none.
-fn versions(task: &v1::TaskAssignment) -> impl Iterator<Item = VersionId> {
-    let runs = task.desired() <= v1::TaskState::Running;
-    task.files.iter().filter(move |_| runs).map(|file| VersionId::new(file.version_id.as_str()))
+/// The version of each of the task's files. A task that is being stopped needs no versions.
+fn needed_versions(task: &v1::TaskAssignment) -> impl Iterator<Item = VersionId> {
+    let files = if task.desired() <= v1::TaskState::Running { task.files.as_slice() } else { &[] };
+    files.iter().map(|file| VersionId::new(file.version_id.as_str()))
 }

@@ -11,44 +11,49 @@ use wardroom_state::model::rotation::RotationPhase;
 use wardroom_state::model::service::{Mode, OnChange};
 use wardroom_state::model::task::TaskState;
 
-use super::assignments::{AssignmentUpdate, Sent, receipts_for_unsent_files};
-use super::wakeups::KnownNodes;
+use super::assignments::{AssignmentUpdate, SentAssignments, receipts_for_unsent_files};
+use super::wakeups::NodeTracker;
 use crate::context::wakeups::ChangedTasks;
 use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 
 /// One worker's session in a test cluster.
 struct Session {
     node: NodeId,
-    sent: Sent,
-    known: KnownNodes,
-    /// The changes of the cluster that this session has followed.
+    sent: SentAssignments,
+    tracker: NodeTracker,
+    /// How many changes of the cluster this session has processed.
     followed: usize,
 }
 
 impl Session {
     fn open(cluster: &TestCluster, node: &str) -> Self {
-        Self { node: node_id(node), sent: Sent::default(), known: KnownNodes::of(&cluster.state), followed: 0 }
+        Self {
+            node: node_id(node),
+            sent: SentAssignments::default(),
+            tracker: NodeTracker::new(&cluster.state),
+            followed: 0,
+        }
     }
 
-    /// The next message. It must be the same as if the session looked at all tasks.
+    /// Returns the next message, and checks that examining all tasks would have found no further change.
     fn step(&mut self, cluster: &TestCluster) -> Option<AssignmentUpdate> {
         let is_new = self.followed == 0;
         let changes = cluster.changes_after(&mut self.followed);
-        let concerned = self.known.concerned(&cluster.state, &changes).assignments.remove(&self.node);
-        let tasks = if is_new { ChangedTasks::All } else { ChangedTasks::These(concerned.unwrap_or_default()) };
+        let affected = self.tracker.affected_nodes(&cluster.state, &changes).assignments.remove(&self.node);
+        let tasks = if is_new { ChangedTasks::All } else { ChangedTasks::These(affected.unwrap_or_default()) };
         let step = self.compare(cluster, tasks);
         assert_eq!(self.compare(cluster, ChangedTasks::All), None, "not all changes concern this worker");
         step
     }
 
     fn compare(&mut self, cluster: &TestCluster, changed: ChangedTasks) -> Option<AssignmentUpdate> {
-        let tasks = self.sent.changed(&cluster.state, &self.node, changed);
-        self.sent.step(&cluster.state, &self.node, &tasks)
+        let tasks = self.sent.changed_task_ids(&cluster.state, &self.node, changed);
+        self.sent.next_update(&cluster.state, &self.node, &tasks)
     }
 
     /// Files of its tasks whose erasure only the leader can confirm.
     fn unsent(&self, cluster: &TestCluster) -> Vec<Receipt> {
-        let tasks = self.sent.changed(&cluster.state, &self.node, ChangedTasks::All);
+        let tasks = self.sent.changed_task_ids(&cluster.state, &self.node, ChangedTasks::All);
         receipts_for_unsent_files(&cluster.state, &tasks, &self.sent)
     }
 }

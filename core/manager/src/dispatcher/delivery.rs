@@ -1,7 +1,7 @@
 //! Decrypts values for a worker, and encrypts them again for that worker's stream only.
 //!
-//! Only this file decrypts values for delivery. They are encrypted again at once, so that no plain value stays in the
-//! buffers of this manager's connections.
+//! Only this file decrypts values for delivery. They are encrypted again immediately, so that no plaintext remains in
+//! the buffers of this manager's connections.
 
 use wardroom_api::v1;
 use wardroom_api::v1::assignment_change::Change;
@@ -9,43 +9,50 @@ use wardroom_keys::{DecryptError, MasterKey, Opened, SecretBytes, TransitEncrypt
 
 use crate::dispatcher::assignments::AssignmentUpdate;
 
-/// Builds a message: secrets before the tasks that use them, removals last. The message must then be sent or the stream
-/// ended, because `transit` counts it.
-pub(crate) fn message(
-    root: &MasterKey,
+/// Builds the message for an update, with its values encrypted for the worker. The message lists secrets before the
+/// tasks that use them, and removals last.
+///
+/// The caller must either send the message or end the stream, because `transit` counts the values that it encrypts.
+pub(crate) fn build_message(
+    master_key: &MasterKey,
     cluster: &str,
-    step: AssignmentUpdate,
+    update: AssignmentUpdate,
     transit: &mut TransitEncryptor,
 ) -> Result<v1::AssignmentsMessage, DecryptError> {
-    let mut changes = Vec::with_capacity(step.versions.len() + step.tasks.len());
-    for (mut secret, stored) in step.versions {
+    let mut changes = Vec::with_capacity(update.versions.len() + update.tasks.len());
+    for (mut secret, stored) in update.versions {
         let context = ValueContext { cluster, secret: &secret.secret_id, version: &secret.version_id };
-        let opened = root.open(&context, stored.wrapped_key(), stored.ciphertext())?;
-        secret.encrypted = transit.encrypt(&secret.version_id, &opened);
+        let decrypted = master_key.open(&context, stored.wrapped_key(), stored.ciphertext())?;
+        secret.encrypted = transit.encrypt(&secret.version_id, &decrypted);
         changes.push(Change::Secret(secret));
     }
-    for mut task in step.tasks {
-        let options = task.run.as_mut().and_then(|run| run.options.as_mut());
-        if let Some(options) = options.filter(|options| !options.credentials.is_empty()) {
-            let opened = Opened {
-                value: root.decrypt_forwarded(cluster, &std::mem::take(&mut options.credentials))?,
-                // A placeholder, because workers send no digest of a registry login.
+
+    for mut task in update.tasks {
+        if let Some(run) = &mut task.run
+            && let Some(options) = &mut run.options
+            && !options.credentials.is_empty()
+        {
+            let stored_credentials = std::mem::take(&mut options.credentials);
+            let decrypted = Opened {
+                value: master_key.decrypt_forwarded(cluster, &stored_credentials)?,
+                // This key is a placeholder, because workers send no digest of registry credentials.
                 digest_key: SecretBytes::new(vec![0; 32]),
             };
-            task.registry_credentials = transit.encrypt(&task.id, &opened);
+            task.registry_credentials = transit.encrypt(&task.id, &decrypted);
         }
         changes.push(Change::Task(task));
     }
-    changes.extend(step.tasks_removed.into_iter().map(|id| Change::TaskRemoved(id.to_string())));
-    changes.extend(step.versions_removed.into_iter().map(|id| Change::SecretRemoved(id.to_string())));
-    changes.extend(step.tasks_forgotten.into_iter().map(|id| Change::TaskForgotten(id.to_string())));
+
+    changes.extend(update.tasks_removed.into_iter().map(|id| Change::TaskRemoved(id.to_string())));
+    changes.extend(update.versions_removed.into_iter().map(|id| Change::SecretRemoved(id.to_string())));
+    changes.extend(update.tasks_forgotten.into_iter().map(|id| Change::TaskForgotten(id.to_string())));
     Ok(v1::AssignmentsMessage {
-        complete: step.complete,
-        applies_to: step.applies_to,
-        results_in: step.results_in,
+        complete: update.complete,
+        applies_to: update.applies_to,
+        results_in: update.results_in,
         changes: changes.into_iter().map(|change| v1::AssignmentChange { change: Some(change) }).collect(),
         transit_key: Vec::new(),
-        started: step.started.iter().map(ToString::to_string).collect(),
+        started: update.started.iter().map(ToString::to_string).collect(),
     })
 }
 
@@ -59,9 +66,9 @@ mod tests {
 
     use super::*;
 
-    fn step(root: &MasterKey, cluster: &str) -> AssignmentUpdate {
+    fn step(master_key: &MasterKey, cluster: &str) -> AssignmentUpdate {
         let context = ValueContext { cluster, secret: "s1", version: "v1" };
-        let encrypted = root.encrypt(&SeededRandom::new(2), &context, &SecretBytes::new(b"hunter2".to_vec()));
+        let encrypted = master_key.encrypt(&SeededRandom::new(2), &context, &SecretBytes::new(b"hunter2".to_vec()));
         AssignmentUpdate {
             complete: false,
             applies_to: 1,
@@ -87,9 +94,9 @@ mod tests {
 
     #[test]
     fn secrets_come_before_tasks_and_removals_last() {
-        let root = MasterKey::generate(&SeededRandom::new(1));
+        let master_key = MasterKey::generate(&SeededRandom::new(1));
         let (mut to, mut from) = transit();
-        let message = message(&root, "c1", step(&root, "c1"), &mut to).unwrap();
+        let message = build_message(&master_key, "c1", step(&master_key, "c1"), &mut to).unwrap();
         let kinds: Vec<_> = message
             .changes
             .iter()
@@ -110,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_value_can_be_decrypted_in_its_own_cluster_only() {
-        let root = MasterKey::generate(&SeededRandom::new(1));
-        assert!(message(&root, "c2", step(&root, "c1"), &mut transit().0).is_err());
+        let master_key = MasterKey::generate(&SeededRandom::new(1));
+        assert!(build_message(&master_key, "c2", step(&master_key, "c1"), &mut transit().0).is_err());
     }
 }

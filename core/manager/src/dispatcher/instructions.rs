@@ -1,6 +1,6 @@
 //! Tells a node its role, the trusted roots and the managers' addresses, or that it was removed.
 //!
-//! The first message opens the node's session. Another follows whenever one of these facts changes.
+//! The first message opens the node's session. Another message follows whenever any of this information changes.
 
 use futures_util::Stream;
 use futures_util::stream;
@@ -10,7 +10,7 @@ use tonic::Status;
 use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::model::ids::NodeId;
-use wardroom_state::model::node::{Node, Role};
+use wardroom_state::model::node::Role;
 
 use crate::context::Context;
 use crate::context::sessions::heartbeat_ms;
@@ -22,8 +22,8 @@ pub(crate) struct InstructionStream {
     context: Context,
     node: NodeId,
     session_id: String,
-    over: CancellationToken,
-    /// The changes that a message may contain.
+    session_ended: CancellationToken,
+    /// Wakes the stream when a change may affect the node's instructions.
     changes: broadcast::Receiver<ChangedTasks>,
     last_sent: Option<v1::SessionMessage>,
     /// The state's format when the session began.
@@ -36,36 +36,41 @@ impl InstructionStream {
         context: Context,
         node: NodeId,
         session_id: String,
-        over: CancellationToken,
+        session_ended: CancellationToken,
     ) -> impl Stream<Item = Result<v1::SessionMessage, Status>> {
         let changes = context.tables.wakeups.instructions.open(&node);
         let format = context.replica.read(State::format);
-        let stream = Self { context, node, session_id, over, changes, last_sent: None, format };
+        let stream = Self { context, node, session_id, session_ended, changes, last_sent: None, format };
         stream::unfold(Some(stream), |stream| async {
             let mut stream = stream?;
-            match stream.next().await? {
+            match stream.next_message().await? {
                 Ok(message) => Some((Ok(message), Some(stream))),
+                // An error is the last item of the stream.
                 Err(status) => Some((Err(status), None)),
             }
         })
     }
 
-    async fn next(&mut self) -> Option<Result<v1::SessionMessage, Status>> {
+    /// Waits until the node's instructions change, and returns them. Returns an error if the node was removed, and
+    /// `None` when the session has ended for another reason.
+    async fn next_message(&mut self) -> Option<Result<v1::SessionMessage, Status>> {
         loop {
-            if !self.woken().await {
+            if !self.wait_for_change().await {
                 return None;
             }
-            // The node has sent data that the old format could not store. End the session, so that the node sends it
-            // again.
+            // The node may have reported data that the old format could not store. Ending the session makes it report
+            // that data again.
             if self.context.replica.read(State::format) > self.format {
                 self.context.tables.sessions.drop_node(&self.node);
                 return None;
             }
-            let own = &self.context.config.advertise;
-            let message = self.context.replica.read(|state| message(state, &self.node, &self.session_id, own));
+
+            let own_address = &self.context.config.advertise;
+            let message =
+                self.context.replica.read(|state| build_message(state, &self.node, &self.session_id, own_address));
             let Some(message) = message else {
                 self.context.tables.sessions.drop_node(&self.node);
-                return Some(Err(removed(&self.node)));
+                return Some(Err(node_removed_error(&self.node)));
             };
             if self.last_sent.as_ref() != Some(&message) {
                 self.last_sent = Some(message.clone());
@@ -74,50 +79,54 @@ impl InstructionStream {
         }
     }
 
-    /// Waits for a change that a message may contain. After the end of the session, returns `true` only if the node was
-    /// removed, so that it is informed.
-    async fn woken(&mut self) -> bool {
+    /// Waits for a change that may affect the instructions. Returns `false` if the stream should end instead. If the
+    /// session ends because the node was removed, returns `true`, so that the node is told why.
+    async fn wait_for_change(&mut self) -> bool {
         tokio::select! {
             biased;
             _ = wakeups::next(&mut self.changes) => true,
-            () = self.over.cancelled() => self.is_removed(),
+            () = self.session_ended.cancelled() => self.is_removed(),
             () = self.context.stop.cancelled() => false,
         }
     }
 
     fn is_removed(&self) -> bool {
-        let known = |state: &State| state.nodes().contains_key(&self.node);
-        !self.context.replica.read(known)
+        self.context.replica.read(|state| !state.nodes().contains_key(&self.node))
     }
 }
 
 /// The error for a removed node, with the same text as in Docker.
-pub(crate) fn removed(node: &NodeId) -> Status {
+pub(crate) fn node_removed_error(node: &NodeId) -> Status {
     Status::permission_denied(format!("Permission denied: node {node} was removed from swarm"))
 }
 
-/// The current message for a node, or `None` if the node was removed. `own` is this manager's address.
-fn message(state: &State, node: &NodeId, session_id: &str, own: &str) -> Option<v1::SessionMessage> {
+/// Builds the current instructions for a node, or returns `None` if the node was removed.
+fn build_message(state: &State, node: &NodeId, session_id: &str, own_address: &str) -> Option<v1::SessionMessage> {
     let node = state.nodes().get(node)?;
     let cluster = state.cluster();
-    let desired = if node.is_in_raft() { v1::Role::Manager } else { v1::Role::Worker };
-    // Clusters that were created before certificates named their root have no key id here.
-    let outdated = |key_id: &str| !key_id.is_empty() && node.certificate.issuer != key_id;
+    let desired_role = if node.is_in_raft() { v1::Role::Manager } else { v1::Role::Worker };
+    // The root's key id is empty in clusters that were created before certificates recorded their issuer.
+    let is_from_old_root = cluster
+        .is_some_and(|cluster| !cluster.root_key_id.is_empty() && node.certificate.issuer != cluster.root_key_id);
     Some(v1::SessionMessage {
         session_id: session_id.to_owned(),
         heartbeat_ms: heartbeat_ms(state),
-        managers: managers(state, own),
-        desired_role: desired.into(),
+        managers: manager_addresses(state, own_address),
+        desired_role: desired_role.into(),
         roots_pem: cluster.map(roots_pem).unwrap_or_default(),
-        renew: cluster.is_some_and(|cluster| outdated(&cluster.root_key_id)),
+        renew: is_from_old_root,
     })
 }
 
-/// Addresses of the managers' TLS ports, this one's first.
-fn managers(state: &State, own: &str) -> Vec<String> {
-    let reached = |node: &&Node| node.role == Role::Manager && !node.address.is_empty() && node.address != own;
-    let others = state.managers().filter(reached);
-    std::iter::once(own).chain(others.map(|node| node.address.as_str())).map(str::to_owned).collect()
+/// The addresses of the managers' TLS ports, starting with this manager's own.
+fn manager_addresses(state: &State, own_address: &str) -> Vec<String> {
+    let mut addresses = vec![own_address.to_owned()];
+    for node in state.managers() {
+        if node.role == Role::Manager && !node.address.is_empty() && node.address != own_address {
+            addresses.push(node.address.clone());
+        }
+    }
+    addresses
 }
 
 #[cfg(test)]
@@ -129,7 +138,7 @@ mod tests {
     use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 
     fn instructions(cluster: &TestCluster) -> v1::SessionMessage {
-        message(&cluster.state, &node_id("w1"), "s", "m1:1").expect("w1 is a node")
+        build_message(&cluster.state, &node_id("w1"), "s", "m1:1").expect("w1 is a node")
     }
 
     #[test]
@@ -173,8 +182,8 @@ mod tests {
     fn a_removed_node_gets_only_the_removal_error() {
         let mut cluster = TestCluster::with_managers(1);
         cluster.apply(Command::RemoveNode { node: node_id("w1"), force: true });
-        assert_eq!(message(&cluster.state, &node_id("w1"), "s", "m1:1"), None);
-        let text = removed(&node_id("w1"));
+        assert_eq!(build_message(&cluster.state, &node_id("w1"), "s", "m1:1"), None);
+        let text = node_removed_error(&node_id("w1"));
         assert_eq!(text.message(), "Permission denied: node w1 was removed from swarm");
     }
 }

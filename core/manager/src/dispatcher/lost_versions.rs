@@ -1,5 +1,7 @@
-//! Recognizes files with values that a restore has lost. The restored cluster gives their version numbers to new
-//! values, so the first report of a worker can seem to be about a version that the worker has never received.
+//! Recognizes files with versions that were lost in a restore, because they were created after the backup.
+//!
+//! The restored cluster reuses their version numbers for new values. A worker's first report can therefore seem to be
+//! about a version that the worker has never received.
 
 use wardroom_state::State;
 use wardroom_state::command::Receipt;
@@ -8,34 +10,41 @@ use wardroom_state::model::ids::NodeId;
 
 use crate::wire::Reported;
 
-/// Removes such files from an inventory, with their reads. They would count as failed deliveries, although the worker
-/// replaces them as soon as it has its assignments.
-pub(super) fn leave_out(state: &State, node: &NodeId, inventory: &mut Reported) {
-    // The workers of a restored cluster are suspect until their first inventory.
+/// Removes the receipts and reads of lost versions from an inventory. They would count as failed deliveries, although
+/// the worker replaces these files as soon as it has its assignments.
+pub(super) fn remove_from_inventory(state: &State, node: &NodeId, inventory: &mut Reported) {
+    // Only the first inventory after a restore can have lost versions. Until then, the worker is listed as suspect.
     if !state.suspect_machines().contains_key(node) {
         return;
     }
-    let key_of = |it: &Receipt| FileRecordKey {
-        secret: it.secret.clone(),
-        version: it.version,
-        node: node.clone(),
-        task: it.task.clone(),
-        target: it.target.clone(),
-    };
-    let is_lost = |receipt: &Receipt| {
-        let version = state.version(&receipt.secret, receipt.version);
-        let has_other_value = version.is_some_and(|version| receipt.digest != Some(version.receipt_digest));
-        let key = key_of(receipt);
-        let is_undelivered = match state.file_records().get(&key) {
-            Some(file_record) => file_record.state == FileRecordState::Pending && !file_record.erasure_pending,
-            // The receipt would create the holding of an inserted value.
-            None => key.insertion().is_some(),
-        };
-        receipt.state == FileRecordState::Present && has_other_value && is_undelivered
-    };
-    let lost: Vec<FileRecordKey> = inventory.receipts.extract_if(.., |it| is_lost(it)).map(|it| key_of(&it)).collect();
+
+    let lost_receipts: Vec<Receipt> =
+        inventory.receipts.extract_if(.., |receipt| is_for_lost_version(state, node, receipt)).collect();
     inventory.reads.retain(|read| {
         let file = (&read.task, &read.secret, read.version, &read.target);
-        lost.iter().all(|key| (&key.task, &key.secret, key.version, &key.target) != file)
+        lost_receipts.iter().all(|lost| (&lost.task, &lost.secret, lost.version, &lost.target) != file)
     });
+}
+
+/// Whether the receipt reports a file that this cluster has not delivered yet, and whose value differs from the version
+/// with the same number.
+fn is_for_lost_version(state: &State, node: &NodeId, receipt: &Receipt) -> bool {
+    let version = state.version(&receipt.secret, receipt.version);
+    let has_other_value = version.is_some_and(|version| receipt.digest != Some(version.receipt_digest));
+    if receipt.state != FileRecordState::Present || !has_other_value {
+        return false;
+    }
+
+    let key = FileRecordKey {
+        secret: receipt.secret.clone(),
+        version: receipt.version,
+        node: node.clone(),
+        task: receipt.task.clone(),
+        target: receipt.target.clone(),
+    };
+    match state.file_records().get(&key) {
+        Some(record) => record.state == FileRecordState::Pending && !record.erasure_pending,
+        // A value that is inserted into a template has no file record until its first receipt creates one.
+        None => key.insertion().is_some(),
+    }
 }

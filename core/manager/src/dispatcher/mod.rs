@@ -1,6 +1,6 @@
 //! Serves the workers: their sessions, assignments, reports and logs.
 //!
-//! A worker is identified by its certificate, not by any message. It receives only its own tasks.
+//! A worker is identified by its certificate, never by the content of a message. It receives only its own tasks.
 
 mod assignment_stream;
 mod assignments;
@@ -36,11 +36,15 @@ use crate::dispatcher::instructions::InstructionStream;
 use crate::wire::error::Failure;
 use crate::wire::{self, Reported};
 
-/// Largest message with assignments, in bytes. One message contains all values of a node, so this limit is higher than
-/// for other messages. Workers use the same limit.
+/// The maximum size of a message with assignments. One message contains all values of a node, so this limit is higher
+/// than for other messages. Workers use the same limit.
 const ASSIGNMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// How long a worker may take to name the request that it answers.
+/// How long a worker may take to send the first batch of a log stream, which identifies the request that it answers.
 const FIRST_BATCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of entries about a node's platform and engine that go into the Raft log.
+const NODE_INFO_ENTRIES_MAX: usize = 64;
+/// The maximum size of the key and value of one such entry.
+const NODE_INFO_ENTRY_BYTES_MAX: usize = 256;
 
 pub(crate) fn service(context: &Context) -> DispatcherServer<DispatcherHandler> {
     DispatcherServer::new(DispatcherHandler { context: context.clone() })
@@ -56,26 +60,26 @@ pub(crate) struct DispatcherHandler {
 struct SessionCall {
     node: NodeId,
     actor: Actor,
-    /// Cancelled when the session ends.
-    over: CancellationToken,
+    session_ended: CancellationToken,
 }
 
 impl DispatcherHandler {
-    /// The worker that calls, which must be a node of this cluster.
-    fn node<T>(&self, request: &Request<T>) -> Result<(NodeId, Actor), Failure> {
+    /// Identifies the node that makes the call. Fails if the caller is not a node of this cluster.
+    fn calling_node<T>(&self, request: &Request<T>) -> Result<(NodeId, Actor), Failure> {
         let caller = Caller::of(request);
-        let node = caller.identity.node_id().map(NodeId::new);
-        let known = node.filter(|node| self.context.replica.read(|state| state.nodes().contains_key(node)));
+        if let Some(node) = caller.identity.node_id().map(NodeId::new)
+            && self.context.replica.read(|state| state.nodes().contains_key(&node))
+        {
+            return Ok((node, caller.actor()));
+        }
         let name = caller.identity.actor_name();
-        let node = known
-            .ok_or_else(|| Failure::precondition(format!("{name} is not a node of this cluster; join it first")))?;
-        Ok((node, caller.actor()))
+        Err(Failure::precondition(format!("{name} is not a node of this cluster; join it first")))
     }
 
-    /// Turns a session error into an answer. On a manager that does not lead, the answer names the leader.
-    fn refuse(&self, node: &NodeId, error: SessionError) -> Failure {
+    /// Converts a session error to the error that the worker receives.
+    fn session_failure(&self, node: &NodeId, error: SessionError) -> Failure {
         match error {
-            SessionError::NotLeading => self.not_leading(),
+            SessionError::NotLeading => Failure::NotLeader { leader: self.address_of_other_leader() },
             SessionError::TooOften => {
                 Failure::Unavailable(format!("node {node} exceeded rate limit count of registrations"))
             }
@@ -83,27 +87,33 @@ impl DispatcherHandler {
         }
     }
 
-    fn not_leading(&self) -> Failure {
-        let leader = self.context.leadership.borrow().leader.clone();
-        let other = leader.filter(|leader| leader.node_id != self.context.config.node_id);
-        Failure::NotLeader { leader: other.map(|leader| leader.address) }
+    /// The address of the leader, if it is known and is not this manager.
+    fn address_of_other_leader(&self) -> Option<String> {
+        let leader = self.context.leadership.borrow().leader.clone()?;
+        if leader.node_id == self.context.config.node_id { None } else { Some(leader.address) }
     }
 
-    fn in_session<T>(&self, request: &Request<T>, session: &str) -> Result<SessionCall, Failure> {
-        let (node, actor) = self.node(request)?;
-        let heard = self.context.tables.sessions.hear(&node, session, Instant::now());
-        let over = heard.map_err(|error| self.refuse(&node, error))?;
-        Ok(SessionCall { node, actor, over })
+    /// Checks that `session_id` is the calling node's current session. The call counts as a heartbeat.
+    fn check_session<T>(&self, request: &Request<T>, session_id: &str) -> Result<SessionCall, Failure> {
+        let (node, actor) = self.calling_node(request)?;
+        let session_ended = self.record_heartbeat(&node, session_id)?;
+        Ok(SessionCall { node, actor, session_ended })
+    }
+
+    /// Records a sign of life in the node's session. Returns the token that is cancelled when that session ends.
+    fn record_heartbeat(&self, node: &NodeId, session_id: &str) -> Result<CancellationToken, Failure> {
+        let result = self.context.tables.sessions.hear(node, session_id, Instant::now());
+        result.map_err(|error| self.session_failure(node, error))
     }
 
     /// Confirms with a quorum that this manager leads, before a worker gets any data. A leader that was disconnected or
     /// has just restarted may not know of its successor or of a revocation.
-    async fn confirm(&self) -> Result<(), Failure> {
+    async fn confirm_leadership(&self) -> Result<(), Failure> {
         self.context.proposer.confirm().await?;
         Ok(())
     }
 
-    /// Builds the command for a report. Read receipts are omitted while a manager does not support them. The worker
+    /// Builds the command for a worker's report. Parts that the state's format cannot store yet are omitted. The worker
     /// sends them again in its next session.
     fn report_command(&self, node: NodeId, reported: Reported, inventory: bool) -> Command {
         let Reported { tasks, receipts, reads, swarms, syncing } = reported;
@@ -113,54 +123,66 @@ impl DispatcherHandler {
         if !swarms.is_empty() && self.context.replica.read(State::format) >= 7 {
             return Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms };
         }
-        if reads.is_empty() || !self.context.replica.read(State::has_format_4) {
-            return Command::Report { node, tasks, receipts, inventory };
+        if !reads.is_empty() && self.context.replica.read(State::has_format_4) {
+            return Command::ReportWithReads { node, tasks, receipts, reads, inventory };
         }
-        Command::ReportWithReads { node, tasks, receipts, reads, inventory }
+        Command::Report { node, tasks, receipts, inventory }
     }
 
-    /// Records the node's platform and engine, for placement constraints. The number and size of entries are limited,
-    /// because they go into the Raft log.
-    async fn note_facts(&self, node: &NodeId, actor: &Actor, reported: &BTreeMap<String, String>) {
-        let is_short = |(key, value): &(&String, &String)| key.len() + value.len() <= 256;
-        let facts = reported.iter().filter(is_short).take(64);
-        let facts: BTreeMap<String, String> = facts.map(|(key, value)| (key.clone(), value.clone())).collect();
-        let has_changed = |state: &State| state.has_format_4() && *state.node_facts(node) != facts;
-        if !self.context.replica.read(has_changed) {
+    /// Records the node's platform and engine for placement constraints, if they have changed. A failure is only
+    /// logged.
+    async fn record_node_info(&self, node: &NodeId, actor: &Actor, reported_info: &BTreeMap<String, String>) {
+        let info: BTreeMap<String, String> = reported_info
+            .iter()
+            .filter(|(key, value)| key.len() + value.len() <= NODE_INFO_ENTRY_BYTES_MAX)
+            .take(NODE_INFO_ENTRIES_MAX)
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect();
+        let has_changed = self.context.replica.read(|state| state.has_format_4() && *state.node_facts(node) != info);
+        if !has_changed {
             return;
         }
-        let command = Command::SetNodeFacts { node: node.clone(), facts };
+
+        let command = Command::SetNodeFacts { node: node.clone(), facts: info };
         if let Err(error) = self.context.proposer.propose(actor.clone(), command).await {
             tracing::warn!(%node, %error, "could not record a node's platform and engine");
         }
     }
 
-    /// Records that the node is ready, with its hostname and version.
-    async fn note(&self, node: &NodeId, actor: Actor, reported: &v1::SessionRequest) -> Result<(), Failure> {
-        let known = self.context.replica.read(|state| state.nodes().get(node).cloned());
-        if known.as_ref().is_some_and(|known| differs(known, reported)) {
+    /// Records what a node reports about itself when it opens a session, and marks the node as ready. Fails only if the
+    /// node cannot be marked as ready.
+    async fn record_registration(
+        &self,
+        node: &NodeId,
+        actor: Actor,
+        request: &v1::SessionRequest,
+    ) -> Result<(), Failure> {
+        let stored_node = self.context.replica.read(|state| state.nodes().get(node).cloned());
+        if stored_node.as_ref().is_some_and(|stored| has_new_hostname_or_version(stored, request)) {
             let command = Command::DescribeNode {
                 node: node.clone(),
-                hostname: reported.hostname.clone(),
-                version: reported.version.clone(),
+                hostname: request.hostname.clone(),
+                version: request.version.clone(),
             };
             if let Err(error) = self.context.proposer.propose(actor.clone(), command).await {
                 tracing::warn!(%node, %error, "could not record a node's hostname and version");
             }
         }
-        self.note_facts(node, &actor, &reported.facts).await;
-        if known.is_some_and(|known| known.state == NodeState::Ready && known.message.is_empty()) {
-            return Ok(());
+        self.record_node_info(node, &actor, &request.facts).await;
+
+        let is_ready = stored_node.is_some_and(|stored| stored.state == NodeState::Ready && stored.message.is_empty());
+        if !is_ready {
+            let command = Command::SetNodeState { node: node.clone(), state: NodeState::Ready, message: String::new() };
+            self.context.proposer.propose(actor, command).await?;
         }
-        let command = Command::SetNodeState { node: node.clone(), state: NodeState::Ready, message: String::new() };
-        self.context.proposer.propose(actor, command).await?;
         Ok(())
     }
 }
 
-/// Whether the hostname or version has changed. A request without a hostname has no such data.
-fn differs(known: &Node, reported: &v1::SessionRequest) -> bool {
-    !reported.hostname.is_empty() && (known.hostname != reported.hostname || known.version != reported.version)
+/// Whether the request reports another hostname or version than the state has. A request without a hostname reports
+/// neither.
+fn has_new_hostname_or_version(stored: &Node, request: &v1::SessionRequest) -> bool {
+    !request.hostname.is_empty() && (stored.hostname != request.hostname || stored.version != request.version)
 }
 
 #[tonic::async_trait]
@@ -170,91 +192,102 @@ impl Dispatcher for DispatcherHandler {
     type AssignmentsStream = BoxStream<'static, Result<v1::AssignmentsMessage, Status>>;
 
     async fn session(&self, request: Request<v1::SessionRequest>) -> Result<Response<Self::SessionStream>, Status> {
-        let (node, actor) = self.node(&request)?;
+        let (node, actor) = self.calling_node(&request)?;
         let sessions = &self.context.tables.sessions;
-        sessions.admit(&node, Instant::now()).map_err(|error| self.refuse(&node, error))?;
-        self.confirm().await?;
+        sessions.admit(&node, Instant::now()).map_err(|error| self.session_failure(&node, error))?;
+        self.confirm_leadership().await?;
+
         let session_id = self.context.new_id();
-        let over = sessions.register(&node, &session_id, Instant::now()).map_err(|error| self.refuse(&node, error))?;
-        if let Err(failure) = self.note(&node, actor, request.get_ref()).await {
+        let session_ended = sessions
+            .register(&node, &session_id, Instant::now())
+            .map_err(|error| self.session_failure(&node, error))?;
+        if let Err(failure) = self.record_registration(&node, actor, request.get_ref()).await {
             sessions.drop_node(&node);
             return Err(failure.into());
         }
-        let context = self.context.clone();
-        let stop = self.context.stop.clone();
-        let messages = InstructionStream::open(context, node, session_id, over);
-        Ok(Response::new(messages.take_until(stop.cancelled_owned()).boxed()))
+
+        let messages = InstructionStream::open(self.context.clone(), node, session_id, session_ended);
+        let manager_stopped = self.context.stop.clone().cancelled_owned();
+        Ok(Response::new(messages.take_until(manager_stopped).boxed()))
     }
 
     async fn heartbeat(
         &self,
         request: Request<v1::HeartbeatRequest>,
     ) -> Result<Response<v1::HeartbeatResponse>, Status> {
-        self.in_session(&request, &request.get_ref().session_id)?;
+        self.check_session(&request, &request.get_ref().session_id)?;
         let period_ms = self.context.replica.read(heartbeat_ms);
-        // Varies the period by up to 10 %, so that workers that registered together spread out.
-        let jitter = self.context.random.next_u64() % (period_ms / 5).max(1);
-        Ok(Response::new(v1::HeartbeatResponse { period_ms: period_ms - period_ms / 10 + jitter }))
+        // Vary the period by up to 10% in either direction, so that workers that registered together spread out.
+        let jitter_ms = self.context.random.next_u64() % (period_ms / 5).max(1);
+        Ok(Response::new(v1::HeartbeatResponse { period_ms: period_ms - period_ms / 10 + jitter_ms }))
     }
 
     async fn assignments(
         &self,
         request: Request<v1::AssignmentsRequest>,
     ) -> Result<Response<Self::AssignmentsStream>, Status> {
-        let SessionCall { node, over, .. } = self.in_session(&request, &request.get_ref().session_id)?;
-        // Confirm the leader again, because the complete message must be based on the current state.
-        self.confirm().await?;
+        let SessionCall { node, session_ended, .. } = self.check_session(&request, &request.get_ref().session_id)?;
+        // The first message contains all of the worker's values, so it must be based on the current state.
+        self.confirm_leadership().await?;
+
         let request = request.into_inner();
-        let inventoried = self.context.tables.sessions.inventoried(&node, &request.session_id);
-        let inventoried = inventoried.map_err(|error| self.refuse(&node, error))?;
-        let feed = AssignmentStream::open(self.context.clone(), node, over, inventoried, &request.transit_key);
-        let feed = feed.map_err(|error| Failure::invalid(error.to_string()))?;
-        Ok(Response::new(feed.boxed()))
+        let sessions = &self.context.tables.sessions;
+        let has_inventory =
+            sessions.inventoried(&node, &request.session_id).map_err(|error| self.session_failure(&node, error))?;
+        let messages =
+            AssignmentStream::open(self.context.clone(), node, session_ended, has_inventory, &request.transit_key)
+                .map_err(|error| Failure::invalid(error.to_string()))?;
+        Ok(Response::new(messages.boxed()))
     }
 
     async fn log_requests(
         &self,
         request: Request<v1::LogRequestsRequest>,
     ) -> Result<Response<Self::LogRequestsStream>, Status> {
-        let SessionCall { node, over, .. } = self.in_session(&request, &request.get_ref().session_id)?;
-        let session = request.into_inner().session_id;
-        let requests = self.context.tables.logs.requests(node, session, over);
-        let stop = self.context.stop.clone().cancelled_owned();
-        Ok(Response::new(requests.take_until(stop).boxed()))
+        let SessionCall { node, session_ended, .. } = self.check_session(&request, &request.get_ref().session_id)?;
+        let session_id = request.into_inner().session_id;
+        let requests = self.context.tables.logs.requests(node, session_id, session_ended);
+        let manager_stopped = self.context.stop.clone().cancelled_owned();
+        Ok(Response::new(requests.take_until(manager_stopped).boxed()))
     }
 
     async fn publish_logs(
         &self,
         request: Request<Streaming<v1::LogBatch>>,
     ) -> Result<Response<v1::PublishLogsResponse>, Status> {
-        let (node, _) = self.node(&request)?;
+        let (node, _) = self.calling_node(&request)?;
         let mut batches = request.into_inner();
-        let first = tokio::time::timeout(FIRST_BATCH_TIMEOUT, batches.message()).await;
-        let first = first
-            .map_err(|_elapsed| Status::deadline_exceeded("no log lines arrived in time; open a new stream"))??;
-        let first = first.ok_or_else(|| Failure::invalid("the first batch is missing; it must specify its request"))?;
-        let heard = self.context.tables.sessions.hear(&node, &first.session_id, Instant::now());
-        let over = heard.map_err(|error| self.refuse(&node, error))?;
-        self.context.tables.logs.publish(&node, first, batches, over).await?;
+        let Ok(first_message) = tokio::time::timeout(FIRST_BATCH_TIMEOUT, batches.message()).await else {
+            return Err(Status::deadline_exceeded("no log lines arrived in time; open a new stream"));
+        };
+        let Some(first_batch) = first_message? else {
+            return Err(Failure::invalid("the first batch is missing; it must specify its request").into());
+        };
+
+        let session_ended = self.record_heartbeat(&node, &first_batch.session_id)?;
+        self.context.tables.logs.publish(&node, first_batch, batches, session_ended).await?;
         Ok(Response::new(v1::PublishLogsResponse {}))
     }
 
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportResponse>, Status> {
-        let SessionCall { node, actor, .. } = self.in_session(&request, &request.get_ref().session_id)?;
+        let SessionCall { node, actor, .. } = self.check_session(&request, &request.get_ref().session_id)?;
         let report = request.into_inner();
-        let session = report.session_id.clone();
-        let inventory = report.inventory;
-        if report.tasks.is_empty() && report.receipts.is_empty() && report.reads.is_empty() && !inventory {
+        let session_id = report.session_id.clone();
+        let is_inventory = report.inventory;
+        let is_empty = report.tasks.is_empty() && report.receipts.is_empty() && report.reads.is_empty();
+        // An empty inventory is recorded, because it shows that the worker has no files.
+        if is_empty && !is_inventory {
             return Ok(Response::new(v1::ReportResponse { index: self.context.replica.index() }));
         }
+
         let mut reported = wire::report(report, self.context.now_ms())?;
-        if inventory {
-            self.context.replica.read(|state| lost_versions::leave_out(state, &node, &mut reported));
+        if is_inventory {
+            self.context.replica.read(|state| lost_versions::remove_from_inventory(state, &node, &mut reported));
         }
-        let command = self.report_command(node.clone(), reported, inventory);
+        let command = self.report_command(node.clone(), reported, is_inventory);
         let committed = self.context.proposer.propose(actor, command).await.map_err(Failure::from)?;
-        if inventory {
-            self.context.tables.sessions.note_inventory(&node, &session);
+        if is_inventory {
+            self.context.tables.sessions.note_inventory(&node, &session_id);
         }
         Ok(Response::new(v1::ReportResponse { index: committed.index }))
     }

@@ -1,4 +1,5 @@
-//! Tells the streams of the workers that a change concerns which tasks to look at. It costs the other workers nothing.
+//! Wakes the streams of the workers that a change affects, and tells each stream which tasks to examine. The streams of
+//! all other workers keep sleeping, so a change costs them nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,126 +13,165 @@ use crate::context::Context;
 use crate::context::wakeups::Wakeups;
 use crate::replica::Changes;
 
-/// Runs while this manager leads.
+/// Wakes the affected streams after each change, for as long as this manager leads.
 pub(crate) async fn run(context: Context) {
     let Wakeups { assignments, instructions } = &context.tables.wakeups;
     let mut applied = context.replica.subscribe();
-    let mut known = KnownNodes::default();
-    let mut changes = Changes::everything();
+    let mut tracker = NodeTracker::default();
+    let mut pending_changes = Changes::everything();
     loop {
-        let current = std::mem::take(&mut changes);
-        if current.everything {
-            // Streams may have looked at the state before this task followed it.
-            known = context.replica.read(KnownNodes::of);
+        let changes = std::mem::take(&mut pending_changes);
+        if changes.everything {
+            // This task has just started or has missed changes, so any stream may be out of date.
+            tracker = context.replica.read(NodeTracker::new);
             assignments.wake_all();
             instructions.wake_all();
         }
-        let concerned = context.replica.read(|state| known.concerned(state, &current));
-        concerned.assignments.into_iter().for_each(|(node, tasks)| assignments.wake(&node, tasks));
-        if concerned.everybody {
+
+        let affected = context.replica.read(|state| tracker.affected_nodes(state, &changes));
+        for (node, tasks) in affected.assignments {
+            assignments.wake(&node, tasks);
+        }
+        if affected.all_instructions {
             instructions.wake_all();
         }
-        concerned.instructions.iter().for_each(|node| instructions.wake(node, BTreeSet::new()));
-        for node in &concerned.removed {
+        for node in &affected.instructions {
+            instructions.wake(node, BTreeSet::new());
+        }
+        for node in &affected.removed {
             assignments.close(node);
             instructions.close(node);
         }
-        if !changes.next(&mut applied).await {
+
+        if !pending_changes.next(&mut applied).await {
             return;
         }
     }
 }
 
-/// What a change does not tell: the node of a removed task, and what all nodes' instructions were made from.
+/// Remembers the parts of the previous state that are needed to find out which nodes a change affects.
 #[derive(Default)]
-pub(super) struct KnownNodes {
-    of_tasks: BTreeMap<TaskId, NodeId>,
+pub(super) struct NodeTracker {
+    /// The node of each task, which the state no longer has once the task is removed.
+    task_nodes: BTreeMap<TaskId, NodeId>,
     managers: BTreeSet<NodeId>,
-    settings: Settings,
+    settings: SettingsVersion,
 }
 
-/// The index of the last change of the cluster's settings, and the state's format. A join changes neither.
-type Settings = (Option<u64>, u8);
+/// Identifies the cluster's settings that go into every node's instructions. It does not change when a node joins.
+#[derive(Default, PartialEq)]
+struct SettingsVersion {
+    /// The Raft index of the last change to the settings.
+    index: Option<u64>,
+    format: u8,
+}
+
+impl SettingsVersion {
+    fn current(state: &State) -> Self {
+        Self { index: state.cluster().map(|cluster| cluster.version_index), format: state.format() }
+    }
+}
 
 /// The nodes whose streams may have something to send.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct AffectedNodes {
-    /// With the tasks that may have changed.
+    /// For each node, the tasks whose assignments may have changed.
     pub(super) assignments: BTreeMap<NodeId, BTreeSet<TaskId>>,
+    /// The nodes whose instructions may have changed.
     instructions: BTreeSet<NodeId>,
     removed: BTreeSet<NodeId>,
-    /// Whether every node may get new instructions.
-    everybody: bool,
+    /// Whether the instructions of every node may have changed.
+    all_instructions: bool,
 }
 
-impl KnownNodes {
-    pub(super) fn of(state: &State) -> Self {
-        let placed = state.tasks().values().filter_map(|task| Some((task.id.clone(), task.node.clone()?)));
+impl NodeTracker {
+    pub(super) fn new(state: &State) -> Self {
+        let task_nodes = state.tasks().values().filter_map(|task| Some((task.id.clone(), task.node.clone()?)));
         let managers = state.managers().map(|node| node.id.clone()).collect();
-        Self { of_tasks: placed.collect(), managers, settings: settings(state) }
+        Self { task_nodes: task_nodes.collect(), managers, settings: SettingsVersion::current(state) }
     }
 
-    pub(super) fn concerned(&mut self, state: &State, changes: &Changes) -> AffectedNodes {
-        let mut concerned = AffectedNodes::default();
+    /// Returns the nodes that `changes` affect, and updates the tracker to `state`.
+    pub(super) fn affected_nodes(&mut self, state: &State, changes: &Changes) -> AffectedNodes {
+        let mut affected = AffectedNodes::default();
         for key in &changes.keys {
             match key {
                 ObjectKey::Task(id) => {
-                    let node = match state.tasks().get(id) {
-                        Some(task) => {
-                            self.of_tasks.extend(task.node.clone().map(|node| (id.clone(), node)));
-                            task.node.clone()
-                        }
-                        None => self.of_tasks.remove(id),
-                    };
-                    concerned.add(node.as_ref(), id);
-                }
-                ObjectKey::Service(id) => concerned.add_tasks(state.tasks_of(id)),
-                ObjectKey::FileRecord(key) => concerned.add(Some(&key.node), &key.task),
-                // A revocation or the end of a rotation ends the time for which programs may keep replaced files open.
-                ObjectKey::Secret(id) => concerned.add_holders(state, id),
-                ObjectKey::Rotation(id) => {
-                    if let Some(ended) = state.rotations().get(id).filter(|rotation| rotation.phase.is_final()) {
-                        concerned.add_holders(state, &ended.secret);
+                    if let Some(node) = self.update_task_node(state, id) {
+                        affected.add_task(&node, id);
                     }
                 }
-                ObjectKey::Node(id) => {
-                    let node = state.nodes().get(id);
-                    let was_manager = self.managers.remove(id);
-                    let is_manager = node.is_some_and(Node::is_in_raft) && self.managers.insert(id.clone());
-                    concerned.everybody |= was_manager || is_manager;
-                    let nodes = if node.is_some() { &mut concerned.instructions } else { &mut concerned.removed };
-                    nodes.insert(id.clone());
+                ObjectKey::Service(id) => affected.add_tasks(state.tasks_of(id)),
+                ObjectKey::FileRecord(key) => affected.add_task(&key.node, &key.task),
+                // After a revocation or the end of a rotation, programs may no longer keep replaced files open.
+                ObjectKey::Secret(id) => affected.add_tasks_with_secret(state, id),
+                ObjectKey::Rotation(id) => {
+                    if let Some(rotation) = state.rotations().get(id)
+                        && rotation.phase.is_final()
+                    {
+                        affected.add_tasks_with_secret(state, &rotation.secret);
+                    }
                 }
+                ObjectKey::Node(id) => self.handle_node_change(state, id, &mut affected),
                 ObjectKey::Cluster => {
-                    let before = std::mem::replace(&mut self.settings, settings(state));
-                    concerned.everybody |= before != self.settings;
+                    let settings = SettingsVersion::current(state);
+                    affected.all_instructions |= settings != self.settings;
+                    self.settings = settings;
                 }
                 ObjectKey::Operator(_) | ObjectKey::Monitoring | ObjectKey::Teams | ObjectKey::Audit(_) => {}
             }
         }
-        concerned
+        affected
     }
-}
 
-fn settings(state: &State) -> Settings {
-    (state.cluster().map(|cluster| cluster.version_index), state.format())
+    /// Remembers and returns the node of a changed task. For a removed task, returns the node that it was on.
+    fn update_task_node(&mut self, state: &State, id: &TaskId) -> Option<NodeId> {
+        let Some(task) = state.tasks().get(id) else {
+            return self.task_nodes.remove(id);
+        };
+        let node = task.node.clone()?;
+        self.task_nodes.insert(id.clone(), node.clone());
+        Some(node)
+    }
+
+    /// Adds a changed or removed node to `affected`. A change to a manager affects all nodes, because their
+    /// instructions list the managers' addresses.
+    fn handle_node_change(&mut self, state: &State, id: &NodeId, affected: &mut AffectedNodes) {
+        let node = state.nodes().get(id);
+        let was_manager = self.managers.remove(id);
+        let is_manager = node.is_some_and(Node::is_in_raft);
+        if is_manager {
+            self.managers.insert(id.clone());
+        }
+        affected.all_instructions |= was_manager || is_manager;
+
+        if node.is_some() {
+            affected.instructions.insert(id.clone());
+        } else {
+            affected.removed.insert(id.clone());
+        }
+    }
 }
 
 impl AffectedNodes {
-    fn add(&mut self, node: Option<&NodeId>, task: &TaskId) {
-        if let Some(node) = node {
-            self.assignments.entry(node.clone()).or_default().insert(task.clone());
-        }
+    fn add_task(&mut self, node: &NodeId, task: &TaskId) {
+        self.assignments.entry(node.clone()).or_default().insert(task.clone());
     }
 
     fn add_tasks<'a>(&mut self, tasks: impl Iterator<Item = &'a Task>) {
-        tasks.for_each(|task| self.add(task.node.as_ref(), &task.id));
+        for task in tasks {
+            if let Some(node) = &task.node {
+                self.add_task(node, &task.id);
+            }
+        }
     }
 
     /// Adds the tasks that have or had a version of the secret.
-    fn add_holders(&mut self, state: &State, secret: &SecretId) {
+    fn add_tasks_with_secret(&mut self, state: &State, secret: &SecretId) {
         self.add_tasks(state.tasks_with(secret));
-        state.file_records_of_secret(secret).for_each(|(key, _)| self.add(Some(&key.node), &key.task));
+        for (key, _) in state.file_records_of_secret(secret) {
+            self.add_task(&key.node, &key.task);
+        }
     }
 }
 
@@ -157,30 +197,30 @@ mod tests {
         cluster
     }
 
-    fn after(known: &mut KnownNodes, cluster: &mut TestCluster, command: Command) -> AffectedNodes {
+    fn after(tracker: &mut NodeTracker, cluster: &mut TestCluster, command: Command) -> AffectedNodes {
         let keys = cluster.apply_unchecked(command).iter().map(Event::key).cloned().collect();
-        known.concerned(&cluster.state, &Changes { everything: false, keys })
+        tracker.affected_nodes(&cluster.state, &Changes { everything: false, keys })
     }
 
     #[test]
     fn a_change_wakes_only_the_workers_that_it_concerns() {
         let mut cluster = cluster();
-        let mut known = KnownNodes::of(&cluster.state);
+        let mut tracker = NodeTracker::new(&cluster.state);
         let [web, api] = ["w1", "w2"].map(|node| cluster.task_on(node));
         let only = |node: &str, task: &TaskId| {
             let assignments = [(node_id(node), [task.clone()].into())].into();
             AffectedNodes { assignments, ..AffectedNodes::default() }
         };
-        assert_eq!(after(&mut known, &mut cluster, TestCluster::creation("new")), AffectedNodes::default());
+        assert_eq!(after(&mut tracker, &mut cluster, TestCluster::creation("new")), AffectedNodes::default());
         let rotation = TestCluster::rotation("db", 2, RotationCause::Operator);
-        assert_eq!(after(&mut known, &mut cluster, rotation), only("w1", &web));
+        assert_eq!(after(&mut tracker, &mut cluster, rotation), only("w1", &web));
         let remove = Command::RemoveService { id: ServiceId::new("api") };
-        assert_eq!(after(&mut known, &mut cluster, remove), only("w2", &api));
+        assert_eq!(after(&mut tracker, &mut cluster, remove), only("w2", &api));
         cluster.settle();
         assert!(!cluster.state.tasks().contains_key(&api));
         let removed = Changes { everything: false, keys: [ObjectKey::Task(api.clone())].into() };
         let its_worker = only("w2", &api);
-        assert_eq!(known.concerned(&cluster.state, &removed), its_worker, "it deletes what it has of the task");
+        assert_eq!(tracker.affected_nodes(&cluster.state, &removed), its_worker, "it deletes what it has of the task");
     }
 
     #[test]
@@ -192,7 +232,7 @@ mod tests {
                 cluster.service(&name, Mode::Replicated(2), vec![TestCluster::grant(&name, OnChange::Swap)]);
             }
             cluster.schedule();
-            let mut known = KnownNodes::of(&cluster.state);
+            let mut tracker = NodeTracker::new(&cluster.state);
             let revoke = Command::RevokeSecret { secret: SecretId::new("s1"), version: None, expected: None };
             let changes = [
                 TestCluster::rotation("s0", 2, RotationCause::Operator),
@@ -200,8 +240,8 @@ mod tests {
                 Command::RemoveService { id: ServiceId::new("s1") },
             ];
             changes.map(|change| {
-                let concerned = after(&mut known, &mut cluster, change);
-                concerned.assignments.values().map(BTreeSet::len).sum::<usize>()
+                let affected = after(&mut tracker, &mut cluster, change);
+                affected.assignments.values().map(BTreeSet::len).sum::<usize>()
             })
         };
         assert_eq!((tasks_of_changes(2), tasks_of_changes(40)), ([2; 3], [2; 3]));
@@ -210,15 +250,15 @@ mod tests {
     #[test]
     fn only_changes_of_managers_and_settings_concern_the_instructions_of_all_nodes() {
         let mut cluster = TestCluster::with_managers(2);
-        let mut known = KnownNodes::of(&cluster.state);
+        let mut tracker = NodeTracker::new(&cluster.state);
         let address = |node: &str| Command::SetNodeAddress { node: node_id(node), address: "other:1".into() };
-        assert!(after(&mut known, &mut cluster, address("m2")).everybody);
-        assert!(after(&mut known, &mut cluster, Command::SetPolicy { refuse_env: true }).everybody);
-        assert!(!after(&mut known, &mut cluster, Command::OrderDek).everybody);
+        assert!(after(&mut tracker, &mut cluster, address("m2")).all_instructions);
+        assert!(after(&mut tracker, &mut cluster, Command::SetPolicy { refuse_env: true }).all_instructions);
+        assert!(!after(&mut tracker, &mut cluster, Command::OrderDek).all_instructions);
         let worker = Command::DescribeNode { node: node_id("w1"), hostname: "new".into(), version: "1".into() };
-        let concerned = after(&mut known, &mut cluster, worker);
-        assert_eq!((concerned.everybody, concerned.instructions), (false, [node_id("w1")].into()));
-        let removed = after(&mut known, &mut cluster, Command::RemoveNode { node: node_id("w1"), force: true });
-        assert_eq!((removed.everybody, removed.removed), (false, [node_id("w1")].into()));
+        let affected = after(&mut tracker, &mut cluster, worker);
+        assert_eq!((affected.all_instructions, affected.instructions), (false, [node_id("w1")].into()));
+        let removed = after(&mut tracker, &mut cluster, Command::RemoveNode { node: node_id("w1"), force: true });
+        assert_eq!((removed.all_instructions, removed.removed), (false, [node_id("w1")].into()));
     }
 }

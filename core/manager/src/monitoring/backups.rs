@@ -1,8 +1,10 @@
-//! Writes the scheduled backups into a folder of the leader's machine. An older backup is removed only after a newer
-//! one is whole on the disk and recorded, and only if the cluster has recorded that it wrote the file itself.
+//! Writes the scheduled backups to a directory on the leader's machine.
+//!
+//! An old backup is removed only after a newer one is completely on disk and recorded. Only files that the cluster has
+//! recorded as its own scheduled backups are ever removed.
 
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,128 +20,164 @@ use wardroom_view::backups::surplus;
 use super::propose;
 use crate::backup::{self, BackupEncryption, Content};
 use crate::context::Context;
+use crate::hooks::Hooks;
 use crate::wire;
 
-/// The longest time between a failure and the next attempt.
+/// After a failure, the next attempt follows after at most this long.
 const RETRY_MS: u64 = 300_000;
-/// The longest sleep, after which a corrected clock or a deleted file counts.
+/// The loop wakes at least this often, so that it notices a corrected clock or a deleted backup.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
+/// The size of the file with which a new backup directory is tested.
 const TEST_BYTES: usize = 64 * 1024;
 const TEST_TIMEOUT: Duration = Duration::from_secs(6);
 
-pub(super) async fn write_when_due(context: &Context, mut changes: watch::Receiver<()>) {
+/// Writes a backup whenever the schedule says that one is due.
+pub(super) async fn run(context: &Context, mut changes: watch::Receiver<()>) {
     loop {
-        let Some((schedule, due_ms)) = context.replica.read(|state| next(state.monitoring())) else {
+        let Some((schedule, due_ms)) = context.replica.read(|state| next_backup(state.monitoring())) else {
             if changes.changed().await.is_err() {
                 return;
             }
             continue;
         };
-        if let Ok(wait_ms @ 1..) = u64::try_from(due_ms.saturating_sub(context.now_ms())) {
+
+        let wait_ms = u64::try_from(due_ms.saturating_sub(context.now_ms())).unwrap_or(0);
+        if wait_ms > 0 {
             let _ = timeout(Duration::from_millis(wait_ms).min(SLEEP_MAX), changes.changed()).await;
-            forget_deleted(context).await;
+            forget_deleted_backups(context).await;
             continue;
         }
-        let is_recorded = match write(context, &schedule).await {
-            Ok(backup) => {
-                propose(context, MonitoringChange::RecordBackup(backup)).await && remove_old(context, &schedule).await
-            }
-            Err(error) => {
-                let reason = format!("{} on {}: {error}", schedule.folder, context.config.hostname);
-                tracing::warn!(reason, "cannot write a scheduled backup");
-                propose(context, MonitoringChange::NoteBackupFailure { reason }).await
-            }
-        };
-        if !is_recorded {
-            // Without its record, the backup is still due.
+
+        if !back_up_and_record(context, &schedule).await {
+            // The state still shows the backup as due, so the loop would repeat it immediately without this pause.
             sleep(Duration::from_millis(schedule.every_ms.min(RETRY_MS))).await;
         }
     }
 }
 
-/// The schedule, and when its next backup is due. The first one is due at once.
-fn next(monitoring: &Monitoring) -> Option<(BackupSchedule, i64)> {
+/// Returns the schedule, and the time at which its next backup is due. The first backup of a schedule is due at once.
+fn next_backup(monitoring: &Monitoring) -> Option<(BackupSchedule, i64)> {
     let schedule = monitoring.backup_schedule.clone()?;
-    let last = monitoring.backups.iter().rfind(|backup| backup.is_scheduled && backup.index >= schedule.index);
-    let due_ms = match (&schedule.failure, last) {
-        (Some((failed_ms, _)), _) => failed_ms.saturating_add_unsigned(schedule.every_ms.min(RETRY_MS)),
-        (None, Some(last)) => last.at_ms.saturating_add_unsigned(schedule.every_ms),
+    let last_backup = monitoring.backups.iter().rfind(|backup| backup.is_scheduled && backup.index >= schedule.index);
+    let due_ms = match (&schedule.failure, last_backup) {
+        (Some((failed_at_ms, _)), _) => failed_at_ms.saturating_add_unsigned(schedule.every_ms.min(RETRY_MS)),
+        (None, Some(last_backup)) => last_backup.at_ms.saturating_add_unsigned(schedule.every_ms),
         (None, None) => 0,
     };
     Some((schedule, due_ms))
 }
 
-async fn write(context: &Context, schedule: &BackupSchedule) -> io::Result<Backup> {
+/// Writes and records a backup and then removes old ones, or records why the backup failed. Returns `false` if one of
+/// these results could not be recorded.
+async fn back_up_and_record(context: &Context, schedule: &BackupSchedule) -> bool {
+    match write_backup(context, schedule).await {
+        Ok(backup) => {
+            if !propose(context, MonitoringChange::RecordBackup(backup)).await {
+                return false;
+            }
+            remove_old_backups(context, schedule).await
+        }
+        Err(error) => {
+            let reason = format!("{} on {}: {error}", schedule.folder, context.config.hostname);
+            tracing::warn!(reason, "cannot write a scheduled backup");
+            propose(context, MonitoringChange::NoteBackupFailure { reason }).await
+        }
+    }
+}
+
+/// Encrypts the current state to the schedule's recipients, and writes it to a new file. Returns the record of it.
+async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Result<Backup> {
     let permit = Arc::clone(&context.tables.backup_permit).acquire_owned().await.map_err(io::Error::other)?;
-    let lock = BackupEncryption::to_recipients(&schedule.recipients).map_err(io::Error::other)?;
+    let encryption = BackupEncryption::to_recipients(&schedule.recipients).map_err(io::Error::other)?;
     let state = context.replica.read(State::clone);
     let index = state.index();
     let created_at_ms = context.clock.now_ms();
     let cluster_id = context.config.cluster_id.clone();
+
     let time = Timestamp::from_millisecond(created_at_ms).unwrap_or_default().strftime("%Y%m%dT%H%M%SZ");
-    // The original may write into the same folder.
-    let copy = if state.outside_held_since_ms().is_some() { "-restored" } else { "" };
-    let path = Path::new(&schedule.folder).join(format!("wardroom-{time}-{cluster_id:.6}-{index}{copy}.age"));
+    // A restored cluster marks its files, because the original cluster may still write to the same directory.
+    let suffix = if state.outside_held_since_ms().is_some() { "-restored" } else { "" };
+    let path = Path::new(&schedule.folder).join(format!("wardroom-{time}-{cluster_id:.6}-{index}{suffix}.age"));
     let file = BackupFile { hostname: context.config.hostname.clone(), path: path.display().to_string() };
+
     let master_key = context.keyring.master_key().danger_expose();
     let hooks = Arc::clone(&context.hooks);
-    let bytes = spawn_blocking(move || {
+    let writing = spawn_blocking(move || -> io::Result<u64> {
         let mut encrypted = Vec::new();
-        let whole = Content { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
-        backup::write(&whole, lock, &mut encrypted)?;
-        // A folder that hangs must neither keep the key in memory nor block an admin's backup.
+        let plaintext = Content { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
+        backup::write(&plaintext, encryption, &mut encrypted)?;
+        // If the write hangs, it must neither keep the master key in memory nor block an admin's backup.
         drop((permit, master_key, state));
-        hooks.write_backup(&path, &encrypted).map(|()| encrypted.len() as u64)
+        hooks.write_backup(&path, &encrypted)?;
+        Ok(encrypted.len() as u64)
     });
-    let bytes = bytes.await??;
+    let bytes = writing.await??;
     Ok(Backup { index, file, bytes, is_scheduled: true, at_ms: 0, by: String::new(), verified_at_ms: None })
 }
 
-/// Writes and removes a file in the folder of a new schedule.
-pub(crate) async fn try_folder(context: &Context, folder: &str) -> io::Result<()> {
-    let path = Path::new(folder).join(format!(".wardroom-test-{}", context.new_id()));
+/// Checks that backups can be written to the directory, by writing and removing a test file.
+// RENAME: test_backup_directory
+pub(crate) async fn try_folder(context: &Context, directory: &str) -> io::Result<()> {
+    let path = Path::new(directory).join(format!(".wardroom-test-{}", context.new_id()));
     let hooks = Arc::clone(&context.hooks);
-    let tried = spawn_blocking(move || {
-        hooks.write_backup(&path, &vec![0; TEST_BYTES]).and_then(|()| hooks.remove_backup(&path))
+    let test = spawn_blocking(move || {
+        hooks.write_backup(&path, &vec![0; TEST_BYTES])?;
+        hooks.remove_backup(&path)
     });
-    timeout(TEST_TIMEOUT, tried).await.map_err(|_elapsed| io::Error::other("the directory is not responding"))??
-}
-
-/// Takes this machine's scheduled backups off the list if their files are gone. The next backup may then be due.
-async fn forget_deleted(context: &Context) {
-    let own: Vec<BackupFile> = context.replica.read(|state| {
-        let scheduled = state.monitoring().backups.iter().filter(|backup| backup.is_scheduled);
-        scheduled.map(|backup| backup.file.clone()).filter(|file| file.hostname == context.config.hostname).collect()
-    });
-    let hooks = Arc::clone(&context.hooks);
-    let is_gone = move |file: &BackupFile| hooks.is_backup_gone(Path::new(&file.path));
-    let gone: Vec<BackupFile> =
-        spawn_blocking(move || own.into_iter().filter(is_gone).collect()).await.unwrap_or_default();
-    if !gone.is_empty() {
-        propose(context, MonitoringChange::ForgetBackups(gone)).await;
+    match timeout(TEST_TIMEOUT, test).await {
+        Ok(result) => result?,
+        Err(_elapsed) => Err(io::Error::other("the directory is not responding")),
     }
 }
 
-/// Removes the scheduled backups beyond the newest ones, as far as their files are on this machine or in a folder that
-/// it shares. Returns whether that is recorded.
-async fn remove_old(context: &Context, schedule: &BackupSchedule) -> bool {
-    let old: Vec<BackupFile> = context.replica.read(|state| {
-        let backups = wire::monitoring(state).unwrap_or_default().backups;
-        let held_since_ms = state.outside_held_since_ms().unwrap_or(0);
-        let old = surplus(&backups, &schedule.folder, schedule.keep, held_since_ms);
-        old.map(|backup| BackupFile { hostname: backup.hostname.clone(), path: backup.file.clone() }).collect()
+/// Removes the records of this machine's scheduled backups whose files were deleted. That may make a new backup due.
+async fn forget_deleted_backups(context: &Context) {
+    let local_files: Vec<BackupFile> = context.replica.read(|state| {
+        let scheduled = state.monitoring().backups.iter().filter(|backup| backup.is_scheduled);
+        scheduled.map(|backup| backup.file.clone()).filter(|file| file.hostname == context.config.hostname).collect()
     });
+
+    let hooks = Arc::clone(&context.hooks);
+    let search = spawn_blocking(move || {
+        local_files.into_iter().filter(|file| hooks.is_backup_gone(Path::new(&file.path))).collect()
+    });
+    let deleted_files: Vec<BackupFile> = search.await.unwrap_or_default();
+    if !deleted_files.is_empty() {
+        propose(context, MonitoringChange::ForgetBackups(deleted_files)).await;
+    }
+}
+
+/// Removes the scheduled backups that exceed the number to keep, if their files are on this machine or in a shared
+/// directory. Returns `false` if the removal could not be recorded.
+async fn remove_old_backups(context: &Context, schedule: &BackupSchedule) -> bool {
+    let old_files: Vec<BackupFile> = context.replica.read(|state| {
+        let backups = wire::monitoring(state).unwrap_or_default().backups;
+        let restored_at_ms = state.outside_held_since_ms().unwrap_or(0);
+        surplus(&backups, &schedule.folder, schedule.keep, restored_at_ms)
+            .map(|backup| BackupFile { hostname: backup.hostname.clone(), path: backup.file.clone() })
+            .collect()
+    });
+
     let hooks = Arc::clone(&context.hooks);
     let hostname = context.config.hostname.clone();
-    let is_gone = move |file: &BackupFile| match hooks.remove_backup(&PathBuf::from(&file.path)) {
+    let removal =
+        spawn_blocking(move || old_files.into_iter().filter(|file| remove_file(&*hooks, file, &hostname)).collect());
+    let removed_files: Vec<BackupFile> = removal.await.unwrap_or_default();
+    if removed_files.is_empty() {
+        return true;
+    }
+    propose(context, MonitoringChange::ForgetBackups(removed_files)).await
+}
+
+/// Removes a backup file, and returns whether it is known to be gone.
+fn remove_file(hooks: &dyn Hooks, file: &BackupFile, own_hostname: &str) -> bool {
+    match hooks.remove_backup(Path::new(&file.path)) {
         Ok(()) => true,
-        Err(error) if error.kind() == ErrorKind::NotFound => file.hostname == hostname,
+        // A file that another machine has written may still exist on that machine.
+        Err(error) if error.kind() == ErrorKind::NotFound => file.hostname == own_hostname,
         Err(error) => {
             tracing::warn!(file = file.path, %error, "cannot remove an old backup");
             false
         }
-    };
-    let gone: Vec<BackupFile> =
-        spawn_blocking(move || old.into_iter().filter(is_gone).collect()).await.unwrap_or_default();
-    gone.is_empty() || propose(context, MonitoringChange::ForgetBackups(gone)).await
+    }
 }

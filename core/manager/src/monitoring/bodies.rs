@@ -1,4 +1,4 @@
-//! Writes messages in the form that each kind of receiver takes. It only computes.
+//! Formats alert messages as the request body that each kind of receiver expects. This file does no I/O.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -6,72 +6,105 @@ use sha2::{Digest, Sha256};
 use wardroom_state::model::monitoring::{Message, MessageKind, ReceiverKind, Severity};
 
 const MINUTE_MS: i64 = 60_000;
-/// Alertmanager resolves an alert that is not repeated within this time. Findings outlast a short loss of the cluster.
-const FINDING_LASTS_MS: i64 = 60 * MINUTE_MS;
-const EVENT_LASTS_MS: i64 = 10 * MINUTE_MS;
-/// So many heartbeats may fail before Alertmanager resolves that alert.
-const HEARTBEATS_LASTED: i64 = 3;
-/// Alertmanager ignores an end that is still ahead by its own clock, so ends are dated back.
+/// Alertmanager resolves the alert for a finding if it is not repeated within this time. The time is long, so that an
+/// alert survives a short outage of the cluster.
+const FINDING_LIFETIME_MS: i64 = 60 * MINUTE_MS;
+/// Alertmanager resolves the alert for an event after this time.
+const EVENT_LIFETIME_MS: i64 = 10 * MINUTE_MS;
+/// Alertmanager resolves the heartbeat alert after this many heartbeat intervals without a new one.
+const HEARTBEAT_LIFETIME_INTERVALS: i64 = 3;
+/// Resolutions are backdated by this much, because Alertmanager ignores one that is in the future by its own clock.
 const CLOCK_MARGIN_MS: i64 = MINUTE_MS;
-/// Discord takes 2,000 characters at its address for Slack's messages. These leave room for the cluster's name.
+/// The maximum number of characters from messages in one chat request. Discord's Slack-compatible endpoint accepts
+/// 2,000 characters, and the difference leaves space for the cluster's name.
 const CHAT_CHARACTERS: usize = 1_400;
+/// Each line of a chat request is truncated to this many characters.
 const CHAT_LINE_CHARACTERS: usize = 900;
-
-/// What one request tells.
-pub(super) enum Content<'a> {
-    /// A webhook and a hook get one message at a time.
-    Messages(&'a [Message]),
-    /// With the open findings, which Alertmanager would otherwise resolve, or lose at its restart, and with those
-    /// that have just ended, in case it has missed that.
-    Heartbeat {
-        every_ms: u64,
-        open: &'a [Message],
-        ended: &'a [Message],
-    },
-    Test,
-}
-
-pub(super) struct Sender<'a> {
-    pub(super) cluster: &'a str,
-    pub(super) cluster_id: &'a str,
-    /// When this cluster was restored, while the original may still run.
-    pub(super) restored_ms: Option<i64>,
-    pub(super) now_ms: i64,
-}
-
-/// The first of the messages that fit into one request. There is at least one.
-pub(super) fn batch(kind: ReceiverKind, messages: &[Message]) -> &[Message] {
-    let most = match kind {
-        ReceiverKind::Webhook | ReceiverKind::Hook => 1,
-        ReceiverKind::Slack => {
-            let size = |it: &Message| [&it.name, &it.text, &it.command].map(|text| text.chars().count());
-            let fits = |count: &usize| messages.iter().take(*count).flat_map(size).sum::<usize>() <= CHAT_CHARACTERS;
-            (1..=5).rfind(fits).unwrap_or(1)
-        }
-        ReceiverKind::Alertmanager => 50,
-    };
-    &messages[..most.min(messages.len())]
-}
-
-fn time(at_ms: i64) -> String {
-    format!("{:.3}", Timestamp::from_millisecond(at_ms).unwrap_or_default())
-}
-
-fn check_of(message: &Message) -> &str {
-    message.name.split('/').next().unwrap_or_default()
-}
+const CHAT_MESSAGES_MAX: usize = 5;
+const ALERTMANAGER_MESSAGES_MAX: usize = 50;
 
 const HEARTBEAT: &str = "the cluster is running, and its alerts are being delivered";
 const TEST: &str = "this is a test; the cluster's alerts will be sent here";
 
-impl Sender<'_> {
-    /// The same when the same messages are sent again.
-    pub(super) fn id(&self, content: &Content<'_>) -> String {
+/// The content of one request to a receiver.
+pub(super) enum Content<'a> {
+    /// Alert messages. A webhook or a hook gets only one in each request.
+    Messages(&'a [Message]),
+    Heartbeat {
+        every_ms: u64,
+        /// The open alerts. Alertmanager resolves an alert that is not repeated, and loses all alerts when it restarts.
+        open: &'a [Message],
+        /// The recently resolved alerts, in case Alertmanager has missed a resolution.
+        resolved: &'a [Message],
+    },
+    Test,
+}
+
+/// Builds request bodies. Its fields are the information that every request contains.
+pub(super) struct BodyBuilder<'a> {
+    pub(super) cluster: &'a str,
+    pub(super) cluster_id: &'a str,
+    /// When this cluster was restored, as long as the original cluster may still be running.
+    pub(super) restored_ms: Option<i64>,
+    pub(super) now_ms: i64,
+}
+
+/// Returns as many of the first messages as fit into one request, but at least one.
+pub(super) fn first_batch(kind: ReceiverKind, messages: &[Message]) -> &[Message] {
+    let count = match kind {
+        ReceiverKind::Webhook | ReceiverKind::Hook => 1,
+        ReceiverKind::Slack => count_fitting_chat_messages(messages).max(1),
+        ReceiverKind::Alertmanager => ALERTMANAGER_MESSAGES_MAX,
+    };
+    &messages[..count.min(messages.len())]
+}
+
+/// Counts how many of the first messages fit into one chat request.
+fn count_fitting_chat_messages(messages: &[Message]) -> usize {
+    let mut characters = 0;
+    let mut count = 0;
+    for message in messages.iter().take(CHAT_MESSAGES_MAX) {
+        characters += message.name.chars().count() + message.text.chars().count() + message.command.chars().count();
+        if characters > CHAT_CHARACTERS {
+            break;
+        }
+        count += 1;
+    }
+    count
+}
+
+/// Formats Unix milliseconds as an RFC 3339 timestamp.
+fn format_time(at_ms: i64) -> String {
+    format!("{:.3}", Timestamp::from_millisecond(at_ms).unwrap_or_default())
+}
+
+/// The `CHECK` in the message's name `CHECK/OBJECT`.
+fn check_name(message: &Message) -> &str {
+    message.name.split('/').next().unwrap_or_default()
+}
+
+/// Replaces a character with which a name could end a code block, form Slack markup, start a line, or change the
+/// direction of the text.
+fn sanitize_for_chat(character: char) -> char {
+    match character {
+        '`' => '\'',
+        '<' => '‹',
+        '>' => '›',
+        '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => ' ',
+        character if character.is_control() => ' ',
+        character => character,
+    }
+}
+
+impl BodyBuilder<'_> {
+    /// An id that stays the same if the same messages are sent again, so that the receiver can drop duplicates.
+    pub(super) fn request_id(&self, content: &Content<'_>) -> String {
         match content {
             Content::Messages([.., last]) if last.kind == MessageKind::Event => {
                 format!("{}-{}-{}", self.cluster_id, last.at_ms, last.number)
             }
-            // It may have no number yet. An id must have no dot.
+            // A message about a finding has no number until it is recorded, so its name identifies it. The name is
+            // hashed, because an id must not contain a dot.
             Content::Messages([.., last]) => {
                 format!("{}-{}-{}", self.cluster_id, last.at_ms, wardroom_keys::hex(&Sha256::digest(&last.name)[..6]))
             }
@@ -79,16 +112,18 @@ impl Sender<'_> {
         }
     }
 
+    /// Formats the content as JSON for this kind of receiver.
     pub(super) fn body(&self, kind: ReceiverKind, content: &Content<'_>) -> String {
-        match kind {
-            ReceiverKind::Webhook | ReceiverKind::Hook => self.plain(content),
-            ReceiverKind::Slack => self.chat(content),
-            ReceiverKind::Alertmanager => self.alerts(content),
-        }
-        .to_string()
+        let body = match kind {
+            ReceiverKind::Webhook | ReceiverKind::Hook => self.webhook_body(content),
+            ReceiverKind::Slack => self.chat_body(content),
+            ReceiverKind::Alertmanager => self.alertmanager_body(content),
+        };
+        body.to_string()
     }
 
-    fn plain(&self, content: &Content<'_>) -> Value {
+    /// Builds wardroom's own format, which has one message in each request.
+    fn webhook_body(&self, content: &Content<'_>) -> Value {
         let mut body = match content {
             Content::Messages([message, ..]) => json!({
                 "type": match message.kind {
@@ -97,53 +132,40 @@ impl Sender<'_> {
                     MessageKind::Ended => "ended",
                     MessageKind::Event => "event",
                 },
-                "check": check_of(message),
+                "check": check_name(message),
                 "name": message.name,
                 "severity": message.severity.word(),
                 "text": message.text,
                 "command": message.command,
-                "since": time(message.since_ms),
-                "at": time(message.at_ms),
+                "since": format_time(message.since_ms),
+                "at": format_time(message.at_ms),
             }),
-            Content::Heartbeat { .. } => json!({ "type": "heartbeat", "text": HEARTBEAT, "at": time(self.now_ms) }),
-            Content::Test | Content::Messages([]) => json!({ "type": "test", "text": TEST, "at": time(self.now_ms) }),
+            Content::Heartbeat { .. } => {
+                json!({ "type": "heartbeat", "text": HEARTBEAT, "at": format_time(self.now_ms) })
+            }
+            Content::Test | Content::Messages([]) => {
+                json!({ "type": "test", "text": TEST, "at": format_time(self.now_ms) })
+            }
         };
-        body["id"] = self.id(content).into();
+        body["id"] = self.request_id(content).into();
         body["cluster"] = self.cluster.into();
         body["cluster_id"] = self.cluster_id.into();
         body
     }
 
-    /// All text stands in one code block, in which neither Slack nor Mattermost makes a mention or a link. Without its
-    /// backticks and angle brackets, a name can neither end the block nor be Slack's markup.
-    fn chat(&self, content: &Content<'_>) -> Value {
+    /// Builds a Slack message. All text goes into one code block, where neither Slack nor Mattermost turns a name into
+    /// a mention or a link.
+    fn chat_body(&self, content: &Content<'_>) -> Value {
         let cluster = self.cluster;
-        let lines = |message: &Message| match message.kind {
-            MessageKind::Ended => {
-                vec![format!("{cluster}: resolved: {}", message.name), format!("  it was: {}", message.text)]
-            }
-            _ => vec![
-                format!("{cluster}: {}: {}", message.severity.word(), message.text),
-                format!("  $ {}   ({})", message.command, message.name),
-            ],
-        };
         let lines: Vec<String> = match content {
-            Content::Messages(messages) => messages.iter().flat_map(lines).collect(),
+            Content::Messages(messages) => messages.iter().flat_map(|message| self.chat_lines(message)).collect(),
             Content::Heartbeat { .. } => vec![format!("{cluster}: heartbeat: {HEARTBEAT}")],
             Content::Test => vec![format!("{cluster}: {TEST}")],
         };
-        let plain = |character: char| match character {
-            '`' => '\'',
-            '<' => '‹',
-            '>' => '›',
-            '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => ' ',
-            character if character.is_control() => ' ',
-            character => character,
-        };
-        let lines: Vec<String> =
-            lines.iter().map(|line| line.chars().take(CHAT_LINE_CHARACTERS).map(plain).collect()).collect();
+        let safe_lines: Vec<String> =
+            lines.iter().map(|line| line.chars().take(CHAT_LINE_CHARACTERS).map(sanitize_for_chat).collect()).collect();
         json!({
-            "text": format!("```\n{}\n```", lines.join("\n")),
+            "text": format!("```\n{}\n```", safe_lines.join("\n")),
             "parse": "none",
             "link_names": false,
             "unfurl_links": false,
@@ -151,64 +173,94 @@ impl Sender<'_> {
         })
     }
 
-    fn alerts(&self, content: &Content<'_>) -> Value {
-        let own = |name: &str, text: &str, lasts_ms: i64| {
-            json!({
-                "labels": self.labels(name, "none"),
-                "annotations": { "summary": text },
-                "startsAt": time(self.now_ms.saturating_sub(CLOCK_MARGIN_MS)),
-                "endsAt": time(self.now_ms.saturating_add(lasts_ms)),
-            })
-        };
-        match content {
-            Content::Messages(messages) => messages.iter().flat_map(|message| self.alerts_of(message)).collect(),
-            Content::Heartbeat { every_ms, open, ended } => {
-                let lasts_ms = i64::try_from(*every_ms).unwrap_or(0).saturating_mul(HEARTBEATS_LASTED);
-                let repeated = ended.iter().chain(*open).flat_map(|message| self.alerts_of(message));
-                repeated.chain([own("heartbeat", HEARTBEAT, lasts_ms)]).collect()
+    fn chat_lines(&self, message: &Message) -> [String; 2] {
+        let cluster = self.cluster;
+        match message.kind {
+            MessageKind::Ended => {
+                [format!("{cluster}: resolved: {}", message.name), format!("  it was: {}", message.text)]
             }
-            Content::Test => json!([own("test", TEST, MINUTE_MS)]),
+            _ => [
+                format!("{cluster}: {}: {}", message.severity.word(), message.text),
+                format!("  $ {}   ({})", message.command, message.name),
+            ],
         }
     }
 
-    /// Names of clusters need not differ, and a restored copy has the id of the original too.
-    fn labels(&self, alert: &str, severity: &str) -> Value {
+    /// Builds a list of alerts for Alertmanager. A heartbeat also repeats the open and the recently resolved alerts.
+    fn alertmanager_body(&self, content: &Content<'_>) -> Value {
+        match content {
+            Content::Messages(messages) => messages.iter().flat_map(|message| self.alerts_for(message)).collect(),
+            Content::Heartbeat { every_ms, open, resolved } => {
+                let lifetime_ms = i64::try_from(*every_ms).unwrap_or(0).saturating_mul(HEARTBEAT_LIFETIME_INTERVALS);
+                let repeated_alerts = resolved.iter().chain(*open).flat_map(|message| self.alerts_for(message));
+                repeated_alerts.chain([self.informational_alert("heartbeat", HEARTBEAT, lifetime_ms)]).collect()
+            }
+            Content::Test => json!([self.informational_alert("test", TEST, MINUTE_MS)]),
+        }
+    }
+
+    /// Builds an alert without a severity, for a heartbeat or a test. Alertmanager resolves it after `lifetime_ms`.
+    fn informational_alert(&self, name: &str, text: &str, lifetime_ms: i64) -> Value {
+        json!({
+            "labels": self.labels(name, "none"),
+            "annotations": { "summary": text },
+            "startsAt": format_time(self.now_ms.saturating_sub(CLOCK_MARGIN_MS)),
+            "endsAt": format_time(self.now_ms.saturating_add(lifetime_ms)),
+        })
+    }
+
+    /// The labels by which Alertmanager tells alerts apart. Two clusters can have the same name, so the labels include
+    /// the cluster's id. A restored cluster has the id of the original too, so it adds the time of the restore.
+    fn labels(&self, alert_name: &str, severity: &str) -> Value {
         let mut labels = json!({
-            "alertname": alert,
+            "alertname": alert_name,
             "job": "wardroom",
             "cluster": self.cluster,
             "cluster_id": self.cluster_id,
             "severity": severity,
         });
         if let Some(restored_ms) = self.restored_ms {
-            labels["restored"] = time(restored_ms).into();
+            labels["restored"] = format_time(restored_ms).into();
         }
         labels
     }
 
-    /// Alertmanager knows an alert by its labels, so a new severity resolves the alert with the old one.
-    fn alerts_of(&self, message: &Message) -> Vec<Value> {
-        let alert = |severity: Severity, until_ms: i64| {
-            // Each event is an alert of its own.
-            let is_event = message.kind == MessageKind::Event;
-            let name = if is_event { format!("{}/{}", message.name, message.number) } else { message.name.clone() };
-            let mut labels = self.labels(check_of(message), severity.word());
-            labels["name"] = name.into();
-            json!({
-                "labels": labels,
-                "annotations": { "summary": message.text, "command": message.command },
-                "startsAt": time(message.since_ms.min(until_ms)),
-                "endsAt": time(until_ms),
-            })
-        };
-        let firing = |lasts_ms: i64| alert(message.severity, self.now_ms.saturating_add(lasts_ms));
-        let resolved = |severity| alert(severity, message.at_ms.min(self.now_ms).saturating_sub(CLOCK_MARGIN_MS));
+    /// Converts a message to alerts for Alertmanager. The severity is one of the labels that identify an alert, so a
+    /// finding that gets worse fires a new alert and resolves the previous one.
+    fn alerts_for(&self, message: &Message) -> Vec<Value> {
         match message.kind {
-            MessageKind::Began => vec![firing(FINDING_LASTS_MS)],
-            MessageKind::Worsened(before) => vec![firing(FINDING_LASTS_MS), resolved(before)],
-            MessageKind::Ended => vec![resolved(message.severity)],
-            MessageKind::Event => vec![firing(EVENT_LASTS_MS)],
+            MessageKind::Began => vec![self.firing_alert(message, FINDING_LIFETIME_MS)],
+            MessageKind::Worsened(previous_severity) => {
+                vec![self.firing_alert(message, FINDING_LIFETIME_MS), self.resolved_alert(message, previous_severity)]
+            }
+            MessageKind::Ended => vec![self.resolved_alert(message, message.severity)],
+            MessageKind::Event => vec![self.firing_alert(message, EVENT_LIFETIME_MS)],
         }
+    }
+
+    fn firing_alert(&self, message: &Message, lifetime_ms: i64) -> Value {
+        self.alert(message, message.severity, self.now_ms.saturating_add(lifetime_ms))
+    }
+
+    /// Builds an alert that ends in the past, which is how Alertmanager is told to resolve it.
+    fn resolved_alert(&self, message: &Message, severity: Severity) -> Value {
+        self.alert(message, severity, message.at_ms.min(self.now_ms).saturating_sub(CLOCK_MARGIN_MS))
+    }
+
+    fn alert(&self, message: &Message, severity: Severity, ends_at_ms: i64) -> Value {
+        let name = match message.kind {
+            // The number makes each event a separate alert.
+            MessageKind::Event => format!("{}/{}", message.name, message.number),
+            _ => message.name.clone(),
+        };
+        let mut labels = self.labels(check_name(message), severity.word());
+        labels["name"] = name.into();
+        json!({
+            "labels": labels,
+            "annotations": { "summary": message.text, "command": message.command },
+            "startsAt": format_time(message.since_ms.min(ends_at_ms)),
+            "endsAt": format_time(ends_at_ms),
+        })
     }
 }
 
@@ -228,9 +280,9 @@ mod tests {
             text: "```\n@channel <!here> <https://example.org|click>".to_owned(),
             command: "wardroom status".to_owned(),
         };
-        let sender = Sender { cluster: "`prod`", cluster_id: "id", restored_ms: None, now_ms: 0 };
+        let builder = BodyBuilder { cluster: "`prod`", cluster_id: "id", restored_ms: None, now_ms: 0 };
         assert_eq!(
-            sender.chat(&Content::Messages(&[message]))["text"],
+            builder.chat_body(&Content::Messages(&[message]))["text"],
             "```\n'prod': failure: ''' @channel ‹!here› ‹https://example.org|click›\n  \
              $ wardroom status   (service/a)\n```"
         );
@@ -243,18 +295,18 @@ mod tests {
 
     #[test]
     fn a_chat_message_has_at_most_2000_characters() {
-        let sender = Sender { cluster: &"c".repeat(63), cluster_id: "id", restored_ms: None, now_ms: 0 };
+        let builder = BodyBuilder { cluster: &"c".repeat(63), cluster_id: "id", restored_ms: None, now_ms: 0 };
         for length in [100, 250, 600, 5_000] {
             let messages = vec![Message { text: "é".repeat(length), ..long(MessageKind::Began) }; 9];
-            let body = sender.chat(&Content::Messages(batch(ReceiverKind::Slack, &messages)));
+            let body = builder.chat_body(&Content::Messages(first_batch(ReceiverKind::Slack, &messages)));
             assert!(body["text"].as_str().is_some_and(|text| text.chars().count() <= 2_000), "{length}");
         }
     }
 
     #[test]
     fn an_end_is_in_the_past_for_an_alertmanager_whose_clock_is_behind() {
-        let sender = Sender { cluster: "prod", cluster_id: "id", restored_ms: None, now_ms: 3_600_000 };
-        let alert = sender.alerts_of(&long(MessageKind::Ended)).remove(0);
+        let builder = BodyBuilder { cluster: "prod", cluster_id: "id", restored_ms: None, now_ms: 3_600_000 };
+        let alert = builder.alerts_for(&long(MessageKind::Ended)).remove(0);
         assert_eq!([&alert["startsAt"], &alert["endsAt"]], ["1970-01-01T00:00:00.000Z", "1970-01-01T00:59:00.000Z"]);
         assert_eq!(alert["labels"]["cluster_id"], "id");
     }

@@ -1,5 +1,5 @@
-//! Sends the waiting messages and the heartbeats. Each receiver has a loop of its own, so that a slow one delays no
-//! other.
+//! Sends the waiting alert messages and the heartbeats. Each receiver has its own loop, so that a slow receiver does
+//! not delay the others.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -10,6 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use wardroom_api::Backoff;
+use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::command::MonitoringChange;
 use wardroom_state::model::monitoring::{
@@ -17,7 +18,7 @@ use wardroom_state::model::monitoring::{
 };
 use wardroom_view::attention::mute_of;
 
-use super::bodies::{Content, Sender, batch};
+use super::bodies::{BodyBuilder, Content, first_batch};
 use super::outbox::Outbox;
 use super::propose;
 use super::unrecorded::Unrecorded;
@@ -26,60 +27,65 @@ use crate::hooks::{AlertError, AlertRequest};
 use crate::wire;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
-/// How long a receiver may take for a test, and for its last message. The caller waits for both.
+/// How long a receiver may take to accept a test message. An operator's call waits for it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(6);
+/// How long a removed receiver may take to accept its last message. An operator's call waits for it.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a loop without work and without heartbeats sleeps.
-const FOREVER: Duration = Duration::from_secs(86_400);
-/// How often a loop looks whether the cluster is no longer a copy, or has room for its record again.
-const RECHECK: Duration = Duration::from_secs(5);
+/// The longest sleep of a receiver's loop that has nothing to send.
+const IDLE_SLEEP: Duration = Duration::from_secs(86_400);
+/// How often a loop checks whether a restored cluster may send alerts again, or whether a result can be recorded again.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) async fn deliver(
-    context: &Context,
-    mut changes: watch::Receiver<()>,
-    unrecorded: &watch::Sender<Unrecorded>,
-) {
-    let mut served = BTreeSet::new();
+/// Runs one [`ReceiverLoop`] for each receiver, and starts another whenever a receiver is added.
+pub(super) async fn run(context: &Context, mut changes: watch::Receiver<()>, unrecorded: &watch::Sender<Unrecorded>) {
+    let mut running_names = BTreeSet::new();
     let mut loops = FuturesUnordered::new();
     loop {
         let names: Vec<String> = context.replica.read(|state| state.monitoring().receivers.keys().cloned().collect());
-        for name in names.into_iter().filter(|name| served.insert(name.clone())) {
-            let courier = Courier {
-                context,
-                name,
-                changes: changes.clone(),
-                unrecorded: unrecorded.subscribe(),
-                outbox: Outbox::default(),
-                backoff: BACKOFF,
-                last_beat_ms: context.now_ms(),
-            };
-            loops.push(courier.run());
+        for name in names {
+            let is_new = running_names.insert(name.clone());
+            if is_new {
+                let receiver_loop = ReceiverLoop {
+                    context,
+                    name,
+                    changes: changes.clone(),
+                    unrecorded: unrecorded.subscribe(),
+                    outbox: Outbox::default(),
+                    backoff: BACKOFF,
+                    last_heartbeat_ms: context.now_ms(),
+                };
+                loops.push(receiver_loop.run());
+            }
         }
+
         tokio::select! {
             biased;
-            Some(name) = loops.next() => drop(served.remove(&name)),
-            open = changes.changed() => if open.is_err() { return },
+            Some(removed_name) = loops.next() => {
+                running_names.remove(&removed_name);
+            }
+            result = changes.changed() => if result.is_err() { return },
         }
     }
 }
 
-/// The loop of one receiver.
-struct Courier<'a> {
+/// Sends messages and heartbeats to one receiver, and records the results.
+struct ReceiverLoop<'a> {
     context: &'a Context,
     name: String,
     changes: watch::Receiver<()>,
     unrecorded: watch::Receiver<Unrecorded>,
     outbox: Outbox,
     backoff: Backoff,
-    last_beat_ms: i64,
+    last_heartbeat_ms: i64,
 }
 
-impl Courier<'_> {
-    /// Returns the name once the receiver is removed.
+impl ReceiverLoop<'_> {
+    /// Runs until the receiver is removed, and then returns its name.
     async fn run(mut self) -> String {
-        while let Some(receiver) = self.receiver() {
+        while let Some(receiver) = self.current_receiver() {
+            // A restored cluster does not send to the receivers of the original cluster, which may still be running.
             if self.context.replica.read(|state| state.holds_alerts_of(&receiver)) {
-                self.wait(RECHECK).await;
+                self.wait_for_change(RECHECK_INTERVAL).await;
             } else {
                 self.step(&receiver).await;
             }
@@ -87,60 +93,78 @@ impl Courier<'_> {
         self.name
     }
 
-    fn receiver(&self) -> Option<Receiver> {
+    /// Reads the receiver from the state. Returns `None` if it was removed.
+    fn current_receiver(&self) -> Option<Receiver> {
         self.context.replica.read(|state| state.monitoring().receivers.get(&self.name).cloned())
     }
 
+    /// Does the first of these that is possible: records an earlier result, sends messages, sends a heartbeat, or
+    /// waits for more work.
     async fn step(&mut self, receiver: &Receiver) {
         let destination = &receiver.destination;
         let unrecorded = self.unrecorded.borrow_and_update().clone();
-        let unsent = self.outbox.unsent(&receiver.waiting, &unrecorded.changes.messages);
-        let record = self.outbox.record(&receiver.waiting);
-        let is_behind = record.is_some();
-        if let Some(delivery) = record
-            && self.note(delivery).await
-        {
-            return;
+        let unsent = self.outbox.unsent_messages(&receiver.waiting, &unrecorded.changes.messages);
+
+        let mut has_unrecorded_result = false;
+        if let Some(delivery) = self.outbox.delivery_to_record(&receiver.waiting) {
+            if self.record_delivery(delivery).await {
+                return;
+            }
+            has_unrecorded_result = true;
         }
+
+        // Heartbeats stop while findings cannot be recorded, so that the receiver notices that monitoring is broken.
+        let sends_heartbeats = !unrecorded.is_failing;
         let now_ms = self.context.now_ms();
-        let beat_ms = self.next_beat_ms(destination, now_ms);
-        let is_beat_due =
-            beat_ms.is_some_and(|beat_ms| beat_ms <= now_ms) || (receiver.failure.is_some() && !is_behind);
-        let sent = if !unsent.is_empty() {
+        let next_heartbeat_ms = self.next_heartbeat_ms(destination, now_ms);
+        // A failing receiver gets an extra heartbeat, which shows whether it works again.
+        let needs_probe = receiver.failure.is_some() && !has_unrecorded_result;
+        let is_heartbeat_due = needs_probe || next_heartbeat_ms.is_some_and(|at_ms| at_ms <= now_ms);
+
+        let result = if !unsent.is_empty() {
             self.send_messages(destination, &unsent).await
-        } else if is_beat_due && !unrecorded.is_failing {
+        } else if sends_heartbeats && is_heartbeat_due {
             self.send_heartbeat(receiver, &unrecorded).await
         } else {
-            let until_beat =
-                beat_ms.filter(|_| !unrecorded.is_failing).map(|at_ms| Duration::from_millis(at_ms.abs_diff(now_ms)));
-            return self.wait(until_beat.unwrap_or(FOREVER).min(if is_behind { RECHECK } else { FOREVER })).await;
+            let mut pause = if has_unrecorded_result { RECHECK_INTERVAL } else { IDLE_SLEEP };
+            if sends_heartbeats && let Some(at_ms) = next_heartbeat_ms {
+                pause = pause.min(Duration::from_millis(at_ms.abs_diff(now_ms)));
+            }
+            self.wait_for_change(pause).await;
+            return;
         };
-        match sent {
+        match result {
             Ok(()) => self.backoff.reset(),
-            Err(error) => self.pause_after(&error, receiver).await,
+            Err(error) => self.record_failure_and_pause(&error, receiver).await,
         }
     }
 
-    /// Heartbeats are due at multiples of their interval, so that a new leader neither adds nor delays one.
-    fn next_beat_ms(&self, destination: &Destination, now_ms: i64) -> Option<i64> {
-        let every_ms = i64::try_from(destination.heartbeat_ms).ok().filter(|every_ms| *every_ms > 0)?;
-        Some((self.last_beat_ms.min(now_ms) / every_ms + 1).saturating_mul(every_ms))
+    /// When the next heartbeat is due, or `None` if the receiver gets no heartbeats. They are due at multiples of their
+    /// interval, so that a change of leader neither adds nor delays one.
+    fn next_heartbeat_ms(&self, destination: &Destination, now_ms: i64) -> Option<i64> {
+        let interval_ms = i64::try_from(destination.heartbeat_ms).ok()?;
+        if interval_ms == 0 {
+            return None;
+        }
+        let last_interval = self.last_heartbeat_ms.min(now_ms) / interval_ms;
+        Some((last_interval + 1).saturating_mul(interval_ms))
     }
 
-    /// Sends the first messages. If the receiver refuses them for good, finds the one at fault and drops it.
+    /// Sends as many of the `unsent` messages as fit into one request. If the receiver refuses them permanently, sends
+    /// the first one alone, and drops it if it is refused too.
     async fn send_messages(&mut self, destination: &Destination, unsent: &[Message]) -> Result<(), AlertError> {
-        let is_final = |error: &AlertError| error.cause.kind() == ErrorKind::InvalidData;
-        let mut messages = batch(destination.kind, unsent);
-        let mut sent = send(self.context, destination, &Content::Messages(messages)).await;
-        if messages.len() > 1 && sent.as_ref().is_err_and(is_final) {
+        let mut messages = first_batch(destination.kind, unsent);
+        let mut result = send(self.context, destination, &Content::Messages(messages)).await;
+        if messages.len() > 1 && result.as_ref().is_err_and(is_permanent_refusal) {
             messages = &messages[..1];
-            sent = send(self.context, destination, &Content::Messages(messages)).await;
+            result = send(self.context, destination, &Content::Messages(messages)).await;
         }
-        match sent {
-            Ok(()) => self.outbox.accepted(messages, self.context.now_ms()),
-            // Earlier formats cannot count it.
-            Err(error) if is_final(&error) && self.context.replica.read(State::format) >= 7 => {
-                self.outbox.refused(&messages[0], error.to_string());
+
+        match result {
+            Ok(()) => self.outbox.note_accepted(messages, self.context.now_ms()),
+            // Formats before 7 cannot record a dropped message, so it is retried there.
+            Err(error) if is_permanent_refusal(&error) && self.context.replica.read(State::format) >= 7 => {
+                self.outbox.note_refused(&messages[0], error.to_string());
             }
             Err(error) => return Err(error),
         }
@@ -148,65 +172,94 @@ impl Courier<'_> {
     }
 
     async fn send_heartbeat(&mut self, receiver: &Receiver, unrecorded: &Unrecorded) -> Result<(), AlertError> {
-        self.last_beat_ms = self.context.now_ms();
-        let open = open_findings(self.context, unrecorded);
-        let ended = self.outbox.recently_ended(self.last_beat_ms);
-        let heartbeat = Content::Heartbeat { every_ms: receiver.destination.heartbeat_ms, open: &open, ended };
+        self.last_heartbeat_ms = self.context.now_ms();
+        let open = open_alerts(self.context, unrecorded);
+        let resolved = self.outbox.recently_resolved(self.last_heartbeat_ms);
+        let heartbeat = Content::Heartbeat { every_ms: receiver.destination.heartbeat_ms, open: &open, resolved };
         send(self.context, &receiver.destination, &heartbeat).await?;
         if receiver.failure.is_some() {
-            self.outbox.works_again();
+            self.outbox.note_recovered();
         }
         Ok(())
     }
 
-    /// Records the error, and waits. Only a corrected receiver or a successful test ends that early.
-    async fn pause_after(&mut self, error: &AlertError, receiver: &Receiver) {
+    /// Records the error unless the state already has it, and pauses before the next attempt.
+    async fn record_failure_and_pause(&mut self, error: &AlertError, receiver: &Receiver) {
         let text = error.to_string();
-        let is_known =
-            receiver.failure.as_ref().is_some_and(|(_, known)| text.starts_with(known.trim_end_matches('…')));
-        let is_recorded = is_known || self.note(Delivery::Failed(text)).await;
-        let pause = self.backoff.fail().max(error.retry_after.unwrap_or_default());
-        let is_same =
-            |now: Receiver| now.destination == receiver.destination && (now.failure.is_some() || !is_recorded);
-        let corrected = async { while self.receiver().is_some_and(is_same) && self.changes.changed().await.is_ok() {} };
-        let _ = timeout(pause, corrected).await;
-    }
-
-    async fn note(&mut self, delivery: Delivery) -> bool {
-        let is_stored =
-            propose(self.context, MonitoringChange::NoteDelivery { receiver: self.name.clone(), delivery }).await;
-        if is_stored {
-            self.outbox.recorded();
+        // The state truncates a long error, and marks that with `…`.
+        let mut is_recorded =
+            receiver.failure.as_ref().is_some_and(|(_, stored)| text.starts_with(stored.trim_end_matches('…')));
+        if !is_recorded {
+            is_recorded = self.record_delivery(Delivery::Failed(text)).await;
         }
-        is_stored
+
+        let pause = self.backoff.fail().max(error.retry_after.unwrap_or_default());
+        let _ = timeout(pause, self.wait_for_repair(&receiver.destination, is_recorded)).await;
     }
 
-    async fn wait(&mut self, longest: Duration) {
+    /// Waits until the receiver is removed or gets a new destination. If its failure is recorded, also returns when a
+    /// successful test clears that failure.
+    async fn wait_for_repair(&mut self, failed_destination: &Destination, is_failure_recorded: bool) {
+        while let Some(receiver) = self.current_receiver() {
+            let is_failure_cleared = is_failure_recorded && receiver.failure.is_none();
+            if receiver.destination != *failed_destination || is_failure_cleared {
+                return;
+            }
+            if self.changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Proposes the result of a delivery, and returns whether it was committed.
+    async fn record_delivery(&mut self, delivery: Delivery) -> bool {
+        let change = MonitoringChange::NoteDelivery { receiver: self.name.clone(), delivery };
+        let is_recorded = propose(self.context, change).await;
+        if is_recorded {
+            self.outbox.note_recorded();
+        }
+        is_recorded
+    }
+
+    /// Waits until the recorded or unrecorded monitoring state changes, but for at most `limit`.
+    async fn wait_for_change(&mut self, limit: Duration) {
         tokio::select! {
             biased;
             Ok(()) = self.changes.changed() => {}
             Ok(()) = self.unrecorded.changed() => {}
-            () = tokio::time::sleep(longest) => {}
+            () = tokio::time::sleep(limit) => {}
         }
     }
 }
 
-/// The findings of which the receivers were told, and which are not muted since.
-fn open_findings(context: &Context, unrecorded: &Unrecorded) -> Vec<Message> {
+/// Whether the receiver has rejected the content of the request, so that sending it again cannot succeed.
+fn is_permanent_refusal(error: &AlertError) -> bool {
+    error.cause.kind() == ErrorKind::InvalidData
+}
+
+/// Returns a message for each open finding that the receivers were alerted to, and that has not been muted since.
+fn open_alerts(context: &Context, unrecorded: &Unrecorded) -> Vec<Message> {
     let now_ms = context.now_ms();
     context.replica.read(|state| {
-        let shown = wire::monitoring(state).unwrap_or_default();
-        let told = unrecorded.findings(&state.monitoring().findings).into_values().filter(|it| it.told_as.is_some());
-        let open = told.filter(|finding| mute_of(&shown, &finding.name, now_ms).is_none());
-        open.map(|finding| finding.message(MessageKind::Began, now_ms)).collect()
+        let monitoring = wire::monitoring(state).unwrap_or_default();
+        let findings = unrecorded.applied_to(&state.monitoring().findings);
+        findings
+            .into_values()
+            .filter(|finding| finding.told_as.is_some() && mute_of(&monitoring, &finding.name, now_ms).is_none())
+            .map(|finding| finding.message(MessageKind::Began, now_ms))
+            .collect()
     })
 }
 
+/// Sends a test message, to check that the destination accepts alerts.
+// RENAME: send_test
 pub(crate) async fn test(context: &Context, destination: &Destination) -> io::Result<()> {
-    send_within(TEST_TIMEOUT, context, destination, &Content::Test).await
+    send_with_timeout(TEST_TIMEOUT, context, destination, &Content::Test).await
 }
 
-/// Tells a destination that it gets no more alerts. The cluster has no record of it any more, so this is tried once.
+/// Tells a destination that it will get no more alerts. The state no longer has the destination, so this is not
+/// retried.
+// RENAME: send_farewell
 pub(crate) async fn farewell(context: &Context, destination: &Destination, text: String) -> io::Result<()> {
     let now_ms = context.now_ms();
     let message = Message {
@@ -219,30 +272,44 @@ pub(crate) async fn farewell(context: &Context, destination: &Destination, text:
         text,
         command: "wardroom audit ls".to_owned(),
     };
-    send_within(FAREWELL_TIMEOUT, context, destination, &Content::Messages(&[message])).await
+    send_with_timeout(FAREWELL_TIMEOUT, context, destination, &Content::Messages(&[message])).await
 }
 
-async fn send_within(limit: Duration, context: &Context, to: &Destination, news: &Content<'_>) -> io::Result<()> {
-    let late = |_elapsed| io::Error::other(format!("it did not respond within {} seconds", limit.as_secs()));
-    timeout(limit, send(context, to, news)).await.map_err(late)?.map_err(|error| error.cause)
+async fn send_with_timeout(
+    limit: Duration,
+    context: &Context,
+    destination: &Destination,
+    payload: &Content<'_>,
+) -> io::Result<()> {
+    match timeout(limit, send(context, destination, payload)).await {
+        Ok(result) => result.map_err(|error| error.cause),
+        Err(_elapsed) => Err(io::Error::other(format!("it did not respond within {} seconds", limit.as_secs()))),
+    }
 }
 
-async fn send(context: &Context, destination: &Destination, news: &Content<'_>) -> Result<(), AlertError> {
+/// Formats the payload for the kind of destination, and passes it to the hook or posts it to the address.
+async fn send(context: &Context, destination: &Destination, payload: &Content<'_>) -> Result<(), AlertError> {
     let cluster = context.replica.read(|state| state.cluster().map(|cluster| cluster.name.clone())).unwrap_or_default();
     let cluster_id = &context.config.cluster_id;
     let restored_ms = context.replica.read(State::outside_held_since_ms);
-    let sender = Sender { cluster: &cluster, cluster_id, restored_ms, now_ms: context.now_ms() };
-    let body = sender.body(destination.kind, news);
+    let builder = BodyBuilder { cluster: &cluster, cluster_id, restored_ms, now_ms: context.now_ms() };
+    let body = builder.body(destination.kind, payload);
     if destination.kind == ReceiverKind::Hook {
         return Ok(context.hooks.tell(&destination.target, &body).await?);
     }
-    let open = |encrypted: &[u8]| {
-        context.keyring.master_key().decrypt_forwarded(cluster_id, encrypted).map_err(io::Error::other)
+
+    let address = decrypt_setting(context, &destination.encrypted_address)?;
+    let key = match &destination.encrypted_key {
+        Some(encrypted_key) => Some(decrypt_setting(context, encrypted_key)?),
+        None => None,
     };
-    let address = open(&destination.encrypted_address)?;
-    let key = destination.encrypted_key.as_deref().map(open).transpose()?;
-    let id = sender.id(news);
+    let id = builder.request_id(payload);
     let request =
         AlertRequest { address: &address, key: key.as_ref(), ca_pem: &destination.ca_pem, id: &id, body: &body };
     context.hooks.post(request).await
+}
+
+/// Decrypts the address or the key of a destination.
+fn decrypt_setting(context: &Context, encrypted: &[u8]) -> io::Result<SecretBytes> {
+    context.keyring.master_key().decrypt_forwarded(&context.config.cluster_id, encrypted).map_err(io::Error::other)
 }

@@ -1,5 +1,6 @@
-//! Looks at the cluster as `wardroom status` does, and records the findings that begin and end.
+//! Examines the cluster as `wardroom status` does, and records the findings that are opened and resolved.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -20,115 +21,177 @@ use crate::raft::ProposeError;
 use crate::status_table::{StatusEntry, StatusTable};
 use crate::wire;
 
-/// Rounds within one delay.
-const ROUNDS: u32 = 6;
-/// The pause for each object that a round has looked at: a hundred times what that costs.
+/// How many rounds run within one alert delay, at most.
+const ROUNDS_PER_DELAY: u32 = 6;
+/// The pause after a round, for each object that it has examined. This is about a hundred times the time that examining
+/// the object takes, so that monitoring uses little of the leader's CPU time.
 const PAUSE_PER_OBJECT: Duration = Duration::from_millis(1);
-/// The longest time between two rounds, because dates come without a change.
+/// The longest pause while nothing changes. Rounds must continue, because expiry dates arrive without any change.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
 
-/// `in_values` is `None` until the values have been checked once.
-pub(super) async fn record(
+/// Collects the current findings in rounds, and records those that are opened, updated or resolved. `value_findings`
+/// has the latest result of [`values::run`], which is `None` until its first check has finished.
+pub(super) async fn run(
     context: &Context,
     mut changes: watch::Receiver<()>,
-    mut in_values: watch::Receiver<Option<Vec<Finding>>>,
+    mut value_findings: watch::Receiver<Option<Vec<Finding>>>,
     unrecorded: &watch::Sender<Unrecorded>,
 ) {
     let mut applied = context.replica.indices();
     let mut statuses = context.managers.subscribe();
     let mut tracker = Tracker::default();
-    let mut objects = 0;
+    let mut objects_examined = 0;
     loop {
         let delay = Duration::from_millis(context.replica.read(|state| state.monitoring().delay_ms()));
-        sleep(PAUSE_PER_OBJECT * objects).await;
-        // A new delay or a new mute counts at once.
-        let _ = timeout(delay / ROUNDS, changes.changed()).await;
+        sleep(PAUSE_PER_OBJECT * objects_examined).await;
+        // A change to the monitoring settings, such as a new delay or a mute, starts the round immediately.
+        let _ = timeout(delay / ROUNDS_PER_DELAY, changes.changed()).await;
+
         applied.mark_unchanged();
         let now_ms = context.now_ms();
-        let (mut view, recorded, mut found) = context.replica.read(|state| {
-            (
-                summary(state, now_ms),
-                unrecorded.borrow().findings(&state.monitoring().findings),
-                activity::findings(state, now_ms),
-            )
+        let (mut view, recorded, audit_findings) = context.replica.read(|state| {
+            let view = status_view(state, now_ms);
+            let recorded = unrecorded.borrow().applied_to(&state.monitoring().findings);
+            (view, recorded, activity::findings(state, now_ms))
         });
-        add_statuses(&mut view, &statuses.borrow_and_update());
-        objects = u32::try_from(view.nodes.len() + view.secrets.len() + view.tasks.len() + view.file_records.len())
-            .unwrap_or(u32::MAX);
-        let is_recent = !found.is_empty();
-        let is_of_values = |finding: &&Finding| Check::of(&finding.name).is_some_and(|it| values::CHECKS.contains(&it));
-        let earlier = || recorded.values().filter(is_of_values).cloned().collect();
-        found.extend(in_values.borrow_and_update().clone().unwrap_or_else(earlier));
-        let derived = attention::findings(&view, &States::of(&view, now_ms), now_ms);
-        found.extend(derived.into_iter().filter(|entry| !entry.check.is_made_by_leader()).map(finding));
+        add_manager_statuses(&mut view, &statuses.borrow_and_update());
+        objects_examined = count_objects(&view);
+
+        // Findings about recent audit records end when those records get old, so they need further rounds.
+        let has_audit_findings = !audit_findings.is_empty();
+        let mut findings = audit_findings;
+        findings.extend(latest_value_findings(&mut value_findings, &recorded));
+        findings.extend(status_findings(&view, now_ms));
+
         let monitoring = view.monitoring.unwrap_or_default();
-        let has_mute = |name: &str| attention::mute_of(&monitoring, name, now_ms).is_some();
-        let dead_managers = nodes_of_dead_managers(found.iter().filter(|finding| !has_mute(&finding.name)));
-        let is_muted = |name: &str| has_mute(name) || dead_managers.iter().any(|node| node == name);
         let delay = Duration::from_millis(monitoring.delay_ms);
-        let now = Instant::now();
-        let new = tracker.decide(&Round { recorded: &recorded, is_muted: &is_muted, delay, now, now_ms }, found);
-        let is_stored = store(context, new, unrecorded).await;
-        if is_stored && !is_recent && !tracker.is_waiting() {
+        let new_changes = decide_changes(&mut tracker, &monitoring, &recorded, findings, now_ms);
+        let is_recorded = record_changes(context, new_changes, unrecorded).await;
+
+        let is_idle = is_recorded && !has_audit_findings && !tracker.is_waiting();
+        if is_idle {
             tokio::select! {
                 biased;
                 Ok(()) = applied.changed() => {}
                 Ok(()) = statuses.changed() => {}
-                Ok(()) = in_values.changed() => {}
+                Ok(()) = value_findings.changed() => {}
                 () = sleep(IDLE_PAUSE.min(delay * 2)) => {}
             }
         }
     }
 }
 
-/// Returns whether all changes so far are recorded.
-async fn store(context: &Context, new: FindingChanges, unrecorded: &watch::Sender<Unrecorded>) -> bool {
+fn count_objects(view: &ClusterView) -> u32 {
+    let count = view.nodes.len() + view.secrets.len() + view.tasks.len() + view.file_records.len();
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+/// Returns the findings of the latest check of the values. Until this leader's first check has finished, returns the
+/// `recorded` findings of those checks, so that they are not resolved by mistake.
+fn latest_value_findings(
+    value_findings: &mut watch::Receiver<Option<Vec<Finding>>>,
+    recorded: &BTreeMap<String, Finding>,
+) -> Vec<Finding> {
+    if let Some(findings) = &*value_findings.borrow_and_update() {
+        return findings.clone();
+    }
+    recorded.values().filter(|finding| is_from_value_check(finding)).cloned().collect()
+}
+
+fn is_from_value_check(finding: &Finding) -> bool {
+    Check::of(&finding.name).is_some_and(|check| values::CHECKS.contains(&check))
+}
+
+/// The findings that every client derives from the view. The leader's own findings are excluded, because the view only
+/// repeats what the leader has recorded.
+fn status_findings(view: &ClusterView, now_ms: i64) -> Vec<Finding> {
+    let entries = attention::findings(view, &States::of(view, now_ms), now_ms);
+    entries.into_iter().filter(|entry| !entry.check.is_made_by_leader()).map(to_finding).collect()
+}
+
+/// Passes the current findings to the tracker, with the cluster's alert delay and mutes.
+fn decide_changes(
+    tracker: &mut Tracker,
+    monitoring: &v1::Monitoring,
+    recorded: &BTreeMap<String, Finding>,
+    findings: Vec<Finding>,
+    now_ms: i64,
+) -> FindingChanges {
+    let unmuted = findings.iter().filter(|finding| attention::mute_of(monitoring, &finding.name, now_ms).is_none());
+    let duplicates = duplicates_of_manager_down(unmuted);
+    let round = Round {
+        recorded,
+        is_muted: &|name| {
+            attention::mute_of(monitoring, name, now_ms).is_some() || duplicates.iter().any(|other| other == name)
+        },
+        delay: Duration::from_millis(monitoring.delay_ms),
+        now: Instant::now(),
+        now_ms,
+    };
+    tracker.decide(&round, findings)
+}
+
+/// For each manager that is reported as down, returns the name of the `node-down` finding for the same machine. These
+/// findings are muted, so that one failed machine causes only one alert.
+fn duplicates_of_manager_down<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<String> {
+    let hostnames =
+        findings.filter_map(|finding| finding.name.strip_prefix(Check::ManagerDown.name())?.strip_prefix('/'));
+    hostnames.map(|hostname| Check::NodeDown.about(hostname).text).collect()
+}
+
+/// Proposes the new changes together with those that are still unrecorded. If the disks are full, keeps them all in
+/// `unrecorded`. Returns whether all changes so far are recorded.
+async fn record_changes(
+    context: &Context,
+    new_changes: FindingChanges,
+    unrecorded: &watch::Sender<Unrecorded>,
+) -> bool {
     let before = unrecorded.borrow().clone();
-    let changes = before.with(new);
+    let changes = before.merged_with(new_changes);
     let mut after = Unrecorded::default();
     if changes != FindingChanges::default() {
         let command = Command::Monitoring(MonitoringChange::RecordFindings(changes.clone()));
         match context.proposer.propose_as_system(command).await {
             Ok(_committed) => {}
             Err(ProposeError::DiskFull { .. }) => after.changes = changes,
-            // They may have been recorded, so the next round decides anew.
+            // The new changes may have been recorded after all, so they are dropped. The next round decides again.
             Err(error) => {
                 tracing::debug!(%error, "the findings were not recorded");
                 after = Unrecorded { is_failing: true, ..before.clone() };
             }
         }
     }
-    let is_stored = after == Unrecorded::default();
+
+    let is_recorded = after == Unrecorded::default();
     if after != before {
         unrecorded.send_replace(after);
     }
-    is_stored
+    is_recorded
 }
 
-/// One dead machine is one alert. These findings would be a second one.
-fn nodes_of_dead_managers<'a>(found: impl Iterator<Item = &'a Finding>) -> Vec<String> {
-    let hostnames = found.filter_map(|finding| finding.name.strip_prefix(Check::ManagerDown.name())?.strip_prefix('/'));
-    hostnames.map(|hostname| Check::NodeDown.about(hostname).text).collect()
-}
-
-/// What `wardroom status` reads.
-fn summary(state: &State, now_ms: i64) -> ClusterView {
+/// Builds the same view of the cluster that `wardroom status` reads, which has only a summary of the secrets.
+fn status_view(state: &State, now_ms: i64) -> ClusterView {
     let (mut objects, left_out) = wire::secret_summary(state, now_ms);
-    let kinds = attention::KINDS.iter().filter(|kind| **kind != Kind::Secret);
-    objects.extend(kinds.flat_map(|kind| wire::objects(state, *kind, 0)));
+    let other_kinds = attention::KINDS.iter().filter(|kind| **kind != Kind::Secret);
+    objects.extend(other_kinds.flat_map(|kind| wire::objects(state, *kind, 0)));
     ClusterView::of(v1::Snapshot { caller: None, objects, left_out: Some(left_out) })
 }
 
-fn add_statuses(view: &mut ClusterView, table: &StatusTable) {
+/// Adds the status of each manager to the view, or the reason why the manager is unreachable.
+fn add_manager_statuses(view: &mut ClusterView, table: &StatusTable) {
     for (node, entry) in table.since(0) {
         match entry {
-            StatusEntry::Status(status) => drop(view.managers.insert(node.to_owned(), ManagerStatus::clone(status))),
-            StatusEntry::Lost(reason) => drop(view.lost_managers.insert(node.to_owned(), reason.clone())),
+            StatusEntry::Status(status) => {
+                view.managers.insert(node.to_owned(), ManagerStatus::clone(status));
+            }
+            StatusEntry::Lost(reason) => {
+                view.lost_managers.insert(node.to_owned(), reason.clone());
+            }
         }
     }
 }
 
-fn finding(entry: Attention) -> Finding {
+fn to_finding(entry: Attention) -> Finding {
     let Attention { name, severity, what, why, command, .. } = entry;
     Finding { name, severity, since_ms: 0, what, why, command, secrets: Vec::new(), told_as: None }
 }

@@ -1,4 +1,4 @@
-//! Runs the leader's loops that notice problems and tell others of them.
+//! Runs the leader's loops that detect problems, send alerts about them, and write scheduled backups.
 //!
 //! ```text
 //! state, statuses -> view::attention --\
@@ -6,9 +6,9 @@
 //! values ----------> values -----------/
 //! ```
 //!
-//! A finding and the messages about it are stored in one change, and a message stays until its receiver has accepted
-//! it. So the next leader sends what this one could not. While the disks are full, the leader keeps both in
-//! memory and sends the messages from there. Nothing here delays a call or a change.
+//! A finding and the messages about it are stored in one change. A message stays in the state until its receiver has
+//! accepted it, so the next leader sends what this one could not. While the disks are full, the leader keeps findings
+//! and messages in memory, and sends the messages from there. Nothing in this module delays a call or a change.
 
 mod activity;
 pub(crate) mod backups;
@@ -29,39 +29,45 @@ use wardroom_state::event::ObjectKey;
 use crate::context::Context;
 use crate::replica::{Applied, next_change};
 
-/// Runs while this manager leads.
+/// Runs all monitoring loops while this manager leads. They start once the state's format supports monitoring.
 pub(crate) async fn lead(context: Context) {
     let mut applied = context.replica.subscribe();
     while u32::from(context.replica.read(State::format)) < MONITORING_FORMAT {
-        if !next_change(&mut applied, concerns_monitoring).await {
+        if !next_change(&mut applied, affects_monitoring).await {
             return;
         }
     }
-    let (signal, changes) = watch::channel(());
-    let (found, in_values) = watch::channel(None);
+
+    let (change_sender, changes) = watch::channel(());
+    let (value_findings_sender, value_findings) = watch::channel(None);
     let unrecorded = watch::Sender::default();
-    // The other loops need not wake for every entry.
-    let pass_on = async {
-        while next_change(&mut applied, concerns_monitoring).await {
-            signal.send_replace(());
+    // Changes are filtered once here, so that the other loops do not wake for every log entry.
+    let forward_changes = async {
+        while next_change(&mut applied, affects_monitoring).await {
+            change_sender.send_replace(());
         }
     };
     tokio::select! {
         biased;
-        () = pass_on => {}
-        () = findings::record(&context, changes.clone(), in_values, &unrecorded) => {}
-        () = values::check(&context, found) => {}
-        () = delivery::deliver(&context, changes.clone(), &unrecorded) => {}
-        () = backups::write_when_due(&context, changes) => {}
+        () = forward_changes => {}
+        () = findings::run(&context, changes.clone(), value_findings, &unrecorded) => {}
+        () = values::run(&context, value_findings_sender) => {}
+        () = delivery::run(&context, changes.clone(), &unrecorded) => {}
+        () = backups::run(&context, changes) => {}
     }
 }
 
-fn concerns_monitoring(applied: &Applied) -> bool {
+fn affects_monitoring(applied: &Applied) -> bool {
     applied.touches(|key| *key == ObjectKey::Monitoring)
 }
 
-/// Returns whether the change was confirmed.
+/// Proposes the change, and returns whether it was committed.
 async fn propose(context: &Context, change: MonitoringChange) -> bool {
-    let proposed = context.proposer.propose_as_system(Command::Monitoring(change)).await;
-    proposed.inspect_err(|error| tracing::debug!(%error, "a monitoring record was not confirmed")).is_ok()
+    match context.proposer.propose_as_system(Command::Monitoring(change)).await {
+        Ok(_) => true,
+        Err(error) => {
+            tracing::debug!(%error, "a monitoring record was not confirmed");
+            false
+        }
+    }
 }

@@ -1,85 +1,114 @@
-//! Remembers what this leader has sent to one receiver until the cluster has recorded it, which full disks can delay.
-//! It only computes.
+//! Remembers what this leader has sent to one receiver, until the cluster has recorded it. Full disks can delay that
+//! record, and a message must not be sent again in the meantime. This file does no I/O.
 
 use std::collections::VecDeque;
 
 use wardroom_state::model::monitoring::{Delivery, Message, MessageKind};
 
-/// How long the end of a finding is repeated to Alertmanager, as Prometheus does it.
-const END_REPEATED_MS: i64 = 15 * 60_000;
+/// How long heartbeats repeat to Alertmanager that an alert is resolved. Prometheus uses the same time.
+const RESOLUTION_REPEAT_MS: i64 = 15 * 60_000;
 
 #[derive(Default)]
 pub(super) struct Outbox {
-    /// The messages that need not be sent again, each with the error if the receiver has refused it.
-    done: Vec<(Message, Option<String>)>,
-    /// Whether a receiver that is on record as failing has accepted a heartbeat.
-    works_again: bool,
-    /// Each with the time at which it was accepted.
-    ended: Vec<Message>,
+    /// The messages that must not be sent again.
+    sent: Vec<(Message, Outcome)>,
+    /// Whether the receiver has accepted a heartbeat, although the state lists it as failing.
+    has_recovered: bool,
+    /// The alerts that were resolved recently. The `at_ms` of each is the time at which the receiver accepted that.
+    resolved: Vec<Message>,
 }
 
-/// A message about a finding gets its number only when it is recorded.
-fn is_same(one: &Message, other: &Message) -> bool {
-    let is_numbered = one.number != 0 && other.number != 0;
-    (one.at_ms, one.kind, &one.name) == (other.at_ms, other.kind, &other.name)
-        && (!is_numbered || one.number == other.number)
+/// How the receiver has answered a message.
+enum Outcome {
+    Accepted,
+    /// The receiver will never accept the message.
+    Refused {
+        error: String,
+    },
+}
+
+/// Whether two messages are the same. A message has the number 0 until it is recorded, so numbers are compared only if
+/// both messages have one.
+fn is_same_message(one: &Message, other: &Message) -> bool {
+    let numbers_differ = one.number != 0 && other.number != 0 && one.number != other.number;
+    one.at_ms == other.at_ms && one.kind == other.kind && one.name == other.name && !numbers_differ
 }
 
 impl Outbox {
-    /// The messages to send, oldest first.
-    pub(super) fn unsent(&mut self, waiting: &VecDeque<Message>, unrecorded: &[Message]) -> Vec<Message> {
-        let new = unrecorded.iter().filter(|message| !waiting.iter().any(|other| is_same(message, other)));
-        let all: Vec<&Message> = waiting.iter().chain(new).collect();
-        self.done.retain(|(done, _)| all.iter().any(|message| is_same(message, done)));
-        all.into_iter().filter(|message| self.outcome(message).is_none()).cloned().collect()
+    /// Returns the messages that still have to be sent, oldest first. `waiting` are the messages in the state, and
+    /// `unrecorded` those in the leader's memory. Also forgets sent messages that are in neither.
+    pub(super) fn unsent_messages(&mut self, waiting: &VecDeque<Message>, unrecorded: &[Message]) -> Vec<Message> {
+        let only_in_memory =
+            unrecorded.iter().filter(|message| !waiting.iter().any(|other| is_same_message(message, other)));
+        let pending: Vec<&Message> = waiting.iter().chain(only_in_memory).collect();
+        self.sent.retain(|(sent, _)| pending.iter().any(|message| is_same_message(message, sent)));
+        pending.into_iter().filter(|message| self.outcome(message).is_none()).cloned().collect()
     }
 
-    /// What the cluster does not know yet.
-    pub(super) fn record(&self, waiting: &VecDeque<Message>) -> Option<Delivery> {
+    /// Returns the next delivery result that the state has to record, given the messages that are `waiting` there.
+    pub(super) fn delivery_to_record(&self, waiting: &VecDeque<Message>) -> Option<Delivery> {
         if let Some(first) = waiting.front()
-            && let Some((_, Some(error))) = self.outcome(first)
+            && let Some(Outcome::Refused { error }) = self.outcome(first)
         {
             return Some(Delivery::Refused { number: first.number, error: error.clone() });
         }
-        let accepted = waiting.iter().take_while(|message| matches!(self.outcome(message), Some((_, None))));
-        accepted.last().map(|last| Delivery::Messages(last.number)).or(self.works_again.then_some(Delivery::Heartbeat))
-    }
 
-    /// Every record replaces the receiver's failure.
-    pub(super) fn recorded(&mut self) {
-        self.works_again = false;
-    }
-
-    pub(super) fn works_again(&mut self) {
-        self.works_again = true;
-    }
-
-    pub(super) fn accepted(&mut self, messages: &[Message], now_ms: i64) {
-        self.recently_ended(now_ms);
-        for message in messages {
-            self.ended.retain(|ended| (&ended.name, ended.severity) != (&message.name, message.severity));
-            let severity = match message.kind {
-                MessageKind::Ended => Some(message.severity),
-                MessageKind::Worsened(before) => Some(before),
-                MessageKind::Began | MessageKind::Event => None,
-            };
-            let ended = |severity| Message { kind: MessageKind::Ended, severity, at_ms: now_ms, ..message.clone() };
-            self.ended.extend(severity.map(ended));
-            self.done.push((message.clone(), None));
+        let accepted = waiting.iter().take_while(|message| matches!(self.outcome(message), Some(Outcome::Accepted)));
+        match accepted.last() {
+            Some(last_accepted) => Some(Delivery::Messages(last_accepted.number)),
+            None if self.has_recovered => Some(Delivery::Heartbeat),
+            None => None,
         }
     }
 
-    pub(super) fn refused(&mut self, message: &Message, error: String) {
-        self.done.push((message.clone(), Some(error)));
+    /// Notes that the state has recorded a delivery result. Any result replaces the receiver's earlier failure, so its
+    /// recovery no longer has to be recorded.
+    pub(super) fn note_recorded(&mut self) {
+        self.has_recovered = false;
     }
 
-    pub(super) fn recently_ended(&mut self, now_ms: i64) -> &[Message] {
-        self.ended.retain(|ended| now_ms.saturating_sub(ended.at_ms) < END_REPEATED_MS);
-        &self.ended
+    /// Notes that a receiver that was failing has accepted a heartbeat.
+    pub(super) fn note_recovered(&mut self) {
+        self.has_recovered = true;
     }
 
-    fn outcome(&self, message: &Message) -> Option<&(Message, Option<String>)> {
-        self.done.iter().find(|(done, _)| is_same(done, message))
+    /// Notes that the receiver has accepted the messages, and remembers the alerts that they resolve.
+    pub(super) fn note_accepted(&mut self, messages: &[Message], now_ms: i64) {
+        self.forget_old_resolutions(now_ms);
+        for message in messages {
+            // This message is newer than any earlier resolution of the same alert.
+            self.resolved.retain(|resolved| resolved.name != message.name || resolved.severity != message.severity);
+            let resolved_severity = match message.kind {
+                MessageKind::Ended => Some(message.severity),
+                MessageKind::Worsened(previous_severity) => Some(previous_severity),
+                MessageKind::Began | MessageKind::Event => None,
+            };
+            if let Some(severity) = resolved_severity {
+                self.resolved.push(Message { kind: MessageKind::Ended, severity, at_ms: now_ms, ..message.clone() });
+            }
+            self.sent.push((message.clone(), Outcome::Accepted));
+        }
+    }
+
+    /// Notes that the receiver has refused the message permanently.
+    pub(super) fn note_refused(&mut self, message: &Message, error: String) {
+        self.sent.push((message.clone(), Outcome::Refused { error }));
+    }
+
+    /// The resolutions that a heartbeat still has to repeat.
+    pub(super) fn recently_resolved(&mut self, now_ms: i64) -> &[Message] {
+        self.forget_old_resolutions(now_ms);
+        &self.resolved
+    }
+
+    fn forget_old_resolutions(&mut self, now_ms: i64) {
+        self.resolved.retain(|resolved| now_ms.saturating_sub(resolved.at_ms) < RESOLUTION_REPEAT_MS);
+    }
+
+    /// How the receiver has answered the message, or `None` if it has not been sent.
+    fn outcome(&self, message: &Message) -> Option<&Outcome> {
+        let (_, outcome) = self.sent.iter().find(|(sent, _)| is_same_message(sent, message))?;
+        Some(outcome)
     }
 }
 
@@ -98,29 +127,29 @@ mod tests {
     fn a_message_that_was_sent_before_it_was_recorded_is_not_sent_again() {
         let mut outbox = Outbox::default();
         let early = [message(0, MessageKind::Began, "a")];
-        assert_eq!(outbox.unsent(&VecDeque::new(), &early), early);
-        outbox.accepted(&early, 0);
-        assert_eq!(outbox.unsent(&VecDeque::new(), &early), []);
+        assert_eq!(outbox.unsent_messages(&VecDeque::new(), &early), early);
+        outbox.note_accepted(&early, 0);
+        assert_eq!(outbox.unsent_messages(&VecDeque::new(), &early), []);
         let waiting = VecDeque::from([message(7, MessageKind::Began, "a"), message(8, MessageKind::Ended, "a")]);
-        assert_eq!(outbox.unsent(&waiting, &[]), [waiting[1].clone()]);
-        assert_eq!(outbox.record(&waiting), Some(Delivery::Messages(7)));
+        assert_eq!(outbox.unsent_messages(&waiting, &[]), [waiting[1].clone()]);
+        assert_eq!(outbox.delivery_to_record(&waiting), Some(Delivery::Messages(7)));
     }
 
     #[test]
     fn a_refused_message_holds_up_no_other() {
         let mut outbox = Outbox::default();
         let waiting = VecDeque::from([message(1, MessageKind::Event, "a"), message(2, MessageKind::Event, "a")]);
-        outbox.refused(&waiting[0], "400".into());
-        assert_eq!(outbox.unsent(&waiting, &[]), [waiting[1].clone()]);
-        assert_eq!(outbox.record(&waiting), Some(Delivery::Refused { number: 1, error: "400".into() }));
+        outbox.note_refused(&waiting[0], "400".into());
+        assert_eq!(outbox.unsent_messages(&waiting, &[]), [waiting[1].clone()]);
+        assert_eq!(outbox.delivery_to_record(&waiting), Some(Delivery::Refused { number: 1, error: "400".into() }));
     }
 
     #[test]
     fn an_end_is_repeated_for_a_while_unless_the_finding_is_back() {
         let mut outbox = Outbox::default();
-        outbox.accepted(&[message(1, MessageKind::Ended, "a"), message(2, MessageKind::Ended, "b")], 0);
-        outbox.accepted(&[message(3, MessageKind::Began, "a")], 0);
-        assert_eq!(outbox.recently_ended(60_000).iter().map(|it| &it.name).collect::<Vec<_>>(), ["b"]);
-        assert_eq!(outbox.recently_ended(END_REPEATED_MS), []);
+        outbox.note_accepted(&[message(1, MessageKind::Ended, "a"), message(2, MessageKind::Ended, "b")], 0);
+        outbox.note_accepted(&[message(3, MessageKind::Began, "a")], 0);
+        assert_eq!(outbox.recently_resolved(60_000).iter().map(|message| &message.name).collect::<Vec<_>>(), ["b"]);
+        assert_eq!(outbox.recently_resolved(RESOLUTION_REPEAT_MS), []);
     }
 }

@@ -1,7 +1,7 @@
-//! Decides when a finding begins and ends, and which messages follow from that. It only computes.
+//! Decides when a finding is opened and resolved, and which alert messages follow from that. This file does no I/O.
 //!
-//! A finding begins once it has lasted for the delay, and ends once it has been gone as long. Each time it comes back
-//! within an hour, it has to be gone twice as long, so that one that comes and goes soon stays open.
+//! A finding is opened once it has lasted for the alert delay, and resolved once it has been absent for the same time.
+//! Each time it returns within an hour, it has to be absent twice as long, so that a flapping finding stays open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,143 +11,215 @@ use wardroom_state::command::FindingChanges;
 use wardroom_state::model::monitoring::{Finding, MessageKind, Severity};
 use wardroom_view::attention::Check;
 
-/// So many findings are recorded, the worst first. Beyond that, each check has room for some of each severity, and one
-/// more finding counts the rest.
+/// The number of findings that are recorded without restriction, starting with the most severe.
 const RECORDED_MAX: usize = 200;
-const OF_ONE_KIND: usize = 10;
-/// The most findings that change in one round, and the most characters in each of their texts. With them, a change
-/// stays below the limit of a log entry.
+/// Beyond [`RECORDED_MAX`], each check may still have this many findings of each severity. One extra finding for each
+/// check counts the rest.
+const PER_CHECK_AND_SEVERITY_MAX: usize = 10;
+/// The maximum number of findings that change in one round, so that the change fits into one log entry.
 const CHANGES_MAX: usize = 200;
-const TEXT_MAX: usize = 300;
-/// A finding that comes back within this time flaps. It is also the longest time that one has to be gone.
+/// The texts of a finding are truncated to this many characters, so that a round's change fits into one log entry.
+const TEXT_CHARS_MAX: usize = 300;
+/// A finding that returns within this time is flapping. This is also the longest time that a flapping finding has to be
+/// absent before it is resolved.
 const FLAP_WINDOW: Duration = Duration::from_secs(3_600);
 
+/// The inputs of one round, apart from the current findings.
 pub(super) struct Round<'a> {
+    /// The open findings, by name.
     pub(super) recorded: &'a BTreeMap<String, Finding>,
+    /// Tells by a finding's name whether its alerts are muted.
     pub(super) is_muted: &'a dyn Fn(&str) -> bool,
+    /// How long a finding must last before it is opened, and be absent before it is resolved.
     pub(super) delay: Duration,
     pub(super) now: Instant,
     pub(super) now_ms: i64,
 }
 
-/// What this leader has seen in earlier rounds, by the names of the findings.
+/// What this leader has seen in earlier rounds. All maps are keyed by the name of the finding.
 #[derive(Default)]
 pub(super) struct Tracker {
-    /// When those were first seen that are not recorded yet.
+    /// When each finding that is not open yet was first seen.
     first_seen: BTreeMap<String, Instant>,
-    gone_since: BTreeMap<String, Instant>,
-    /// When a finding last ended, and how often it has ended in a row.
-    ended: BTreeMap<String, (Instant, u32)>,
+    /// Since when each finding that is not resolved yet has been absent.
+    absent_since: BTreeMap<String, Instant>,
+    resolutions: BTreeMap<String, Resolutions>,
+}
+
+/// How often the alert for a flapping finding has been resolved. It is forgotten once the finding stays away.
+struct Resolutions {
+    count: u32,
+    last_at: Instant,
 }
 
 impl Tracker {
-    /// Whether a finding may begin or end without a further change of the cluster.
+    /// Whether a finding may be opened or resolved merely because time passes.
     pub(super) fn is_waiting(&self) -> bool {
-        !self.first_seen.is_empty() || !self.gone_since.is_empty()
+        !self.first_seen.is_empty() || !self.absent_since.is_empty()
     }
 
-    pub(super) fn decide(&mut self, round: &Round<'_>, found: Vec<Finding>) -> FindingChanges {
-        let found = limited(round, found);
-        let present: BTreeSet<String> = found.iter().map(|finding| finding.name.clone()).collect();
-        self.gone_since.retain(|name, _| !present.contains(name));
+    /// Compares the `current` findings with the recorded ones. Returns the findings to open, update and resolve, and
+    /// the messages to send. Changes beyond [`CHANGES_MAX`] are left for the next round.
+    pub(super) fn decide(&mut self, round: &Round<'_>, current: Vec<Finding>) -> FindingChanges {
+        let current = limit_findings(round, current);
+        let current_names: BTreeSet<String> = current.iter().map(|finding| finding.name.clone()).collect();
+        self.absent_since.retain(|name, _| !current_names.contains(name));
         self.first_seen.retain(|name, _| !round.recorded.contains_key(name));
+
         let mut changes = FindingChanges::default();
-        let has_room = |changes: &FindingChanges| changes.open.len() + changes.ended.len() < CHANGES_MAX;
-        for finding in found {
-            if has_room(&changes) {
-                self.keep_open(round, shortened(finding), &mut changes);
+        for finding in current {
+            if !is_full(&changes) {
+                self.open_or_update(round, truncate_texts(finding), &mut changes);
             }
         }
-        let known = round.recorded.keys().chain(self.first_seen.keys());
-        for name in known.filter(|name| !present.contains(*name)).cloned().collect::<Vec<_>>() {
-            if has_room(&changes) {
-                self.end_if_gone(round, name, &mut changes);
+
+        let tracked_names = round.recorded.keys().chain(self.first_seen.keys());
+        let absent_names: Vec<String> = tracked_names.filter(|name| !current_names.contains(*name)).cloned().collect();
+        for name in absent_names {
+            if !is_full(&changes) {
+                self.resolve_if_due(round, name, &mut changes);
             }
         }
-        self.ended.retain(|name, (at, _)| round.recorded.contains_key(name) || round.now - *at < FLAP_WINDOW);
+
+        self.resolutions.retain(|name, resolutions| {
+            round.recorded.contains_key(name) || round.now - resolutions.last_at < FLAP_WINDOW
+        });
         changes
     }
 
-    fn keep_open(&mut self, round: &Round<'_>, found: Finding, changes: &mut FindingChanges) {
-        // What only the leader finds has happened already, and clients show its text.
-        let is_own = Check::of(&found.name).is_some_and(Check::is_made_by_leader);
-        let before = round.recorded.get(&found.name);
-        let mut finding = if let Some(before) = before {
-            let severity = found.severity.min(before.severity);
-            Finding { severity, since_ms: before.since_ms, told_as: before.told_as, ..found }
+    /// Opens a finding once it has lasted for the delay, or updates it if it is already open.
+    fn open_or_update(&mut self, round: &Round<'_>, mut finding: Finding, changes: &mut FindingChanges) {
+        // The leader's own checks report things that have already happened, so they need no delay.
+        let is_leader_check = Check::of(&finding.name).is_some_and(Check::is_made_by_leader);
+        let recorded = round.recorded.get(&finding.name);
+        if let Some(recorded) = recorded {
+            // An open finding keeps its worst severity, which sorts first.
+            finding.severity = finding.severity.min(recorded.severity);
+            finding.since_ms = recorded.since_ms;
+            finding.told_as = recorded.told_as;
         } else {
-            let lasted = round.now - *self.first_seen.entry(found.name.clone()).or_insert(round.now);
-            if lasted < round.delay && !is_own {
+            let first_seen = *self.first_seen.entry(finding.name.clone()).or_insert(round.now);
+            let age = round.now - first_seen;
+            if age < round.delay && !is_leader_check {
                 return;
             }
-            let lasted_ms = i64::try_from(lasted.as_millis()).unwrap_or(0);
-            Finding { since_ms: round.now_ms.saturating_sub(lasted_ms), ..found }
-        };
-        let is_news = finding.severity <= Severity::Warning && finding.told_as != Some(finding.severity);
-        if is_news && !(round.is_muted)(&finding.name) {
-            let kind = finding.told_as.replace(finding.severity).map_or(MessageKind::Began, MessageKind::Worsened);
-            changes.messages.push(finding.message(kind, round.now_ms));
+            finding.since_ms = round.now_ms.saturating_sub(i64::try_from(age.as_millis()).unwrap_or(0));
         }
-        // The texts of the others have ages in them, which must not cost a log entry each minute.
-        let is_same = |before: &Finding| {
-            (before.severity, before.told_as) == (finding.severity, finding.told_as) && (!is_own || *before == finding)
+
+        alert_if_new_or_worse(round, &mut finding, changes);
+
+        let needs_recording = match recorded {
+            None => true,
+            // Clients show the recorded text of the leader's own checks, so it must be up to date.
+            Some(recorded) if is_leader_check => *recorded != finding,
+            // Other texts contain ages, which must not cost a log entry every minute.
+            Some(recorded) => recorded.severity != finding.severity || recorded.told_as != finding.told_as,
         };
-        if !before.is_some_and(is_same) {
+        if needs_recording {
             changes.open.push(finding);
         }
     }
 
-    fn end_if_gone(&mut self, round: &Round<'_>, name: String, changes: &mut FindingChanges) {
+    /// Resolves a finding that is absent in this round, once it has been absent for long enough. A finding that was
+    /// never opened is only forgotten.
+    fn resolve_if_due(&mut self, round: &Round<'_>, name: String, changes: &mut FindingChanges) {
         let recorded = round.recorded.get(&name);
-        let ends = self.ended.get(&name).filter(|_| recorded.is_some()).map_or(0, |(_, ends)| *ends);
-        let needed = round.delay.saturating_mul(2_u32.saturating_pow(ends)).min(FLAP_WINDOW.max(round.delay));
-        if round.now - *self.gone_since.entry(name.clone()).or_insert(round.now) < needed {
+        let flaps = if recorded.is_some() { self.times_resolved(&name) } else { 0 };
+        let longest_absence = FLAP_WINDOW.max(round.delay);
+        let required_absence = round.delay.saturating_mul(2_u32.saturating_pow(flaps)).min(longest_absence);
+        let absent_since = *self.absent_since.entry(name.clone()).or_insert(round.now);
+        if round.now - absent_since < required_absence {
             return;
         }
-        self.gone_since.remove(&name);
+
+        self.absent_since.remove(&name);
         self.first_seen.remove(&name);
         let Some(recorded) = recorded else { return };
-        if recorded.told_as.is_some() {
+        let was_alerted = recorded.told_as.is_some();
+        if was_alerted {
             changes.messages.push(recorded.message(MessageKind::Ended, round.now_ms));
-            self.ended.insert(name.clone(), (round.now, ends + 1));
+            self.resolutions.insert(name.clone(), Resolutions { count: flaps + 1, last_at: round.now });
         }
         changes.ended.push(name);
     }
-}
 
-/// The findings that have room, the worst first. One that is recorded never loses its place, because it would end.
-fn limited(round: &Round<'_>, found: Vec<Finding>) -> Vec<Finding> {
-    let kind = |finding: &Finding| (Check::of(&finding.name), finding.severity);
-    let (mut kept, mut new): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| round.recorded.contains_key(&it.name));
-    new.sort_by_key(|finding| finding.severity);
-    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
-    for finding in kept.iter().filter(|finding| !(round.is_muted)(&finding.name)) {
-        *counts.entry(kind(finding)).or_default() += 1;
-    }
-    let mut left_out: BTreeMap<Check, (Finding, usize)> = BTreeMap::new();
-    for finding in new {
-        let is_muted = (round.is_muted)(&finding.name);
-        let count = counts.entry(kind(&finding)).or_default();
-        if kept.len() < RECORDED_MAX || (*count < OF_ONE_KIND && !is_muted) {
-            *count += usize::from(!is_muted);
-            kept.push(finding);
-        } else if let Some(check) = Check::of(&finding.name).filter(|_| !is_muted) {
-            left_out.entry(check).or_insert((finding, 0)).1 += 1;
+    fn times_resolved(&self, name: &str) -> u32 {
+        match self.resolutions.get(name) {
+            Some(resolutions) => resolutions.count,
+            None => 0,
         }
     }
-    kept.extend(left_out.into_iter().map(|(check, (worst, count))| Finding {
+}
+
+fn is_full(changes: &FindingChanges) -> bool {
+    changes.open.len() + changes.ended.len() >= CHANGES_MAX
+}
+
+/// Adds an alert message for a warning or a failure, unless it is muted or was already alerted with this severity.
+fn alert_if_new_or_worse(round: &Round<'_>, finding: &mut Finding, changes: &mut FindingChanges) {
+    let is_warning_or_worse = finding.severity <= Severity::Warning;
+    if !is_warning_or_worse || finding.told_as == Some(finding.severity) || (round.is_muted)(&finding.name) {
+        return;
+    }
+    let kind = match finding.told_as {
+        Some(previous_severity) => MessageKind::Worsened(previous_severity),
+        None => MessageKind::Began,
+    };
+    finding.told_as = Some(finding.severity);
+    changes.messages.push(finding.message(kind, round.now_ms));
+}
+
+/// The findings of one check that exceed the limits.
+struct Overflow {
+    worst: Finding,
+    count: usize,
+}
+
+/// Selects the findings to record, most severe first, and summarizes the others in one finding for each check. A
+/// finding that is already open is always selected, because leaving it out would resolve it.
+fn limit_findings(round: &Round<'_>, findings: Vec<Finding>) -> Vec<Finding> {
+    let (mut selected, mut new_findings): (Vec<_>, Vec<_>) =
+        findings.into_iter().partition(|finding| round.recorded.contains_key(&finding.name));
+    new_findings.sort_by_key(|finding| finding.severity);
+
+    // Muted findings do not use up the allowance of their check.
+    let mut unmuted_counts: BTreeMap<(Option<Check>, Severity), usize> = BTreeMap::new();
+    for finding in selected.iter().filter(|finding| !(round.is_muted)(&finding.name)) {
+        *unmuted_counts.entry((Check::of(&finding.name), finding.severity)).or_default() += 1;
+    }
+
+    let mut overflows: BTreeMap<Check, Overflow> = BTreeMap::new();
+    for finding in new_findings {
+        let has_space = selected.len() < RECORDED_MAX;
+        if (round.is_muted)(&finding.name) {
+            if has_space {
+                selected.push(finding);
+            }
+            continue;
+        }
+        let check = Check::of(&finding.name);
+        let count = unmuted_counts.entry((check, finding.severity)).or_default();
+        if has_space || *count < PER_CHECK_AND_SEVERITY_MAX {
+            *count += 1;
+            selected.push(finding);
+        } else if let Some(check) = check {
+            overflows.entry(check).or_insert(Overflow { worst: finding, count: 0 }).count += 1;
+        }
+    }
+
+    selected.extend(overflows.into_iter().map(|(check, Overflow { worst, count })| Finding {
         name: check.about("(more)").text,
         what: format!("{count} more of this kind, such as: {}", worst.what),
         command: "wardroom status".to_owned(),
         ..worst
     }));
-    kept.sort_by_key(|finding| finding.severity);
-    kept
+    selected.sort_by_key(|finding| finding.severity);
+    selected
 }
 
-fn shortened(mut finding: Finding) -> Finding {
+fn truncate_texts(mut finding: Finding) -> Finding {
     for text in [&mut finding.what, &mut finding.why] {
-        if let Some((end, _)) = text.char_indices().nth(TEXT_MAX) {
+        if let Some((end, _)) = text.char_indices().nth(TEXT_CHARS_MAX) {
             text.replace_range(end.., "…");
         }
     }
@@ -160,7 +232,7 @@ mod tests {
 
     const NAME: &str = "node-down/ember";
 
-    /// A leader with a delay of 30 s, which makes a round every 5 s.
+    /// A leader with an alert delay of 30 s, which runs a round every 5 s.
     struct Leader {
         tracker: Tracker,
         recorded: BTreeMap<String, Finding>,
@@ -180,7 +252,7 @@ mod tests {
             }
         }
 
-        /// The messages of the next seconds, in which the finding has that severity, or is gone.
+        /// Runs rounds for `seconds` in which the finding has this severity or is absent. Returns the messages.
         fn after(&mut self, seconds: u32, severity: Option<Severity>) -> Vec<MessageKind> {
             let mut messages = Vec::new();
             for second in (0..seconds).step_by(5) {

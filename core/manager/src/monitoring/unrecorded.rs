@@ -1,41 +1,49 @@
-//! Keeps the changes of findings that full disks had no room for, so that the receivers get them all the same. They
-//! are proposed again with each round. It only computes.
+//! Keeps changes to findings in memory while full disks prevent recording them, so that their alerts are still sent.
+//! Each round proposes them again. This file does no I/O.
 
 use std::collections::BTreeMap;
 
 use wardroom_state::command::FindingChanges;
 use wardroom_state::model::monitoring::Finding;
 
-/// The oldest messages make way, so that the changes fit into one log entry.
+/// The oldest messages beyond this number are dropped, so that the changes fit into one log entry.
 const MESSAGES_MAX: usize = 200;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Unrecorded {
     pub(super) changes: FindingChanges,
-    /// Whether the last changes were lost for another reason. The cluster then cannot report trouble.
+    /// Whether the last proposal failed for another reason than full disks. The cluster then cannot report problems, so
+    /// it stops sending heartbeats.
     pub(super) is_failing: bool,
 }
 
 impl Unrecorded {
-    /// The findings as they will be recorded.
-    pub(super) fn findings(&self, recorded: &BTreeMap<String, Finding>) -> BTreeMap<String, Finding> {
+    /// Returns the `recorded` findings as they will be once these changes are recorded too.
+    pub(super) fn applied_to(&self, recorded: &BTreeMap<String, Finding>) -> BTreeMap<String, Finding> {
         let mut findings = recorded.clone();
         findings.retain(|name, _| !self.changes.ended.contains(name));
         findings.extend(self.changes.open.iter().map(|finding| (finding.name.clone(), finding.clone())));
         findings
     }
 
-    /// These changes and later ones, as one.
-    pub(super) fn with(&self, later: FindingChanges) -> FindingChanges {
-        let mut all = self.changes.clone();
-        let is_changed = |name: &String| later.ended.contains(name) || later.open.iter().any(|it| it.name == *name);
-        all.open.retain(|finding| !is_changed(&finding.name));
-        all.ended.retain(|name| !is_changed(name));
-        let room = MESSAGES_MAX.saturating_sub(later.messages.len());
-        all.messages.drain(..all.messages.len().saturating_sub(room));
-        all.open.extend(later.open);
-        all.ended.extend(later.ended);
-        all.messages.extend(later.messages);
-        all
+    /// Combines these changes with `later` ones. If both change the same finding, the later change wins.
+    pub(super) fn merged_with(&self, later: FindingChanges) -> FindingChanges {
+        let mut merged = self.changes.clone();
+        merged.open.retain(|finding| !changes_finding(&later, &finding.name));
+        merged.ended.retain(|name| !changes_finding(&later, name));
+
+        let space = MESSAGES_MAX.saturating_sub(later.messages.len());
+        let excess = merged.messages.len().saturating_sub(space);
+        merged.messages.drain(..excess);
+
+        merged.open.extend(later.open);
+        merged.ended.extend(later.ended);
+        merged.messages.extend(later.messages);
+        merged
     }
+}
+
+/// Whether `changes` opens, updates or resolves the finding with this name.
+fn changes_finding(changes: &FindingChanges, name: &str) -> bool {
+    changes.ended.iter().any(|ended| ended == name) || changes.open.iter().any(|finding| finding.name == name)
 }

@@ -1,11 +1,11 @@
-//! Finds values where they do not belong: in a service's variable, in a config, in two environments, or still current
-//! after an operator who could read them was removed.
+//! Finds values that are exposed: in a service's environment variable, in a config, in two environments at once, or
+//! still current after an operator who could read them was removed.
 //!
-//! One value at a time is decrypted, and wiped at once. Only short marks and keyed fingerprints of all are kept, and
-//! only during a check.
+//! Values are decrypted one at a time, and wiped immediately. Only short keyed hashes and keyed fingerprints of them
+//! are kept, and only during a check.
 //!
-//! Everybody sees the findings, so only what has the same owner is compared. A member could otherwise test guesses at
-//! the values, variables and configs of others.
+//! Everyone can see the findings, so only objects of the same team are compared. Otherwise a member could test guesses
+//! at the values, variables and configs of other teams.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,227 +27,308 @@ use wardroom_view::attention::Check;
 use wardroom_view::exposure::known_values::PastAccess;
 use wardroom_view::{copies, environments};
 
-use super::activity::finding;
+use super::activity::new_finding;
 use crate::context::Context;
 use crate::replica::{next_change, skip};
 use crate::{secret_values, wire};
 
+/// The checks whose findings come from this file.
 pub(super) const CHECKS: [Check; 3] = [Check::ExposedValue, Check::SameValue, Check::FormerOperator];
-/// The pause after a check for each secret and each KB of configs: some hundred times what they cost.
+/// The pause after a check, for each secret and for each KiB of configs. This is several hundred times the time that
+/// checking them takes, so that the check uses little of the leader's CPU time.
 const PAUSE_PER_UNIT: Duration = Duration::from_millis(6);
-/// After so many secrets, or bytes of a text, other tasks get their turn.
+/// A check yields to other tasks after this many secrets.
 const SECRETS_PER_TURN: usize = 32;
+/// A check yields to other tasks after this many bytes of a text.
 const BYTES_PER_TURN: usize = 8 * 1024;
-/// The most secrets that are compared with one text, and that a finding names.
+/// The maximum number of secrets that are considered for one position in a text, and that a finding lists.
 const SECRETS_MAX: usize = 20;
 
-/// Checks again after secrets, services or operators have changed.
-pub(super) async fn check(context: &Context, found: watch::Sender<Option<Vec<Finding>>>) {
+/// Checks all values and publishes the findings. Repeats that whenever secrets, services, operators or teams change.
+pub(super) async fn run(context: &Context, findings: watch::Sender<Option<Vec<Finding>>>) {
     let mut applied = context.replica.subscribe();
-    let matters = |key: &ObjectKey| {
-        matches!(key, ObjectKey::Secret(_) | ObjectKey::Service(_) | ObjectKey::Operator(_) | ObjectKey::Teams)
-    };
     loop {
+        // Wait first, so that one check covers a whole series of changes.
         let delay = Duration::from_millis(context.replica.read(|state| state.monitoring().delay_ms()));
         tokio::time::sleep(delay / 2).await;
         skip(&mut applied);
-        let inventory = context.replica.read(Inventory::of);
-        found.send_replace(Some(inventory.findings(context).await));
-        let pause = PAUSE_PER_UNIT * u32::try_from(inventory.size()).unwrap_or(u32::MAX);
+
+        let inventory = context.replica.read(Inventory::new);
+        findings.send_replace(Some(inventory.findings(context).await));
+        let pause = PAUSE_PER_UNIT * u32::try_from(inventory.units_of_work()).unwrap_or(u32::MAX);
         drop(inventory);
+
         tokio::time::sleep(pause).await;
-        if !next_change(&mut applied, |applied| applied.touches(matters)).await {
+        if !next_change(&mut applied, |applied| applied.touches(affects_findings)).await {
             return;
         }
     }
 }
 
-/// The parts of one state that the checks need. They share their objects with it.
+fn affects_findings(key: &ObjectKey) -> bool {
+    matches!(key, ObjectKey::Secret(_) | ObjectKey::Service(_) | ObjectKey::Operator(_) | ObjectKey::Teams)
+}
+
+/// A copy of the parts of one state that the checks need, so that the state is not locked during a check. The copy is
+/// cheap, because it shares the secrets and services with the state.
 struct Inventory {
     secrets: Objects<SecretId, Secret>,
     services: Objects<ServiceId, Service>,
     configs: Vec<Secret>,
     teams: Teams,
-    /// The names of the former operators, without those who are operators now.
-    removed: BTreeSet<String>,
-    former: Vec<v1::FormerOperator>,
-    history: Option<v1::AccessHistory>,
+    /// The names of the former operators, except those who have become operators again.
+    removed_names: BTreeSet<String>,
+    former_operators: Vec<v1::FormerOperator>,
+    access_history: Option<v1::AccessHistory>,
 }
 
-/// The team that owns a text, and the mark of a piece of it.
+/// A short keyed hash of [`WINDOW`] bytes, with the team that owns them. Marks of different teams never match.
 type Mark<'a> = (Option<&'a str>, u32);
 
-/// What is kept of all values during a check.
+/// What a check keeps about the values after it has wiped them.
 #[derive(Default)]
 struct Digests<'a> {
-    /// The marks of the passwords and keys in the values, sorted.
+    /// The key with which the marks are computed. Each check has a new random key.
+    mark_key: u64,
+    /// One mark for each password or key in each value, sorted by mark.
     marks: Vec<(Mark<'a>, &'a SecretId)>,
-    /// The variables of environments, by their team and a fingerprint of their value.
+    /// The secrets that are variables of environments, grouped by their team and the fingerprint of their value.
     variables: BTreeMap<(Option<&'a str>, [u8; 32]), Vec<&'a Secret>>,
-    /// For each former operator, the number of current values that it could read.
-    known: Vec<usize>,
+    /// For each of [`Inventory::removed_names`], the number of current values that this operator could read.
+    readable_counts: Vec<usize>,
 }
 
 impl Inventory {
-    fn of(state: &State) -> Self {
-        let is_back = |name: &str| state.operator_named(name, state.at_ms()).is_some();
-        let former: Vec<_> = state.monitoring().former_operators.iter().map(wire::former_operator).collect();
-        let removed = former.iter().map(|former| former.name.clone()).filter(|name| !is_back(name)).collect();
-        let history = wire::access_history(state);
-        let configs = state.secrets_by_name(CONFIG, "").cloned().collect();
+    fn new(state: &State) -> Self {
+        let former_operators: Vec<_> = state.monitoring().former_operators.iter().map(wire::former_operator).collect();
+        let former_names = former_operators.iter().map(|operator| operator.name.clone());
+        let removed_names = former_names.filter(|name| state.operator_named(name, state.at_ms()).is_none()).collect();
         Self {
             secrets: state.secrets().clone(),
             services: state.services().clone(),
-            configs,
+            configs: state.secrets_by_name(CONFIG, "").cloned().collect(),
             teams: state.teams().clone(),
-            removed,
-            former,
-            history,
+            removed_names,
+            former_operators,
+            access_history: wire::access_history(state),
         }
     }
 
-    fn size(&self) -> usize {
-        let sizes = self.configs.iter().filter_map(|config| config.versions.get(&config.current?));
-        self.secrets.len() + sizes.map(|version| version.size as usize / 1024).sum::<usize>()
+    /// Estimates the cost of a check: one unit for each secret, and one for each KiB of configs.
+    fn units_of_work(&self) -> usize {
+        let config_versions = self.configs.iter().filter_map(|config| config.versions.get(&config.current?));
+        self.secrets.len() + config_versions.map(|version| version.size as usize / 1024).sum::<usize>()
     }
 
+    /// Runs all [`CHECKS`].
     async fn findings(&self, context: &Context) -> Vec<Finding> {
-        let mut key = [0; 8];
-        context.random.fill(&mut key);
-        let key = u64::from_le_bytes(key);
-        let digests = self.digests(context, key).await;
-        let mut found = Vec::new();
+        let digests = self.digest_values(context).await;
+        let mut findings = self.find_exposed_values(context, &digests).await;
+        findings.extend(digests.variables.into_values().filter_map(same_value_finding));
+        for (name, readable_values) in self.removed_names.iter().zip(digests.readable_counts) {
+            if readable_values > 0 {
+                findings.push(former_operator_finding(name, readable_values));
+            }
+        }
+        findings
+    }
+
+    /// Searches the services' environment variables and the configs for the values of secrets.
+    async fn find_exposed_values(&self, context: &Context, digests: &Digests<'_>) -> Vec<Finding> {
+        let mut findings = Vec::new();
         for service in self.services.values() {
             for (variable, text) in service.spec.run.env.iter().filter_map(|entry| entry.split_once('=')) {
-                let secrets = self.secrets_in(context, &service.spec.name, text.as_bytes(), &digests, key).await;
-                let place = format!("variable {variable} of service {}", service.spec.name);
-                found.extend(exposed(&format!("{}/{variable}", service.spec.name), &place, &secrets));
-            }
-        }
-        for config in &self.configs {
-            let Some(text) = current_value(context, config) else { continue };
-            let secrets = self.secrets_in(context, &config.name, text.expose(), &digests, key).await;
-            found.extend(exposed(&config.name, &config.name.replacen('/', " ", 1), &secrets));
-        }
-        found.extend(digests.variables.into_values().filter_map(in_several_environments));
-        let known = self.removed.iter().zip(digests.known).filter(|(_, count)| *count > 0);
-        found.extend(known.map(|(name, count)| {
-            let what = FormerAccess { operator: name, readable_values: count }.to_string();
-            let command = format!("wardroom operator exposure --rotate {name}");
-            finding(Severity::Advice, Check::FormerOperator.about(name), what, String::new(), command)
-        }));
-        found
-    }
-
-    async fn digests(&self, context: &Context, key: u64) -> Digests<'_> {
-        let has_texts = !self.configs.is_empty() || self.services.values().any(|it| !it.spec.run.env.is_empty());
-        let mut digests = Digests { known: vec![0; self.removed.len()], ..Digests::default() };
-        let past = |name: &String| PastAccess::of(name, self.history.as_ref(), &self.former, context.now_ms());
-        let removed: Vec<PastAccess<'_>> = self.removed.iter().map(past).collect();
-        let is_secret = |secret: &&Secret| !secret.name.starts_with(CONFIG) && !secret.name.starts_with(SOURCE);
-        for (number, secret) in self.secrets.values().filter(is_secret).enumerate() {
-            if number % SECRETS_PER_TURN == 0 {
-                yield_now().await;
-            }
-            if !removed.is_empty() {
-                let shown = wire::secret_without_ends(secret);
-                for (past, count) in removed.iter().zip(&mut digests.known) {
-                    *count += usize::from(past.of_current(&shown).is_some());
+                let secrets = self.find_secrets_in(context, &service.spec.name, text.as_bytes(), digests).await;
+                let object = format!("{}/{variable}", service.spec.name);
+                let location = format!("variable {variable} of service {}", service.spec.name);
+                if let Some(finding) = exposed_value_finding(&object, &location, &secrets) {
+                    findings.push(finding);
                 }
             }
-            let is_variable = secret.labels.contains_key(environments::LABEL);
-            let Some(value) = (has_texts || is_variable).then(|| current_value(context, secret)).flatten() else {
-                continue;
-            };
-            let pieces = secret_pieces(secret, &value);
-            let team = self.teams.owner(&secret.name);
-            digests.marks.extend(pieces.iter().map(|piece| ((team, mark(piece.window, key, u32::BITS)), &secret.id)));
-            // A value without a password in it, such as a port, may well be the same everywhere.
-            if is_variable && !pieces.is_empty() {
-                let root = context.keyring.master_key();
-                let fingerprint = root.fingerprint(&context.config.cluster_id, "environments", &value);
-                digests.variables.entry((team, fingerprint)).or_default().push(secret);
+        }
+
+        for config in &self.configs {
+            let Some(text) = current_value(context, config) else { continue };
+            let secrets = self.find_secrets_in(context, &config.name, text.expose(), digests).await;
+            // `config/NAME` becomes `config NAME`.
+            let location = config.name.replacen('/', " ", 1);
+            if let Some(finding) = exposed_value_finding(&config.name, &location, &secrets) {
+                findings.push(finding);
+            }
+        }
+        findings
+    }
+
+    /// Goes through all secrets once, and collects what the checks need to know about their current values. A value is
+    /// decrypted only if there is something to compare it with.
+    async fn digest_values(&self, context: &Context) -> Digests<'_> {
+        let mut key_bytes = [0; 8];
+        context.random.fill(&mut key_bytes);
+        let mark_key = u64::from_le_bytes(key_bytes);
+        let mut digests =
+            Digests { mark_key, readable_counts: vec![0; self.removed_names.len()], ..Digests::default() };
+
+        let has_texts_to_search =
+            !self.configs.is_empty() || self.services.values().any(|service| !service.spec.run.env.is_empty());
+        let past_accesses: Vec<PastAccess<'_>> = self
+            .removed_names
+            .iter()
+            .map(|name| PastAccess::of(name, self.access_history.as_ref(), &self.former_operators, context.now_ms()))
+            .collect();
+
+        for (index, secret) in self.secrets.values().filter(|secret| !is_config_or_source(secret)).enumerate() {
+            if index % SECRETS_PER_TURN == 0 {
+                yield_now().await;
+            }
+            digests.count_if_readable(secret, &past_accesses);
+            if has_texts_to_search || is_environment_variable(secret) {
+                digests.add_value(context, secret, self.teams.owner(&secret.name));
             }
         }
         digests.marks.sort_unstable_by_key(|(mark, _)| *mark);
         digests
     }
 
-    /// The secrets whose value, or a password from it, is in a text of the service or config with that name.
-    async fn secrets_in(
+    /// Finds the secrets whose value, or a password in it, occurs in `text`. `object_name` is the name of the service
+    /// or config that has the text, and only secrets of the same team are considered.
+    async fn find_secrets_in(
         &self,
         context: &Context,
-        name: &str,
+        object_name: &str,
         text: &[u8],
         digests: &Digests<'_>,
-        key: u64,
     ) -> Vec<&Secret> {
-        let team = self.teams.owner(name);
+        let team = self.teams.owner(object_name);
         let mut candidates: BTreeSet<&SecretId> = BTreeSet::new();
-        for (at, window) in text.windows(WINDOW).enumerate() {
-            if at % BYTES_PER_TURN == 0 {
+        for (offset, window) in text.windows(WINDOW).enumerate() {
+            if offset % BYTES_PER_TURN == 0 {
                 yield_now().await;
             }
-            let mark = (team, mark(window.try_into().unwrap_or_default(), key, u32::BITS));
-            let first = digests.marks.partition_point(|(other, _)| *other < mark);
-            let same = digests.marks[first..].iter().take_while(|(other, _)| *other == mark);
-            candidates.extend(same.take(SECRETS_MAX).map(|(_, id)| *id));
+            let window_mark = (team, mark(window.try_into().unwrap_or_default(), digests.mark_key, u32::BITS));
+            let first_match = digests.marks.partition_point(|(other, _)| *other < window_mark);
+            let matches = digests.marks[first_match..].iter().take_while(|(other, _)| *other == window_mark);
+            candidates.extend(matches.take(SECRETS_MAX).map(|(_, id)| *id));
         }
-        let mut found = Vec::new();
+
+        // Marks can match by chance, so each candidate is decrypted again and compared with the text.
+        let mut secrets = Vec::new();
         for secret in candidates.into_iter().filter_map(|id| self.secrets.get(id)) {
             yield_now().await;
-            let pieces = current_value(context, secret).map(|value| secret_pieces(secret, &value)).unwrap_or_default();
+            let pieces = match current_value(context, secret) {
+                Some(value) => sensitive_pieces(secret, &value),
+                None => continue,
+            };
             if pieces.iter().any(|piece| memchr::memmem::find(text, &piece.text).is_some()) {
-                found.push(secret);
+                secrets.push(secret);
             }
         }
-        found.sort_by_key(|secret| &secret.name);
-        found.truncate(SECRETS_MAX);
-        found
+        secrets.sort_by_key(|secret| &secret.name);
+        secrets.truncate(SECRETS_MAX);
+        secrets
     }
 }
 
+impl<'a> Digests<'a> {
+    /// Counts the secret for each former operator who could read its current value.
+    fn count_if_readable(&mut self, secret: &Secret, past_accesses: &[PastAccess<'_>]) {
+        if past_accesses.is_empty() {
+            return;
+        }
+        let wire_secret = wire::secret_without_ends(secret);
+        for (access, count) in past_accesses.iter().zip(&mut self.readable_counts) {
+            if access.of_current(&wire_secret).is_some() {
+                *count += 1;
+            }
+        }
+    }
+
+    /// Decrypts the secret's current value, and adds its marks. For a variable of an environment, also adds its
+    /// fingerprint. `team` is the team that owns the secret.
+    fn add_value(&mut self, context: &Context, secret: &'a Secret, team: Option<&'a str>) {
+        let Some(value) = current_value(context, secret) else { return };
+        let pieces = sensitive_pieces(secret, &value);
+        for piece in &pieces {
+            let piece_mark = (team, mark(piece.window, self.mark_key, u32::BITS));
+            self.marks.push((piece_mark, &secret.id));
+        }
+
+        // A value without a password in it, such as a port, may be the same in all environments.
+        if is_environment_variable(secret) && !pieces.is_empty() {
+            let master_key = context.keyring.master_key();
+            let fingerprint = master_key.fingerprint(&context.config.cluster_id, "environments", &value);
+            self.variables.entry((team, fingerprint)).or_default().push(secret);
+        }
+    }
+}
+
+fn is_config_or_source(secret: &Secret) -> bool {
+    secret.name.starts_with(CONFIG) || secret.name.starts_with(SOURCE)
+}
+
+fn is_environment_variable(secret: &Secret) -> bool {
+    secret.labels.contains_key(environments::LABEL)
+}
+
+/// Decrypts the secret's current value. Returns `None` if it has none, or if decryption fails.
 fn current_value(context: &Context, secret: &Secret) -> Option<SecretBytes> {
     let version = secret.versions.get(&secret.current?)?;
     secret_values::open(context, &secret.id, &version.id, version.encrypted.as_ref()?).ok()
 }
 
-/// The passwords and keys in a value. The placeholders of a template are none, and other templates have them too.
-fn secret_pieces(secret: &Secret, value: &SecretBytes) -> Vec<Piece> {
+/// Extracts the passwords and keys from a value. The placeholders of a template are skipped, because they are not
+/// secret, and other templates contain them too.
+fn sensitive_pieces(secret: &Secret, value: &SecretBytes) -> Vec<Piece> {
     if !is_sensitive(&secret.labels) {
         return Vec::new();
     }
-    let mut found = pieces(value.expose());
+    let mut pieces = pieces(value.expose());
     if secret.template != Template::None {
-        found.retain(|piece| !piece.text.windows(2).any(|pair| pair == b"{{" || pair == b"}}"));
+        pieces.retain(|piece| !piece.text.windows(2).any(|pair| pair == b"{{" || pair == b"}}"));
     }
-    found
+    pieces
 }
 
-fn names(secrets: &[&Secret]) -> String {
+/// The names of the secrets, as a list for use in a sentence.
+fn list_names(secrets: &[&Secret]) -> String {
     copies::list(&secrets.iter().map(|secret| secret.name.to_string()).collect::<Vec<_>>())
 }
 
-fn about(secrets: &[&Secret], finding: Finding) -> Finding {
+/// Records in the finding which secrets it is about.
+fn with_secrets(finding: Finding, secrets: &[&Secret]) -> Finding {
     Finding { secrets: secrets.iter().take(SECRETS_MAX).map(|secret| secret.id.clone()).collect(), ..finding }
 }
 
-fn exposed(object: &str, place: &str, secrets: &[&Secret]) -> Option<Finding> {
-    let command = format!("wardroom secret rotate {}", secrets.first()?.name);
-    let what = format!("{place} contains the value of {}", names(secrets));
+/// Builds the finding for a variable or config that contains the values of `secrets`, or returns `None` if there are
+/// none. `object` goes into the finding's name, and `location` into its text.
+fn exposed_value_finding(object: &str, location: &str, secrets: &[&Secret]) -> Option<Finding> {
+    let first_secret = secrets.first()?;
+    let what = format!("{location} contains the value of {}", list_names(secrets));
     let why = "every viewer can read it there; grant the secret instead, and rotate it".to_owned();
-    Some(about(secrets, finding(Severity::Warning, Check::ExposedValue.about(object), what, why, command)))
+    let command = format!("wardroom secret rotate {}", first_secret.name);
+    let finding = new_finding(Severity::Warning, Check::ExposedValue.about(object), what, why, command);
+    Some(with_secrets(finding, secrets))
 }
 
-fn in_several_environments(mut secrets: Vec<&Secret>) -> Option<Finding> {
-    let environments: BTreeSet<&String> = secrets.iter().filter_map(|it| it.labels.get(environments::LABEL)).collect();
+/// Builds a finding if `secrets`, which all have the same value, belong to more than one environment.
+fn same_value_finding(mut secrets: Vec<&Secret>) -> Option<Finding> {
+    let environments: BTreeSet<&String> =
+        secrets.iter().filter_map(|secret| secret.labels.get(environments::LABEL)).collect();
     if environments.len() < 2 {
         return None;
     }
+
     secrets.sort_by_key(|secret| &secret.name);
-    let first = &secrets[0].name;
-    let what = format!("{} have the same value", names(&secrets));
+    let first_name = &secrets[0].name;
+    let what = format!("{} have the same value", list_names(&secrets));
     let why = "a leak in one environment is a leak in the others".to_owned();
-    let command = format!("wardroom secret rotate {first}");
-    Some(about(&secrets, finding(Severity::Advice, Check::SameValue.about(first), what, why, command)))
+    let command = format!("wardroom secret rotate {first_name}");
+    let finding = new_finding(Severity::Advice, Check::SameValue.about(first_name), what, why, command);
+    Some(with_secrets(finding, &secrets))
+}
+
+/// Builds the finding for a removed operator who could read `readable_values` values that are still current.
+fn former_operator_finding(operator: &str, readable_values: usize) -> Finding {
+    let what = FormerAccess { operator, readable_values }.to_string();
+    let command = format!("wardroom operator exposure --rotate {operator}");
+    new_finding(Severity::Advice, Check::FormerOperator.about(operator), what, String::new(), command)
 }

@@ -1,5 +1,5 @@
-//! Remembers what the leader's loops have to look at: what a change concerns, and what is due. So a round costs as much
-//! as the change, however large the cluster is.
+//! Tracks which objects the next round has to examine: those that a change concerns, and those whose wait has ended.
+//! The cost of a round therefore depends on the size of the change, not on the size of the cluster.
 
 use wardroom_state::State;
 use wardroom_state::command::Command;
@@ -8,70 +8,78 @@ use wardroom_state::model::ids::{ServiceId, TaskId};
 
 use crate::placement::{STACK_DEPLOY_MS, Usage, may_await_stack};
 use crate::reconcile::decision::Decision;
-use crate::reconcile::loops;
+use crate::reconcile::run_loops;
 use crate::replica::Changes;
 use crate::worklist::{Scope, Timetable};
 
-/// What the loops of [`loops`] look at next.
+/// The objects that [`run_loops`] has to examine, in the next round and later.
 #[derive(Debug, Default)]
 pub(crate) struct Agenda {
     scope: Scope,
     usage: Usage,
-    /// When to look at a service again although nothing changes.
-    later: Timetable<ServiceId>,
+    /// When each service has to be examined again, even if nothing changes.
+    wakeups: Timetable<ServiceId>,
 }
 
 impl Agenda {
-    /// Adds what has changed and what is due.
+    /// Adds to the next round the objects that `changes` may affect, and the services whose wait has ended.
     pub(crate) fn add(&mut self, state: &State, changes: &Changes, now_ms: i64) {
         self.scope.add(state, changes);
         self.usage.follow(state, changes);
         if changes.may_make_room() {
             self.scope.services.extend(self.usage.services_to_move().cloned());
         }
+
+        // These changes can end a new service's wait for the rest of its stack early.
         if changes.touches(|key| matches!(key, ObjectKey::Service(_) | ObjectKey::Node(_) | ObjectKey::Teams)) {
-            let soon = self.later.due(now_ms.saturating_add(STACK_DEPLOY_MS));
-            self.scope.services.extend(soon.filter(|id| may_await_stack(state, id, now_ms)).cloned());
+            let due_soon = self.wakeups.due(now_ms.saturating_add(STACK_DEPLOY_MS));
+            self.scope.services.extend(due_soon.filter(|id| may_await_stack(state, id, now_ms)).cloned());
         }
-        self.scope.services.extend(self.later.due(now_ms).cloned());
+
+        self.scope.services.extend(self.wakeups.due(now_ms).cloned());
     }
 
-    /// The number of objects that the next round looks at, roughly. Each round looks at all running rotations.
-    pub(crate) fn objects(&self, state: &State) -> usize {
+    /// Estimates how many objects the next round examines. Every round examines all running rotations.
+    pub(crate) fn count_objects(&self, state: &State) -> usize {
         let rotations = state.running_rotations().map(|rotation| 1 + state.tasks_with(&rotation.secret).count());
-        self.scope.objects(state) + rotations.sum::<usize>()
+        self.scope.count_objects(state) + rotations.sum::<usize>()
     }
 
-    /// Runs one round. As long as it has commands, the next round looks at the same objects again.
-    pub(crate) fn round(&mut self, state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
-        let mut decision = loops(state, &self.scope, &self.usage, now_ms, new_id);
-        if decision.commands.is_empty() {
-            debug_assert_eq!(missed(state, now_ms, new_id), [], "the scope of a change was too small");
-            for service in std::mem::take(&mut self.scope).services {
-                self.later.set(&service, None);
-            }
-            for (service, at_ms) in std::mem::take(&mut decision.services_again_at_ms) {
-                // A rotation may have set an earlier time for a service outside the scope.
-                let at_ms = self.later.get(&service).map_or(at_ms, |before| before.min(at_ms));
-                self.later.set(&service, Some(at_ms));
-            }
-            if let Some(at_ms) = self.later.next_ms(i64::MIN) {
-                decision.again_at(at_ms);
-            }
+    /// Runs the loops once. If they return commands, the next round examines the same objects again. Otherwise the
+    /// scope is emptied, and the result says when the next round is due.
+    pub(crate) fn run_round(&mut self, state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
+        let mut decision = run_loops(state, &self.scope, &self.usage, now_ms, new_id);
+        if !decision.commands.is_empty() {
+            return decision;
+        }
+        debug_assert_eq!(missed_commands(state, now_ms, new_id), [], "the scope of a change was too small");
+
+        for service in std::mem::take(&mut self.scope).services {
+            self.wakeups.set(&service, None);
+        }
+        for (service, at_ms) in std::mem::take(&mut decision.service_wakeups) {
+            // A rotation can set a time for a service outside the scope, which may already have an earlier time.
+            let existing_ms = self.wakeups.get(&service).unwrap_or(at_ms);
+            self.wakeups.set(&service, Some(existing_ms.min(at_ms)));
+        }
+
+        if let Some(at_ms) = self.wakeups.next_after_ms(i64::MIN) {
+            decision.wake_at(at_ms);
         }
         decision
     }
 }
 
-/// Runs one round over everything.
+/// Runs the loops once for all objects in the state.
 pub(crate) fn decide_all(state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
-    loops(state, &Scope::everything(state), &Usage::of(state), now_ms, new_id)
+    run_loops(state, &Scope::everything(state), &Usage::of(state), now_ms, new_id)
 }
 
-/// The commands that a round over everything would propose. Only for small clusters, so that tests stay quick.
-fn missed(state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Vec<Command> {
-    const OBJECTS: usize = 200;
-    let is_small = state.secrets().len() + state.tasks().len() < OBJECTS;
+/// Returns the commands that a round over all objects would propose, so that debug builds can check the scope. Large
+/// clusters are skipped to keep the tests fast.
+fn missed_commands(state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Vec<Command> {
+    const OBJECTS_MAX: usize = 200;
+    let is_small = state.secrets().len() + state.tasks().len() < OBJECTS_MAX;
     if is_small { decide_all(state, now_ms, new_id).commands } else { Vec::new() }
 }
 
@@ -89,7 +97,7 @@ mod tests {
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
 
-    /// The number of objects that a round looks at after each of some changes, in a cluster with that many secrets.
+    /// Counts the objects that a round examines after each of four changes, in a cluster with `secrets` unused secrets.
     fn objects_after_changes(secrets: u32) -> BTreeMap<&'static str, usize> {
         let mut cluster = TestCluster::with_workers(1);
         cluster.secret("db");
@@ -108,7 +116,7 @@ mod tests {
             let keys = cluster.apply_unchecked(command).iter().map(Event::key).cloned().collect();
             let mut scope = Scope::default();
             scope.add(&cluster.state, &Changes { everything: false, keys });
-            (name, scope.objects(&cluster.state))
+            (name, scope.count_objects(&cluster.state))
         });
         objects.into()
     }
@@ -119,9 +127,9 @@ mod tests {
         cluster.secret("db");
         cluster.service("web", Mode::Replicated(2), vec![TestCluster::grant("db", OnChange::Swap)]);
         cluster.settle_in_time();
-        assert_eq!(Agenda::default().objects(&cluster.state), 0);
+        assert_eq!(Agenda::default().count_objects(&cluster.state), 0);
         cluster.rotate("db");
-        assert_eq!(Agenda::default().objects(&cluster.state), 3);
+        assert_eq!(Agenda::default().count_objects(&cluster.state), 3);
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::placement::Usage;
 use crate::reconcile::agenda::{Agenda, decide_all};
 use crate::reconcile::decision::Decision;
 use crate::replica::Changes;
-use crate::worklist::Scope;
+use crate::worklist::{Scope, wait_until};
 
 /// How the tasks' programs read their files, and whether their workers see the reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +45,9 @@ pub(crate) struct TestCluster {
     ids: u32,
     /// Every changed object, in order.
     changes: Vec<ObjectKey>,
-    /// The leader's, and the changes that it has followed.
+    /// The agenda of the simulated leader.
     agenda: Agenda,
+    /// How many of `changes` have been added to the agenda.
     followed: usize,
 }
 
@@ -99,16 +100,16 @@ impl TestCluster {
         Self::with_workers_that(workers, |_| {})
     }
 
-    /// Does the same, and changes each node before it is added.
-    pub(crate) fn with_workers_that(workers: u32, differ: impl Fn(&mut Node)) -> Self {
+    /// Like [`Self::with_workers`], but calls `customize` on each node before it is added.
+    pub(crate) fn with_workers_that(workers: u32, customize: impl Fn(&mut Node)) -> Self {
         let workers = (1..=workers).map(|n| node(&format!("w{n}"), Role::Worker, 0));
         let mut nodes: Vec<Node> = std::iter::once(node("m1", Role::Manager, 1)).chain(workers).collect();
-        nodes.iter_mut().for_each(differ);
+        nodes.iter_mut().for_each(customize);
         Self::with_nodes(nodes)
     }
 
-    /// Creates two workers and the service `web` with these secrets. It watches its tasks for five seconds, and has run
-    /// for a minute.
+    /// Creates two workers and the service `web` with these secrets. The service has a monitor time of five seconds,
+    /// and has been running for a minute.
     pub(crate) fn with_web(
         programs: Programs,
         replicas: u32,
@@ -130,11 +131,12 @@ impl TestCluster {
         cluster
     }
 
-    /// Creates managers `m1` at `m1:1` with Raft id 1 and so on, and worker `w1`.
+    /// Creates the worker `w1` and managers `m1`, `m2` ... Manager `mN` has the address `mN:1` and the Raft id N.
     pub(crate) fn with_managers(managers: u64) -> Self {
-        let manager = |n: u64| Node { address: format!("m{n}:1"), ..node(&format!("m{n}"), Role::Manager, n) };
+        let managers =
+            (1..=managers).map(|n| Node { address: format!("m{n}:1"), ..node(&format!("m{n}"), Role::Manager, n) });
         let worker = node("w1", Role::Worker, 0);
-        Self::with_nodes((1..=managers).map(manager).chain([worker]).collect())
+        Self::with_nodes(managers.chain([worker]).collect())
     }
 
     fn with_nodes(nodes: Vec<Node>) -> Self {
@@ -179,7 +181,7 @@ impl TestCluster {
         assert_eq!(self.state.check(), Vec::<String>::new());
     }
 
-    /// Does not check the whole state, for tests with many objects.
+    /// Applies the command without checking the consistency of the state, which is slow with many objects.
     pub(crate) fn apply_unchecked(&mut self, command: Command) -> Vec<Event> {
         self.index += 1;
         let actor = Actor { name: "test".into(), from: "local".into() };
@@ -189,7 +191,7 @@ impl TestCluster {
         events
     }
 
-    /// The changes after the first `followed`, which then counts these too.
+    /// Returns all changes except the first `followed`, and advances `followed` past them.
     pub(crate) fn changes_after(&self, followed: &mut usize) -> Changes {
         let first = std::mem::replace(followed, self.changes.len());
         Changes { everything: false, keys: self.changes[first..].iter().cloned().collect() }
@@ -308,7 +310,7 @@ impl TestCluster {
         self.apply(Command::UpdateService { id, spec, expected: None });
     }
 
-    /// Applies what a loop decided.
+    /// Applies the commands of the decision, and returns them.
     pub(crate) fn carry_out(&mut self, decision: Decision) -> Vec<Command> {
         for command in &decision.commands {
             self.apply(command.clone());
@@ -326,7 +328,7 @@ impl TestCluster {
         self.carry_out(decision)
     }
 
-    /// Decides how tasks get their new files. No task may get a successor beside it.
+    /// Runs the rollout loop once, without applying its commands. Panics if the loop creates a task.
     pub(crate) fn roll_out(&self) -> Decision {
         let scope = Scope::everything(&self.state);
         let usage = Usage::of(&self.state);
@@ -334,29 +336,31 @@ impl TestCluster {
         super::rollout::decide(&self.state, &scope, &usage, self.now_ms, &mut new_id)
     }
 
-    /// Runs one round of the leader: the first loop that has something to change. The leader looks only at what has
-    /// changed or is due. It must decide the same as if it looked at everything.
+    /// Runs one round of the leader and applies its commands. Also checks that the agenda, which examines only changed
+    /// and due objects, decides the same as a round over all objects.
     pub(crate) fn round(&mut self) -> Vec<Command> {
         let mut ids = self.ids;
         let mut same_ids = self.ids;
-        let all = decide_all(&self.state, self.now_ms, &mut || task_id(&mut same_ids));
+        let expected = decide_all(&self.state, self.now_ms, &mut || task_id(&mut same_ids));
         let mut followed = self.followed;
         self.agenda.add(&self.state, &self.changes_after(&mut followed), self.now_ms);
         self.followed = followed;
-        let decision = self.agenda.round(&self.state, self.now_ms, &mut || task_id(&mut ids));
-        assert_eq!(decision.commands, all.commands, "the agenda lacks an object that has to change");
-        let is_early = |at_ms| decision.again_at_ms.is_some_and(|again_at_ms| again_at_ms <= at_ms);
-        assert!(all.next_ms().is_none_or(is_early), "{:?} comes after {:?}", decision.again_at_ms, all.next_ms());
+        let decision = self.agenda.run_round(&self.state, self.now_ms, &mut || task_id(&mut ids));
+
+        assert_eq!(decision.commands, expected.commands, "the agenda lacks an object that has to change");
+        let expected_ms = expected.earliest_wakeup_ms();
+        let wakes_in_time = expected_ms.is_none_or(|due_ms| decision.wake_at_ms.is_some_and(|at_ms| at_ms <= due_ms));
+        assert!(wakes_in_time, "{:?} comes after {:?}", decision.wake_at_ms, expected.earliest_wakeup_ms());
         self.ids = ids;
         self.carry_out(decision)
     }
 
-    /// How long the leader would wait now.
+    /// How long the leader would sleep before its next round, or `None` if only a change would wake it.
     pub(crate) fn waits_ms(&self) -> Option<u128> {
         let mut new_id = || unreachable!("no task has to be created");
-        let waits = decide_all(&self.state, self.now_ms, &mut new_id);
-        assert_eq!(waits.commands, [], "no loop has anything to change");
-        waits.next_ms().map(|at_ms| u128::try_from(at_ms.saturating_sub(self.now_ms)).unwrap_or(0).max(1))
+        let decision = decide_all(&self.state, self.now_ms, &mut new_id);
+        assert_eq!(decision.commands, [], "no loop has anything to change");
+        Some(wait_until(decision.earliest_wakeup_ms()?, self.now_ms).as_millis())
     }
 
     /// Runs rounds until the leader has nothing to do at this moment. The workers do nothing.
@@ -382,7 +386,7 @@ impl TestCluster {
         panic!("the loops never stop proposing");
     }
 
-    /// Does the same, and lets time pass whenever a loop waits.
+    /// Like [`Self::settle`], but also advances the time whenever a loop waits.
     pub(crate) fn settle_in_time(&mut self) {
         for _ in 0..200 {
             self.settle();
@@ -422,9 +426,15 @@ impl TestCluster {
 
     /// Live tasks as `name@node`, sorted.
     pub(crate) fn placed(&self) -> Vec<String> {
-        let place = |task: &Task| task.node.as_ref().map_or("-".to_owned(), ToString::to_string);
-        let mut placed: Vec<_> = self.live().iter().map(|task| format!("{}@{}", task.name, place(task))).collect();
-        placed.sort();
-        placed
+        let mut placements = Vec::new();
+        for task in self.live() {
+            let node = match &task.node {
+                Some(node) => node.to_string(),
+                None => "-".to_owned(),
+            };
+            placements.push(format!("{}@{}", task.name, node));
+        }
+        placements.sort();
+        placements
     }
 }

@@ -1,4 +1,4 @@
-//! Holds the result of one reconcile loop: commands to propose, and when to decide again without a change.
+//! Defines the result of a reconcile loop: the commands to propose, and when the loop has to run again.
 
 use std::collections::BTreeMap;
 
@@ -9,81 +9,82 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::placement::{Placement, Usage};
 use crate::reconcile::rollout_queue::RolloutQueue;
+use crate::worklist::earliest;
 
-/// Most bytes of items in one command. This is far below the limit of a proposal, and more than one task with all
-/// possible grants needs.
+/// The maximum size of the items in one command. This is far below the limit of a proposal, but enough for one task
+/// with the maximum number of grants.
 const BATCH_BYTES: usize = 512 * 1024;
-/// Bytes of an item besides its texts of variable length: ids, numbers and lengths.
-const ITEM: usize = 128;
+/// The estimated size of an item's ids, numbers and lengths. Its strings of variable length are counted separately.
+const ITEM_BYTES: usize = 128;
 
-/// The result of one loop for one state.
+/// The result of one loop for one state. Times are in Unix milliseconds.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Decision {
     pub(crate) commands: Vec<Command>,
-    /// Unix milliseconds.
-    pub(crate) again_at_ms: Option<i64>,
-    /// The same for single services.
-    pub(crate) services_again_at_ms: BTreeMap<ServiceId, i64>,
+    /// When the loop has to run again, even if nothing changes.
+    pub(crate) wake_at_ms: Option<i64>,
+    /// When each service has to be examined again, even if nothing changes.
+    pub(crate) service_wakeups: BTreeMap<ServiceId, i64>,
 }
 
 impl Decision {
-    /// Sets the time of the next decision to `at_ms`, unless an earlier one is set.
-    pub(crate) fn again_at(&mut self, at_ms: i64) {
-        self.again_at_ms = Some(self.again_at_ms.map_or(at_ms, |before| before.min(at_ms)));
+    /// Requests another round at `at_ms`, unless an earlier one is already requested.
+    pub(crate) fn wake_at(&mut self, at_ms: i64) {
+        self.wake_at_ms = earliest(self.wake_at_ms, Some(at_ms));
     }
 
-    /// The earliest time for all objects.
+    /// The earliest time at which any object has to be examined again.
     #[cfg(test)]
-    pub(crate) fn next_ms(&self) -> Option<i64> {
-        self.services_again_at_ms.values().copied().chain(self.again_at_ms).min()
+    pub(crate) fn earliest_wakeup_ms(&self) -> Option<i64> {
+        earliest(self.service_wakeups.values().copied().min(), self.wake_at_ms)
     }
 
-    /// Keeps the time of the next decision for this service only. Called after everything that concerns the service.
-    pub(crate) fn finish(&mut self, service: &ServiceId) {
-        if let Some(at_ms) = self.again_at_ms.take() {
-            self.service_again_at(service.clone(), at_ms);
+    /// Turns the time requested with [`Self::wake_at`] into a wakeup for `service`. A loop calls this when it has
+    /// finished with a service, so that the later round knows which service to examine.
+    pub(crate) fn assign_wakeup_to(&mut self, service: &ServiceId) {
+        if let Some(at_ms) = self.wake_at_ms.take() {
+            self.wake_service_at(service.clone(), at_ms);
         }
     }
 
-    fn service_again_at(&mut self, service: ServiceId, at_ms: i64) {
-        let known_ms = self.services_again_at_ms.entry(service).or_insert(at_ms);
-        *known_ms = at_ms.min(*known_ms);
+    fn wake_service_at(&mut self, service: ServiceId, at_ms: i64) {
+        let earliest_ms = self.service_wakeups.entry(service).or_insert(at_ms);
+        *earliest_ms = at_ms.min(*earliest_ms);
     }
 
-    /// Adds the times of another loop.
-    pub(crate) fn add_times(&mut self, other: Self) {
-        other.again_at_ms.into_iter().for_each(|at_ms| self.again_at(at_ms));
-        for (service, at_ms) in other.services_again_at_ms {
-            self.service_again_at(service, at_ms);
+    /// Adds the wakeups that another loop has requested, and ignores that loop's commands.
+    pub(crate) fn merge_wakeups(&mut self, other: Self) {
+        if let Some(at_ms) = other.wake_at_ms {
+            self.wake_at(at_ms);
+        }
+        for (service, at_ms) in other.service_wakeups {
+            self.wake_service_at(service, at_ms);
         }
     }
 
-    /// Puts all task changes of a loop into one command, so that they are applied together. Very many changes are split
-    /// into several commands.
+    /// Adds one command with all the changes, so that they are applied together. The changes are split into several
+    /// commands only if they are too large for one.
     pub(crate) fn change_tasks(&mut self, changes: Vec<TaskChange>) {
-        let bytes = |change: &TaskChange| match change {
-            TaskChange::Files { files, .. } => ITEM + bytes_of(files),
-            TaskChange::Orphan { message, .. } | TaskChange::Wait { message, .. } => ITEM + message.len(),
-            TaskChange::Desire { .. } | TaskChange::Place { .. } | TaskChange::Reap { .. } => ITEM,
-        };
-        let batches = batches(changes, bytes).into_iter();
-        self.commands.extend(batches.map(|changes| Command::ChangeTasks { changes }));
+        for changes in split_into_batches(changes, size_of_change) {
+            self.commands.push(Command::ChangeTasks { changes });
+        }
     }
 
-    /// Does the same for new tasks.
+    /// Adds one command that creates all the tasks, or several commands if the tasks are too large for one.
     fn create_tasks(&mut self, tasks: Vec<NewTask>) {
-        let batches = batches(tasks, |task| ITEM + bytes_of(&task.files)).into_iter();
-        self.commands.extend(batches.map(|tasks| Command::CreateTasks { tasks }));
+        for tasks in split_into_batches(tasks, |task| ITEM_BYTES + size_of_files(&task.files)) {
+            self.commands.push(Command::CreateTasks { tasks });
+        }
     }
 }
 
-/// Collects the changed and new tasks of all services that a loop looks at.
+/// Collects the changed and new tasks of all services that a loop examines.
 pub(crate) struct TaskChanges<'a, 'f> {
     pub(crate) state: &'a State,
     pub(crate) now_ms: i64,
     pub(crate) decision: Decision,
     pub(crate) changes: Vec<TaskChange>,
-    created: Vec<NewTask>,
+    new_tasks: Vec<NewTask>,
     pub(crate) placement: Placement<'a>,
     new_id: &'f mut dyn FnMut() -> TaskId,
 }
@@ -93,57 +94,68 @@ impl<'a, 'f> TaskChanges<'a, 'f> {
     pub(crate) fn new(state: &'a State, usage: &'a Usage, now_ms: i64, new_id: &'f mut dyn FnMut() -> TaskId) -> Self {
         let decision = Decision::default();
         let placement = Placement::new(state, usage);
-        Self { state, now_ms, decision, changes: Vec::new(), created: Vec::new(), placement, new_id }
+        Self { state, now_ms, decision, changes: Vec::new(), new_tasks: Vec::new(), placement, new_id }
     }
 
-    pub(crate) fn desire(&mut self, task: &Task, desired: TaskState) {
+    pub(crate) fn set_desired_state(&mut self, task: &Task, desired: TaskState) {
         self.changes.push(TaskChange::Desire { task: task.id.clone(), desired });
     }
 
-    /// Replaces the task's files, if they differ.
-    pub(crate) fn give(&mut self, task: &Task, files: Vec<SecretFile>) {
+    /// Replaces the task's files, unless it already has exactly these.
+    pub(crate) fn set_files(&mut self, task: &Task, files: Vec<SecretFile>) {
         if files != task.files {
             self.changes.push(TaskChange::Files { task: task.id.clone(), files });
         }
     }
 
-    pub(crate) fn create(&mut self, rollout_queue: &RolloutQueue<'_>, slot: u32, node: Option<NodeId>) {
-        self.created.push(NewTask {
+    /// Adds a task of the service's current generation. If `node` is `None`, the task is assigned to a node later.
+    pub(crate) fn create_task(&mut self, queue: &RolloutQueue<'_>, slot: u32, node: Option<NodeId>) {
+        self.new_tasks.push(NewTask {
             id: (self.new_id)(),
-            service: rollout_queue.service.id.clone(),
+            service: queue.service.id.clone(),
             slot,
-            generation: rollout_queue.service.generation,
+            generation: queue.service.generation,
             node,
-            files: rollout_queue.files_for_new(),
+            files: queue.files_for_new_task(),
         });
     }
 
-    pub(crate) fn decide(self) -> Decision {
+    pub(crate) fn into_decision(self) -> Decision {
         let mut decision = self.decision;
         decision.change_tasks(self.changes);
-        decision.create_tasks(self.created);
+        decision.create_tasks(self.new_tasks);
         decision
     }
 }
 
-fn bytes_of(files: &[SecretFile]) -> usize {
-    files.iter().map(|file| ITEM + file.target.len()).sum()
+/// Estimates how many bytes the change takes in a proposal.
+fn size_of_change(change: &TaskChange) -> usize {
+    match change {
+        TaskChange::Files { files, .. } => ITEM_BYTES + size_of_files(files),
+        TaskChange::Orphan { message, .. } | TaskChange::Wait { message, .. } => ITEM_BYTES + message.len(),
+        TaskChange::Desire { .. } | TaskChange::Place { .. } | TaskChange::Reap { .. } => ITEM_BYTES,
+    }
 }
 
-/// Splits the items into portions, in order, each as large as allowed.
-fn batches<T>(items: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+/// Estimates how many bytes the files take in a proposal.
+fn size_of_files(files: &[SecretFile]) -> usize {
+    files.iter().map(|file| ITEM_BYTES + file.target.len()).sum()
+}
+
+/// Splits the items into consecutive batches, and fills each batch up to [`BATCH_BYTES`].
+fn split_into_batches<T>(items: Vec<T>, size_of_item: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut batches: Vec<Vec<T>> = Vec::new();
-    let mut left = 0;
+    let mut free_bytes = 0;
     for item in items {
-        let needed = bytes(&item);
+        let size = size_of_item(&item);
         match batches.last_mut() {
-            Some(batch) if needed <= left => {
+            Some(batch) if size <= free_bytes => {
                 batch.push(item);
-                left -= needed;
+                free_bytes -= size;
             }
             _ => {
                 batches.push(vec![item]);
-                left = BATCH_BYTES.saturating_sub(needed);
+                free_bytes = BATCH_BYTES.saturating_sub(size);
             }
         }
     }

@@ -1,8 +1,11 @@
-//! Marks workers as down after missed heartbeats, and as ready when heartbeats arrive again. A node is down after three
-//! missed heartbeats. The limit is six after a change of leader and for a node that has just joined, because this
-//! leader has not received any heartbeat from it yet. After a change of leader, the state of a worker that does not
-//! register soon is unknown until then. A worker may register while it is being marked. It then has a session and sends
-//! heartbeats, so it is marked as ready again.
+//! Marks workers as down after missed heartbeats, and as ready when heartbeats arrive again.
+//!
+//! A worker is down after three missed heartbeats. The limit is six if this leader has not received any heartbeat from
+//! the worker yet, which is the case after an election and for a node that has just joined. If such a worker does not
+//! register within two seconds, it is marked as unknown in the meantime.
+//!
+//! A worker may register just while it is being marked. It then has a session and sends heartbeats, so a later round
+//! marks it as ready again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,39 +19,46 @@ use wardroom_state::model::node::{Node, NodeState};
 
 use crate::context::sessions::Liveness;
 
-/// Heartbeats in a row that a worker may miss.
+/// A worker is down after it has missed this many heartbeats in a row.
 const HEARTBEATS_MISSED_MAX: u32 = 3;
-/// The same for workers from which this leader has received no heartbeat yet.
+/// A worker that has not sent this leader any heartbeat yet is down after it has missed this many.
 const FIRST_HEARTBEATS_MISSED_MAX: u32 = 6;
 
 /// How long workers may take to register with a new leader. They look for it as soon as they lose the previous one.
-const REGISTRATION: Duration = Duration::from_secs(2);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Liveness {
-    fn deadline(&self, node: &NodeId, seen: &FirstSeen) -> Instant {
-        match self.heard.get(node) {
-            Some(&at) => {
-                let previous = self.previous.filter(|(_, until)| at < *until).map(|(period, _)| period);
-                at + self.period.max(previous.unwrap_or_default()) * HEARTBEATS_MISSED_MAX
-            }
-            None => self.first_seen(node, seen) + self.period * FIRST_HEARTBEATS_MISSED_MAX,
-        }
+    /// When the worker counts as down, unless it sends a heartbeat before then.
+    fn down_at(&self, node: &NodeId, first_seen: &FirstSeen) -> Instant {
+        let Some(&last_heartbeat) = self.heard.get(node) else {
+            return self.waiting_since(node, first_seen) + self.period * FIRST_HEARTBEATS_MISSED_MAX;
+        };
+        // After the period has changed, the worker may still use the previous one for a while.
+        let period = match self.previous {
+            Some((previous_period, used_until)) if last_heartbeat < used_until => self.period.max(previous_period),
+            _ => self.period,
+        };
+        last_heartbeat + period * HEARTBEATS_MISSED_MAX
     }
 
     /// When the state of a worker that has not registered with this leader counts as unknown.
-    fn unknown_at(&self, node: &NodeId, seen: &FirstSeen) -> Instant {
-        self.first_seen(node, seen) + REGISTRATION
+    fn unknown_at(&self, node: &NodeId, first_seen: &FirstSeen) -> Instant {
+        self.waiting_since(node, first_seen) + REGISTRATION_TIMEOUT
     }
 
-    fn first_seen(&self, node: &NodeId, seen: &FirstSeen) -> Instant {
-        let seen = seen.0.get(node).copied();
-        seen.map_or(self.leading_since, |at| at.max(self.leading_since))
+    /// When this leader began to wait for the worker's first heartbeat: at its election, or when the worker joined.
+    fn waiting_since(&self, node: &NodeId, first_seen: &FirstSeen) -> Instant {
+        match first_seen.by_node.get(node) {
+            Some(&seen_at) => seen_at.max(self.leading_since),
+            None => self.leading_since,
+        }
     }
 
-    fn silence(&self, node: &NodeId, seen: &FirstSeen) -> String {
+    /// The status message for a worker that is marked as down.
+    fn down_message(&self, node: &NodeId, first_seen: &FirstSeen) -> String {
         if self.heard.contains_key(node) {
             format!("heartbeat failure: {HEARTBEATS_MISSED_MAX} missed")
-        } else if self.first_seen(node, seen) > self.leading_since {
+        } else if self.waiting_since(node, first_seen) > self.leading_since {
             "heartbeat failure: none received since the node joined".to_owned()
         } else {
             "heartbeat failure: none received since this leader was elected".to_owned()
@@ -56,64 +66,79 @@ impl Liveness {
     }
 }
 
-/// When this leader first saw each worker in the state. A worker that joins late in a term gets the same time for its
+/// When this leader first saw each worker in the state. A worker that joins late in a term gets as much time for its
 /// first heartbeat as the others had at the start of the term.
 #[derive(Debug, Default)]
-pub(crate) struct FirstSeen(BTreeMap<NodeId, Instant>);
+pub(crate) struct FirstSeen {
+    by_node: BTreeMap<NodeId, Instant>,
+}
 
 impl FirstSeen {
-    /// The workers at the start of a term.
-    pub(crate) fn begin(state: &State, leading_since: Instant) -> Self {
-        let mut seen = Self::default();
-        seen.update(state, leading_since);
-        seen
+    /// Records all current workers as first seen at `leading_since`.
+    pub(crate) fn new(state: &State, leading_since: Instant) -> Self {
+        let mut first_seen = Self::default();
+        first_seen.update(state, leading_since);
+        first_seen
     }
 
-    /// Adds workers that are new at `now`, and drops those that were removed.
+    /// Records new workers as first seen at `now`, and forgets workers that were removed.
     pub(crate) fn update(&mut self, state: &State, now: Instant) {
-        let seen = workers(state).map(|node| (node.id.clone(), self.0.get(&node.id).copied().unwrap_or(now)));
-        self.0 = seen.collect();
+        let times = workers(state).map(|node| (node.id.clone(), self.by_node.get(&node.id).copied().unwrap_or(now)));
+        self.by_node = times.collect();
     }
 }
 
-/// Nodes that run an agent, including managers. Other nodes send no heartbeats.
+/// The nodes that run tasks, which can include managers. Other nodes send no heartbeats.
 fn workers(state: &State) -> impl Iterator<Item = &Node> {
     state.nodes().values().filter(|node| node.runs_tasks)
 }
 
-fn watched(state: &State) -> impl Iterator<Item = &Node> {
+fn workers_not_down(state: &State) -> impl Iterator<Item = &Node> {
     workers(state).filter(|node| node.state != NodeState::Down)
 }
 
-pub(crate) fn decide(state: &State, liveness: &Liveness, seen: &FirstSeen, now: Instant) -> Vec<Command> {
-    let set = |node: &Node, state, message| Command::SetNodeState { node: node.id.clone(), state, message };
-    let lost = watched(state).filter(|node| liveness.deadline(&node.id, seen) <= now);
-    let lost = lost.map(|node| set(node, NodeState::Down, liveness.silence(&node.id, seen)));
-    let unknown = unheard(state, liveness)
-        .filter(|node| liveness.unknown_at(&node.id, seen) <= now && liveness.deadline(&node.id, seen) > now)
-        .map(|node| set(node, NodeState::Unknown, NodeMessage::NotReported.to_string()));
-    let back = workers(state)
-        .filter(|node| node.state == NodeState::Down || is_unknown(node))
-        .filter(|node| liveness.heard.contains_key(&node.id) && liveness.deadline(&node.id, seen) > now)
-        .map(|node| set(node, NodeState::Ready, String::new()));
-    lost.chain(unknown).chain(back).collect()
-}
-
-/// Whether a leader has marked the node because it had not registered.
-fn is_unknown(node: &Node) -> bool {
-    node.state == NodeState::Unknown && NodeMessage::parse(&node.message) == Some(NodeMessage::NotReported)
-}
-
 /// The workers that the state lists as ready, although they have not registered with this leader.
-fn unheard<'a>(state: &'a State, liveness: &Liveness) -> impl Iterator<Item = &'a Node> {
+fn unregistered_workers<'a>(state: &'a State, liveness: &Liveness) -> impl Iterator<Item = &'a Node> {
     workers(state).filter(|node| node.state == NodeState::Ready && !liveness.heard.contains_key(&node.id))
 }
 
-/// When the next worker would count as down or unknown without another heartbeat.
-pub(crate) fn next(state: &State, liveness: &Liveness, seen: &FirstSeen) -> Option<Instant> {
-    let down = watched(state).map(|node| liveness.deadline(&node.id, seen));
-    let unknown = unheard(state, liveness).map(|node| liveness.unknown_at(&node.id, seen));
-    down.chain(unknown).min()
+/// Returns the commands that mark workers as down, as unknown, or as ready again.
+pub(crate) fn decide(state: &State, liveness: &Liveness, first_seen: &FirstSeen, now: Instant) -> Vec<Command> {
+    let mut commands = Vec::new();
+    for node in workers_not_down(state) {
+        if liveness.down_at(&node.id, first_seen) <= now {
+            commands.push(set_node_state(node, NodeState::Down, liveness.down_message(&node.id, first_seen)));
+        }
+    }
+
+    for node in unregistered_workers(state, liveness) {
+        if liveness.unknown_at(&node.id, first_seen) <= now && now < liveness.down_at(&node.id, first_seen) {
+            commands.push(set_node_state(node, NodeState::Unknown, NodeMessage::NotReported.to_string()));
+        }
+    }
+
+    for node in workers(state).filter(|node| node.state == NodeState::Down || is_marked_unregistered(node)) {
+        if liveness.heard.contains_key(&node.id) && now < liveness.down_at(&node.id, first_seen) {
+            commands.push(set_node_state(node, NodeState::Ready, String::new()));
+        }
+    }
+    commands
+}
+
+fn set_node_state(node: &Node, state: NodeState, message: String) -> Command {
+    Command::SetNodeState { node: node.id.clone(), state, message }
+}
+
+/// Whether a leader has marked the node as unknown, because the node did not register in time.
+fn is_marked_unregistered(node: &Node) -> bool {
+    node.state == NodeState::Unknown && NodeMessage::parse(&node.message) == Some(NodeMessage::NotReported)
+}
+
+/// The earliest time at which a worker counts as down or unknown, if no more heartbeats arrive.
+pub(crate) fn next_deadline(state: &State, liveness: &Liveness, first_seen: &FirstSeen) -> Option<Instant> {
+    let down_times = workers_not_down(state).map(|node| liveness.down_at(&node.id, first_seen));
+    let unknown_times = unregistered_workers(state, liveness).map(|node| liveness.unknown_at(&node.id, first_seen));
+    down_times.chain(unknown_times).min()
 }
 
 #[cfg(test)]
@@ -123,13 +148,13 @@ mod tests {
     use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 
     fn decide(state: &State, liveness: &Liveness, now: Instant) -> Vec<Command> {
-        let seen = FirstSeen::begin(state, liveness.leading_since);
+        let seen = FirstSeen::new(state, liveness.leading_since);
         super::decide(state, liveness, &seen, now)
     }
 
     fn next(state: &State, liveness: &Liveness) -> Option<Instant> {
-        let seen = FirstSeen::begin(state, liveness.leading_since);
-        super::next(state, liveness, &seen)
+        let seen = FirstSeen::new(state, liveness.leading_since);
+        super::next_deadline(state, liveness, &seen)
     }
 
     const PERIOD: Duration = Duration::from_secs(5);
@@ -139,12 +164,16 @@ mod tests {
         Liveness { leading_since: since, period: PERIOD, previous: None, heard }
     }
 
+    /// The nodes that the commands mark with `as_state`.
     fn marked(commands: &[Command], as_state: NodeState) -> Vec<String> {
-        let name = |command: &Command| match command {
-            Command::SetNodeState { node, state, .. } => (*state == as_state).then(|| node.to_string()),
-            other => panic!("{other:?}"),
-        };
-        commands.iter().filter_map(name).collect()
+        let mut nodes = Vec::new();
+        for command in commands {
+            let Command::SetNodeState { node, state, .. } = command else { panic!("{command:?}") };
+            if *state == as_state {
+                nodes.push(node.to_string());
+            }
+        }
+        nodes
     }
 
     fn down(commands: &[Command]) -> Vec<String> {
@@ -161,7 +190,7 @@ mod tests {
         let short = Duration::from_secs(1);
         let late_after = |period| {
             let liveness = sessions.liveness(period).expect("this manager leads");
-            liveness.deadline(&node, &FirstSeen::default()) - Instant::now()
+            liveness.down_at(&node, &FirstSeen::default()) - Instant::now()
         };
         assert_eq!(late_after(long), long * 3);
         tokio::time::advance(Duration::from_secs(4)).await;
@@ -197,9 +226,9 @@ mod tests {
         let mut cluster = TestCluster::with_workers(2);
         let start = Instant::now();
         let silent = liveness(start, &[("w2", start)]);
-        let soon = start + REGISTRATION;
+        let soon = start + REGISTRATION_TIMEOUT;
         assert_eq!(next(&cluster.state, &silent), Some(soon));
-        assert!(decide(&cluster.state, &silent, start + REGISTRATION / 2).is_empty());
+        assert!(decide(&cluster.state, &silent, start + REGISTRATION_TIMEOUT / 2).is_empty());
         let commands = decide(&cluster.state, &silent, soon);
         assert_eq!(marked(&commands, NodeState::Unknown), ["w1"]);
         for command in commands {
@@ -217,7 +246,7 @@ mod tests {
     fn a_worker_that_joins_late_in_a_term_gets_as_long_for_its_first_heartbeat() {
         let start = Instant::now();
         let liveness = liveness(start, &[("w1", start + PERIOD * 100)]);
-        let mut seen = FirstSeen::begin(&TestCluster::with_workers(1).state, start);
+        let mut seen = FirstSeen::new(&TestCluster::with_workers(1).state, start);
         let mut cluster = TestCluster::with_workers(2);
         cluster.node_state("w2", NodeState::Unknown);
         let joined = start + PERIOD * 99;
@@ -225,7 +254,7 @@ mod tests {
         let late = joined + PERIOD * 6;
         let at = |now: Instant| super::decide(&cluster.state, &liveness, &seen, now);
         assert!(at(joined + PERIOD).is_empty());
-        assert_eq!(super::next(&cluster.state, &liveness, &seen), Some(start + PERIOD * 103));
+        assert_eq!(super::next_deadline(&cluster.state, &liveness, &seen), Some(start + PERIOD * 103));
         let lost = at(late);
         assert_eq!(down(&lost), ["w1", "w2"]);
         let Some(Command::SetNodeState { message, .. }) = lost.last() else { panic!("{lost:?}") };

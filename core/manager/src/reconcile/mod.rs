@@ -1,8 +1,31 @@
-//! Runs the leader's loops, which compare what is with what should be and propose changes.
+//! Runs the leader's loops, which compare the cluster's actual state with its desired state and propose changes.
 //!
-//! The loops run on the leader only, and start when a change is applied or a wait ends. They look at what the change
-//! concerns (`worklist/scope.rs`), decide, propose, and decide again only once their own proposal is applied, so that
-//! nothing is proposed twice.
+//! A round starts when a change is applied or a wait ends. It examines the objects that the change concerns
+//! (`worklist/scope.rs`), and runs the loops in the order of [`run_loops`] until one of them has commands to propose.
+//!
+//! # Guarantees
+//!
+//! - No step is proposed twice. A round starts only after the proposals of the previous round have been applied or
+//!   refused, even if the leader received no confirmation for them.
+//! - A new leader continues where the previous one stopped, because the loops derive every step from the replicated
+//!   state and the cluster time. Only heartbeats are kept in memory, so a new leader waits for them again.
+//! - A rotation is done only after every reachable task that follows the secret has verified the new version, and has
+//!   stayed healthy with it. If the new version makes a task fail, the rotation returns to the previous version,
+//!   provided that it still exists.
+//! - Each service runs its update first and then its rotations (`rollout_queue`), so that a failure has one cause.
+//! - A version is destroyed only if `State::reason_to_keep` finds nothing that needs it (`retention`).
+//! - The record of a task is deleted only when its worker has no erasure left to confirm (`reaper`).
+//!
+//! # Assumptions
+//!
+//! - The caller runs [`lead`] only on the leader, and drops the future when this manager stops leading.
+//! - The state machine checks each command when it applies it. A worker's report can change the state between a
+//!   decision and its proposal, so a refusal is normal, and the next round decides again.
+//! - [`Scope`] contains every object that a change can affect. This keeps a round cheap in a large cluster. If an
+//!   object is missing, it is delayed until the next round that examines everything.
+//! - A task on a node that is down probably still runs (`unreachable`). Rollouts do not wait for it, because one lost
+//!   node would otherwise block every change. A finished rotation therefore does not prove that the old value is
+//!   unused; `crate::sources::uses` decides that.
 
 mod agenda;
 #[cfg(test)]
@@ -48,14 +71,15 @@ use crate::raft::ProposeError;
 use crate::reconcile::agenda::Agenda;
 use crate::reconcile::decision::Decision;
 use crate::replica::{Applied, Changes, ScanThrottle};
-use crate::worklist::Scope;
+use crate::worklist::{Scope, earliest, wait_until};
 
-/// Pause after a failed proposal, because the state that it was based on is about to change.
-const PAUSE: Duration = Duration::from_millis(500);
-/// How often a round looks at everything. So a dependency that `worklist/scope.rs` does not know delays a service, but
-/// does not stop it for good. This needs no timer, because the loop wakes often to check the workers' heartbeats.
-const FULL_ROUND: Duration = Duration::from_secs(600);
-/// How much later workers may register in slow motion: during a long election they come to look only this often.
+/// How long to pause after a failed proposal, because the state that it was based on is about to change.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// How often a round examines all objects. If `worklist/scope.rs` overlooks a dependency, a service is delayed by at
+/// most this long. No timer is needed, because the leader wakes often to check the workers' heartbeats.
+const FULL_ROUND_INTERVAL: Duration = Duration::from_secs(600);
+/// The extra time that workers get to register in a demo's slow motion. During a long election, they try to connect
+/// only this often.
 const SLOW_MOTION_GRACE: Duration = Duration::from_secs(8);
 
 /// Runs the loops for one term. Returns only if the replica is gone; the caller drops the future when the term ends.
@@ -68,22 +92,29 @@ pub(crate) async fn lead(context: Context) {
     let mut leader = Leader::default();
     let mut changes = Changes::everything();
     let mut throttle = ScanThrottle::default();
-    let mut full_round = Instant::now() + FULL_ROUND;
-    // A leader that misses its quorum for a moment drops these loops, and starts them again in the same term.
-    let mut may_have_proposed = true;
+    let mut next_full_round = Instant::now() + FULL_ROUND_INTERVAL;
+    // This starts as `true`, because a leader that briefly loses its quorum drops these loops and starts them again in
+    // the same term.
+    let mut may_have_pending_proposal = true;
+
     loop {
-        // A proposal that was not confirmed can still be applied. A round before that would fill a slot twice.
-        if std::mem::take(&mut may_have_proposed) && context.consensus.apply_proposed().await.is_err() {
-            return;
+        // A proposal that was not confirmed can still be applied. A round that ran before that could fill a slot twice.
+        if may_have_pending_proposal {
+            if context.consensus.apply_proposed().await.is_err() {
+                return;
+            }
+            may_have_pending_proposal = false;
         }
+
         throttle.wait().await;
-        if full_round <= Instant::now() {
+        if next_full_round <= Instant::now() {
             changes.everything = true;
-            full_round = Instant::now() + FULL_ROUND;
+            next_full_round = Instant::now() + FULL_ROUND_INTERVAL;
         }
-        let round = leader.decide(context, &mut changes, &mut applied);
-        throttle.record_scan(round.objects);
-        let mut again = round.again;
+        let round = leader.run_round(context, &mut changes, &mut applied);
+        throttle.record_scan(round.objects_examined);
+
+        let mut wake_at = round.wake_at;
         if !round.commands.is_empty() {
             match propose_all(context, round.commands).await {
                 Ok(()) => continue,
@@ -91,92 +122,96 @@ pub(crate) async fn lead(context: Context) {
                 Err(ProposeError::Refused(refusal)) => tracing::debug!(%refusal, "a reconcile step was refused"),
                 Err(error) => {
                     tracing::warn!(%error, "a reconcile step was not confirmed");
-                    may_have_proposed = true;
+                    may_have_pending_proposal = true;
                 }
             }
-            again = Some(Instant::now() + PAUSE);
+            wake_at = Some(Instant::now() + RETRY_PAUSE);
         }
+
         tokio::select! {
             biased;
-            open = changes.next(&mut applied) => if !open { return },
+            is_open = changes.next(&mut applied) => if !is_open { return },
             Ok(()) = corrections.changed() => {}
-            () = tokio::time::sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
+            () = tokio::time::sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
         }
     }
 }
 
-/// The result of one round: commands to propose, or when to decide again.
+/// The result of one round: either commands to propose, or the time of the next round.
 struct Round {
     commands: Vec<Command>,
-    again: Option<Instant>,
-    /// The number of objects that it has looked at.
-    objects: usize,
+    wake_at: Option<Instant>,
+    objects_examined: usize,
 }
 
-/// What the loops remember during a term.
+/// What the leader keeps in memory between the rounds of one term.
 #[derive(Default)]
 struct Leader {
     agenda: Agenda,
-    seen: Option<FirstSeen>,
-    /// When a worker may count as lost.
-    workers_again: Option<Instant>,
+    first_seen: Option<FirstSeen>,
+    /// The earliest time at which a worker can miss its heartbeat deadline.
+    next_heartbeat_check: Option<Instant>,
 }
 
 impl Leader {
-    /// Returns the commands of the first loop that has any. The other loops decide again after its change.
-    fn decide(&mut self, context: &Context, changes: &mut Changes, applied: &mut Receiver<Arc<Applied>>) -> Round {
+    /// Decides what to propose next. Changes to the state of workers come first; the loops run only if there are none.
+    fn run_round(&mut self, context: &Context, changes: &mut Changes, applied: &mut Receiver<Arc<Applied>>) -> Round {
         let now = Instant::now();
-        let mut new_id = || TaskId::new(context.new_id());
         context.replica.read(|state| {
-            // Under the state's lock, because the agenda has to know every change that this state contains.
+            // The changes are taken while the state is locked, so that the agenda knows every change in this state.
             changes.take_queued(applied);
             let changes = std::mem::take(changes);
             let now_ms =
                 if is_planted("reconcile.own-clock") { context.clock.now_ms() } else { context.time.now_ms(state) };
             self.agenda.add(state, &changes, now_ms);
-            let mut objects = self.agenda.objects(state);
-            // The cluster's settings include the heartbeat period.
-            if changes.touches(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Cluster))
-                || self.workers_again.is_some_and(|at| at <= now)
-            {
-                objects += state.nodes().len();
-                let lost = self.lost_workers(context, state, now);
-                if !lost.is_empty() {
-                    return Round { commands: lost, again: None, objects };
+            let mut objects_examined = self.agenda.count_objects(state);
+
+            // A change to the cluster matters, because its settings include the heartbeat period.
+            let affects_workers = changes.touches(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Cluster));
+            if affects_workers || self.next_heartbeat_check.is_some_and(|at| at <= now) {
+                objects_examined += state.nodes().len();
+                let commands = self.check_heartbeats(context, state, now);
+                if !commands.is_empty() {
+                    return Round { commands, wake_at: None, objects_examined };
                 }
             }
-            let decision = self.agenda.round(state, now_ms, &mut new_id);
-            let due = decision.again_at_ms.map(|at_ms| {
-                let wait_ms = u64::try_from(at_ms.saturating_sub(now_ms)).unwrap_or(0).max(1);
-                now + Duration::from_millis(wait_ms)
-            });
-            let again = self.workers_again.into_iter().chain(due).min();
-            Round { again: again.filter(|_| decision.commands.is_empty()), commands: decision.commands, objects }
+
+            let decision = self.agenda.run_round(state, now_ms, &mut || TaskId::new(context.new_id()));
+            if !decision.commands.is_empty() {
+                return Round { commands: decision.commands, wake_at: None, objects_examined };
+            }
+
+            let loops_due_at = decision.wake_at_ms.map(|at_ms| now + wait_until(at_ms, now_ms));
+            let wake_at = earliest(self.next_heartbeat_check, loops_due_at);
+            Round { commands: Vec::new(), wake_at, objects_examined }
         })
     }
 
-    /// Marks workers as down, unknown or ready. Without such a change, sets when to look again.
-    fn lost_workers(&mut self, context: &Context, state: &State, now: Instant) -> Vec<Command> {
+    /// Returns the commands that mark workers as down, unknown or ready, and schedules the next check.
+    fn check_heartbeats(&mut self, context: &Context, state: &State, now: Instant) -> Vec<Command> {
         let period = Duration::from_millis(heartbeat_ms(state));
         let Some(mut liveness) = context.tables.sessions.liveness(period) else {
             return Vec::new();
         };
-        let seen = self.seen.get_or_insert_with(|| FirstSeen::begin(state, liveness.leading_since));
+        let first_seen = self.first_seen.get_or_insert_with(|| FirstSeen::new(state, liveness.leading_since));
         if *context.consensus.timing.slow_motion().borrow() {
             liveness.leading_since += SLOW_MOTION_GRACE;
         }
-        seen.update(state, now);
-        let lost = lost_workers::decide(state, &liveness, seen, now);
-        self.workers_again = if lost.is_empty() { lost_workers::next(state, &liveness, seen) } else { Some(now) };
-        lost
+        first_seen.update(state, now);
+
+        let commands = lost_workers::decide(state, &liveness, first_seen, now);
+        self.next_heartbeat_check =
+            if commands.is_empty() { lost_workers::next_deadline(state, &liveness, first_seen) } else { Some(now) };
+        commands
     }
 }
 
-/// Runs the loops for the objects in the scope. Returns the commands of the first loop that has any, or else when to
-/// decide again.
-fn loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
+/// Runs the loops in order for the objects in `scope`. Returns the commands of the first loop that has any. If no loop
+/// has any, returns the times at which the loops have to run again.
+fn run_loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
+    // Two of the loops create tasks, so they share the generator of ids.
     let new_id = RefCell::new(new_id);
-    // Judge failures before replacing tasks, and replace tasks before deleting their history.
+    // The order matters: a failed task must be judged before it is replaced, and replaced before its record is deleted.
     let loops: [&dyn Fn() -> Decision; 9] = [
         &|| rotation::decide(state, now_ms),
         &|| update::decide(state, scope, now_ms),
@@ -188,28 +223,32 @@ fn loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &mut 
         &|| roots::decide(state, now_ms),
         &|| runners::decide(state, now_ms),
     ];
+
     let mut commands = Vec::new();
-    let mut progress = Vec::new();
-    let mut waits = Decision::default();
+    let mut progress_updates = Vec::new();
+    let mut wakeups = Decision::default();
     for decide in loops {
         let mut decision = decide();
         // The progress of a rotation changes with each receipt, so the other loops must not wait until it is recorded.
-        progress.extend(decision.commands.extract_if(.., |command| rotation::is_progress(state, command)));
+        let only_progress = decision.commands.extract_if(.., |command| rotation::only_updates_progress(state, command));
+        progress_updates.extend(only_progress);
         commands.append(&mut decision.commands);
         if !commands.is_empty() {
             break;
         }
-        waits.add_times(decision);
+        wakeups.merge_wakeups(decision);
     }
-    commands.append(&mut progress);
-    if commands.is_empty() { waits } else { Decision { commands, ..Decision::default() } }
+
+    commands.append(&mut progress_updates);
+    if commands.is_empty() { wakeups } else { Decision { commands, ..Decision::default() } }
 }
 
-/// Proposes the commands in order, and stops at the first that fails. Each is applied here when its call returns.
+/// Proposes the commands one after another, and stops at the first that fails. Each command is applied to this
+/// manager's state before the next one is proposed.
 async fn propose_all(context: &Context, commands: Vec<Command>) -> Result<(), ProposeError> {
     for command in commands {
         if let Command::SetNodeState { node, state: NodeState::Down, .. } = &command {
-            // A worker that was only slow then has to register again, which makes it ready again.
+            // Ending the session forces a worker that was only slow to register again, which marks it as ready.
             context.tables.sessions.drop_node(node);
         }
         context.proposer.propose_as_system(command).await?;

@@ -1,5 +1,5 @@
-//! Removes services that ran once, and old ended tasks, but never one that still owes a receipt. The newest ended tasks
-//! of each slot are kept.
+//! Removes finished one-off services, and deletes the records of old tasks. It keeps the newest ended tasks of each
+//! slot, and every task whose worker still has to confirm an erasure.
 
 use std::collections::BTreeMap;
 
@@ -13,69 +13,78 @@ use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::ATTEMPTS_COUNTED;
 use crate::worklist::Scope;
 
-/// Ended tasks kept for each slot if the cluster has no setting.
-const HISTORY: u32 = 5;
+/// How many ended tasks are kept for each slot, if the cluster has no setting.
+const DEFAULT_TASK_HISTORY: u32 = 5;
 
-/// A slot of a replicated service, or a node of a global one.
+/// Identifies a slot of a replicated service, or a node of a global service.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Place<'a> {
+struct SlotKey<'a> {
     service: &'a ServiceId,
     slot: u32,
     node: Option<&'a NodeId>,
 }
 
+/// Deletes the ended tasks that were removed, or that exceed the task history of their slot.
 pub(crate) fn decide(state: &State, scope: &Scope) -> Decision {
-    let kept = state.cluster().map_or(HISTORY, |cluster| cluster.task_history);
-    let kept = usize::try_from(kept).unwrap_or(usize::MAX);
-    let mut by_place: BTreeMap<Place<'_>, Vec<&Task>> = BTreeMap::new();
-    let mut changes = Vec::new();
+    let task_history = match state.cluster() {
+        Some(cluster) => cluster.task_history,
+        None => DEFAULT_TASK_HISTORY,
+    };
+    let task_history = usize::try_from(task_history).unwrap_or(usize::MAX);
+
+    let mut obsolete_tasks = Vec::new();
+    let mut ended_by_slot: BTreeMap<SlotKey<'_>, Vec<&Task>> = BTreeMap::new();
     let tasks = scope.services.iter().flat_map(|id| state.tasks_of(id));
     for task in tasks.filter(|task| task.status.state.is_final()) {
         if task.desired == TaskState::Remove || !state.services().contains_key(&task.service) {
-            changes.extend(reap(state, task));
+            obsolete_tasks.push(task);
         } else {
             let node = if task.slot == 0 { task.node.as_ref() } else { None };
-            by_place.entry(Place { service: &task.service, slot: task.slot, node }).or_default().push(task);
+            ended_by_slot.entry(SlotKey { service: &task.service, slot: task.slot, node }).or_default().push(task);
         }
     }
-    for (Place { service, .. }, mut ended) in by_place {
-        ended.sort_by_key(|task| std::cmp::Reverse((task.created_at_ms, &task.id)));
-        let kept = kept.max(attempts(state, service));
-        changes.extend(ended.into_iter().skip(kept).filter_map(|task| reap(state, task)));
+
+    for (slot, mut ended_tasks) in ended_by_slot {
+        ended_tasks.sort_by_key(|task| std::cmp::Reverse((task.created_at_ms, &task.id)));
+        let tasks_to_keep = task_history.max(history_for_restarts(state, slot.service));
+        obsolete_tasks.extend(ended_tasks.into_iter().skip(tasks_to_keep));
     }
+
+    obsolete_tasks.retain(|task| !may_have_files(state, task));
     let mut decision = Decision::default();
-    decision.change_tasks(changes);
+    decision.change_tasks(obsolete_tasks.iter().map(|task| TaskChange::Reap { task: task.id.clone() }).collect());
     decision
 }
 
-/// Ended tasks that the restart policy needs: the last one for its delay, and as many as it counts.
-fn attempts(state: &State, service: &ServiceId) -> usize {
-    let policy = state.services().get(service).map(|service| service.spec.restart);
-    let counted = policy.map_or(0, |policy| policy.max_attempts).min(ATTEMPTS_COUNTED);
-    usize::try_from(counted).unwrap_or(usize::MAX).saturating_add(1)
+/// How many ended tasks of each slot the restart policy needs: one for each attempt that it allows, plus the last task,
+/// from whose end the delay is measured.
+fn history_for_restarts(state: &State, service: &ServiceId) -> usize {
+    let attempts = match state.services().get(service) {
+        Some(service) => service.spec.restart.max_attempts.min(ATTEMPTS_COUNTED),
+        None => 0,
+    };
+    usize::try_from(attempts).unwrap_or(usize::MAX).saturating_add(1)
 }
 
-/// Removes the task unless its worker may still have a file of it.
-fn reap(state: &State, task: &Task) -> Option<TaskChange> {
-    let open = state.file_records_of_task(&task.id).any(|(_, file_record)| file_record.is_live());
-    (!open).then(|| TaskChange::Reap { task: task.id.clone() })
+/// Whether the task's worker may still have one of its files, and can still confirm the erasure.
+fn may_have_files(state: &State, task: &Task) -> bool {
+    state.file_records_of_task(&task.id).any(|(_, record)| record.is_live())
 }
 
-/// Removes a service that was made to run once, after its task has ended and its worker has erased all its files.
+/// Removes each one-off service whose task has ended, once the worker has erased all its files.
 pub(crate) fn remove_one_off_services(state: &State, scope: &Scope) -> Decision {
-    let services = scope.services.iter().filter_map(|id| state.services().get(id));
-    let over = services.filter(|service| is_over(state, service));
-    let commands = over.map(|service| Command::RemoveService { id: service.id.clone() }).collect();
-    Decision { commands, ..Decision::default() }
+    let mut decision = Decision::default();
+    for service in scope.services.iter().filter_map(|id| state.services().get(id)) {
+        if service.spec.one_off && has_finished(state, service) {
+            decision.commands.push(Command::RemoveService { id: service.id.clone() });
+        }
+    }
+    decision
 }
 
-fn is_over(state: &State, service: &Service) -> bool {
+/// Whether the service has had tasks, and all of them have ended and have no files left.
+fn has_finished(state: &State, service: &Service) -> bool {
     let mut tasks = state.tasks_of(&service.id).peekable();
-    let began = tasks.peek().is_some();
-    service.spec.one_off
-        && began
-        && tasks.all(|task| {
-            let mut file_records = state.file_records_of_task(&task.id);
-            task.status.state.is_final() && !file_records.any(|(_, file_record)| file_record.is_live())
-        })
+    let has_tasks = tasks.peek().is_some();
+    has_tasks && tasks.all(|task| task.status.state.is_final() && !may_have_files(state, task))
 }

@@ -1,4 +1,4 @@
-//! Decides whether and when an ended task is replaced, by the service's restart policy.
+//! Decides whether and when an ended task is replaced, according to the service's restart policy.
 
 use std::time::Duration;
 
@@ -9,101 +9,121 @@ use wardroom_state::model::task::{Task, TaskState};
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::reconcile::slots::{ServiceSlot, has_failed, has_failed_version};
 
-/// Longest delay that doubling can reach. A task that ran for this long resets the delay.
-const LONGEST_MS: u64 = 60_000;
-/// Ended tasks of a slot that are kept to count attempts. A higher limit counts as unlimited.
+/// The restart delay doubles up to this limit. A task that has run for this long resets the delay.
+const BACKOFF_MAX_MS: u64 = 60_000;
+/// The highest limit on restart attempts that is enforced. Attempts are counted from the records of ended tasks, and a
+/// slot keeps at most this many records for that purpose. A higher limit counts as unlimited.
 pub(crate) const ATTEMPTS_COUNTED: u64 = 1_000;
 
+/// When a slot gets its next task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Restart {
     Now,
-    /// Unix milliseconds.
+    /// At this time, in Unix milliseconds.
     At(i64),
     Never,
 }
 
 impl RolloutQueue<'_> {
-    /// When the next task of a slot without one may start.
-    pub(crate) fn restart(&self, place: &ServiceSlot<'_>) -> Restart {
+    /// Decides when the slot may get its next task, based on how its earlier tasks ended.
+    pub(crate) fn next_restart(&self, slot: &ServiceSlot<'_>) -> Restart {
         let service = self.service;
-        let ended = place.ended();
-        let Some(last) = ended.first().copied() else {
+        let policy = &service.spec.restart;
+        let mut ended_tasks = slot.ended_tasks();
+        let Some(last_task) = ended_tasks.first().copied() else {
             return Restart::Now;
         };
-        let policy = &service.spec.restart;
-        let is_current = last.generation == service.generation;
-        // A job may finish just when it is told to end.
-        let is_finished_job = last.status.state == TaskState::Complete && policy.condition != RestartCondition::Any;
-        // The task ended because its worker did. It is restarted unless the restart condition is `none`.
-        let was_cut_off = last.status.state == TaskState::Shutdown && !last.desired.is_final();
-        let ends_here = was_cut_off && policy.condition == RestartCondition::None;
-        if service.spec.one_off || is_current && (is_finished_job || ends_here) {
+
+        let is_current = last_task.generation == service.generation;
+        if service.spec.one_off || (is_current && is_last_run(policy, last_task)) {
             return Restart::Never;
         }
-        // After a change of the spec, or a return from a failed version, the next task starts at once. The policy does
-        // not apply.
-        let returns = has_failed(last) && has_failed_version(self.state, last);
-        if !is_current || returns || last.desired.is_final() || !ended_by_itself(last) {
+
+        // The policy does not apply after a change of the spec, after a failure with a version that has been rolled
+        // back, or to a task that was stopped.
+        let failed_before_rollback = has_failed(last_task) && has_failed_version(self.state, last_task);
+        let was_stopped = last_task.desired.is_final() || !ended_by_itself(last_task);
+        if !is_current || failed_before_rollback || was_stopped {
             return Restart::Now;
         }
-        let is_own = |task: &&Task| task.generation == service.generation && ended_by_itself(task);
-        let own: Vec<&Task> = ended.into_iter().filter(is_own).collect();
-        let wanted = match policy.condition {
+
+        ended_tasks.retain(|task| task.generation == service.generation && ended_by_itself(task));
+        let condition_applies = match policy.condition {
             RestartCondition::None => false,
-            RestartCondition::OnFailure => has_failed(last),
+            RestartCondition::OnFailure => has_failed(last_task),
             RestartCondition::Any => true,
         };
-        if !wanted || has_used_up_its_attempts(policy, &own) {
+        if !condition_applies || has_used_up_attempts(policy, &ended_tasks) {
             return Restart::Never;
         }
-        let due_ms = last.status.since_ms.saturating_add_unsigned(delay_ms(policy, &own));
+
+        let due_ms = last_task.status.since_ms.saturating_add_unsigned(restart_delay_ms(policy, &ended_tasks));
         if due_ms <= self.now_ms { Restart::Now } else { Restart::At(due_ms) }
     }
 }
 
-/// Whether the task ended by itself, and not because it was told to end or its node was lost.
+/// Whether the policy forbids a restart after this task has completed, or after it was shut down along with its worker.
+fn is_last_run(policy: &RestartPolicy, task: &Task) -> bool {
+    match task.status.state {
+        // A job that has completed does not run again, even if it was told to stop at the same moment.
+        TaskState::Complete => policy.condition != RestartCondition::Any,
+        // A shutdown that the leader did not request means that the task's worker has stopped.
+        TaskState::Shutdown => !task.desired.is_final() && policy.condition == RestartCondition::None,
+        _ => false,
+    }
+}
+
+/// Whether the task failed or completed, as opposed to being shut down or orphaned.
 fn ended_by_itself(task: &Task) -> bool {
-    let state = task.status.state;
-    has_failed(task) || state == TaskState::Complete
+    has_failed(task) || task.status.state == TaskState::Complete
 }
 
-/// The number of restarts that the policy allows; `None` if it is unlimited.
-fn attempts(policy: &RestartPolicy) -> Option<usize> {
-    let limited = (1..=ATTEMPTS_COUNTED).contains(&policy.max_attempts);
-    limited.then(|| usize::try_from(policy.max_attempts).unwrap_or(usize::MAX))
+/// The number of restarts that the policy allows, or `None` if it is unlimited.
+fn max_attempts(policy: &RestartPolicy) -> Option<usize> {
+    match policy.max_attempts {
+        limit @ 1..=ATTEMPTS_COUNTED => Some(usize::try_from(limit).unwrap_or(usize::MAX)),
+        _ => None,
+    }
 }
 
-/// Whether the policy allows no more restarts. `own` are the slot's ended tasks, newest first; each but the newest led
-/// to a restart. Those within the window before the newest end count. Only a change of the service allows new attempts,
-/// not the passing of time.
-fn has_used_up_its_attempts(policy: &RestartPolicy, own: &[&Task]) -> bool {
-    let (Some(attempts), Some((last, earlier))) = (attempts(policy), own.split_first()) else {
-        return false;
-    };
+/// Whether the policy allows no more restarts. `ended_tasks` is sorted newest first, and every task but the newest was
+/// followed by a restart.
+///
+/// The policy's window is measured back from the end of the newest task, not from the current time. Waiting therefore
+/// does not allow new attempts; only a change of the service does.
+fn has_used_up_attempts(policy: &RestartPolicy, ended_tasks: &[&Task]) -> bool {
+    let Some(max_attempts) = max_attempts(policy) else { return false };
+    let Some((newest, earlier_tasks)) = ended_tasks.split_first() else { return false };
     let window_ms = match policy.window_ms {
         0 => i64::MAX,
-        some => i64::try_from(some).unwrap_or(i64::MAX),
+        window_ms => i64::try_from(window_ms).unwrap_or(i64::MAX),
     };
-    let in_window = |task: &&&Task| last.status.since_ms.saturating_sub(task.status.since_ms) < window_ms;
-    earlier.iter().filter(in_window).count() >= attempts
+
+    let ages_ms = earlier_tasks.iter().map(|task| newest.status.since_ms.saturating_sub(task.status.since_ms));
+    ages_ms.filter(|age_ms| *age_ms < window_ms).count() >= max_attempts
 }
 
-fn delay_ms(policy: &RestartPolicy, own: &[&Task]) -> u64 {
-    // A growing delay would exceed the window, and the attempts would never be used up.
-    if attempts(policy).is_some() {
+/// The delay before the next restart. If the attempts are unlimited, it doubles with each quick failure in a row.
+/// `ended_tasks` is sorted newest first.
+fn restart_delay_ms(policy: &RestartPolicy, ended_tasks: &[&Task]) -> u64 {
+    // A growing delay would exceed the policy's window, so that limited attempts would never be used up.
+    if max_attempts(policy).is_some() {
         return policy.delay_ms;
     }
-    let brief = |task: &&&Task| {
-        let began_ms = match task.status.running_since_ms {
-            0 => task.status.since_ms,
-            since_ms => since_ms,
-        };
-        let ran_ms = u64::try_from(task.status.since_ms.saturating_sub(began_ms)).unwrap_or(0);
-        has_failed(task) && ran_ms < LONGEST_MS.max(policy.delay_ms)
-    };
-    let row = own.iter().take_while(brief).count();
-    let earlier_failures = u32::try_from(row.saturating_sub(1)).unwrap_or(u32::MAX);
-    let first = Duration::from_millis(policy.delay_ms);
-    let backoff = Backoff::new(first, first.max(Duration::from_millis(LONGEST_MS)));
+
+    let longest_delay_ms = BACKOFF_MAX_MS.max(policy.delay_ms);
+    let quick_failures =
+        ended_tasks.iter().take_while(|task| has_failed(task) && run_time_ms(task) < longest_delay_ms).count();
+    let earlier_failures = u32::try_from(quick_failures.saturating_sub(1)).unwrap_or(u32::MAX);
+    let backoff = Backoff::new(Duration::from_millis(policy.delay_ms), Duration::from_millis(longest_delay_ms));
     u64::try_from(backoff.pause_after(earlier_failures).as_millis()).unwrap_or(u64::MAX)
+}
+
+/// How long an ended task was running, or 0 if it never started.
+fn run_time_ms(task: &Task) -> u64 {
+    let status = &task.status;
+    if status.running_since_ms == 0 {
+        return 0;
+    }
+    u64::try_from(status.since_ms.saturating_sub(status.running_since_ms)).unwrap_or(0)
 }

@@ -1,63 +1,85 @@
-//! Destroys old secret versions that have been kept long enough and that nothing needs any more.
+//! Destroys old versions that nothing needs any more, either because their retention time is over, or because a
+//! rotation was told to erase the value that it replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::rotation::RotationPhase;
+use wardroom_state::model::rotation::{Rotation, RotationPhase};
 use wardroom_state::model::secret::{ExpiringVersion, Secret};
 
 use crate::reconcile::decision::Decision;
 use crate::worklist::Scope;
 
-/// Returns the command that destroys the old values of the secret, once every task has proven the new one. Those are
-/// the values that this rotation and earlier ones with the order to erase have replaced, in all their versions.
-fn replaced(state: &State, secret: &Secret) -> Option<Command> {
-    let erasing = || state.rotations_of(&secret.id).filter(|rotation| state.erases_old(&rotation.id));
-    let verified =
-        erasing().filter(|rotation| rotation.phase == RotationPhase::Done).map(|rotation| rotation.to).max()?;
-    let replaced = erasing().filter(|rotation| rotation.to <= verified).filter_map(|rotation| rotation.from);
-    let values: BTreeSet<_> =
-        replaced.filter_map(|from| Some(state.value_identity(&secret.id, secret.versions.get(&from)?))).collect();
-    let old = secret
-        .versions
-        .values()
-        .filter(|it| it.number < verified && it.is_old() && values.contains(&state.value_identity(&secret.id, it)));
-    let is_free = |number: &u32| state.reason_to_keep(&secret.id, *number).is_none();
-    let versions: Vec<u32> = old.map(|version| version.number).filter(is_free).collect();
-    if versions.is_empty() {
-        return None;
-    }
-    Some(Command::DestroyVersions {
-        secret: secret.id.clone(),
-        versions,
-        why: format!("every task has proved v{verified}"),
-    })
-}
-
-/// Destroys versions whose retention time is over. If a version is still needed then, the change that ends the need
-/// triggers the next decision.
+/// Destroys the old versions that are due. If a version is still needed when it is due, the change that ends the need
+/// starts another round.
 pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     let secrets = scope.secrets.iter().filter_map(|id| state.secrets().get(id));
-    decision.commands.extend(secrets.filter_map(|secret| replaced(state, secret)));
-    let mut over: BTreeMap<&SecretId, BTreeSet<u32>> = BTreeMap::new();
+    decision.commands.extend(secrets.filter_map(|secret| destroy_replaced_versions(state, secret)));
+    destroy_expired_versions(state, now_ms, &mut decision);
+    decision
+}
+
+/// Returns the command that destroys the values that erasing rotations have replaced, once such a rotation is done.
+/// This includes the values that earlier erasing rotations left behind, and every old version with the same value.
+fn destroy_replaced_versions(state: &State, secret: &Secret) -> Option<Command> {
+    let verified_version = erasing_rotations(state, secret)
+        .filter(|rotation| rotation.phase == RotationPhase::Done)
+        .map(|rotation| rotation.to)
+        .max()?;
+
+    let mut replaced_values = BTreeSet::new();
+    for rotation in erasing_rotations(state, secret).filter(|rotation| rotation.to <= verified_version) {
+        if let Some(from) = rotation.from
+            && let Some(version) = secret.versions.get(&from)
+        {
+            replaced_values.insert(state.value_identity(&secret.id, version));
+        }
+    }
+
+    let mut versions = Vec::new();
+    for version in secret.versions.values().filter(|version| version.number < verified_version && version.is_old()) {
+        let is_replaced = replaced_values.contains(&state.value_identity(&secret.id, version));
+        if is_replaced && state.reason_to_keep(&secret.id, version.number).is_none() {
+            versions.push(version.number);
+        }
+    }
+    if versions.is_empty() {
+        return None;
+    }
+
+    let why = format!("every task has proved v{verified_version}");
+    Some(Command::DestroyVersions { secret: secret.id.clone(), versions, why })
+}
+
+/// The secret's rotations that were told to destroy the value that they replace.
+fn erasing_rotations<'a>(state: &'a State, secret: &'a Secret) -> impl Iterator<Item = &'a Rotation> {
+    state.rotations_of(&secret.id).filter(|rotation| state.erases_old(&rotation.id))
+}
+
+/// Destroys the unneeded versions whose retention time is over, and requests a wakeup for the next version to expire.
+fn destroy_expired_versions(state: &State, now_ms: i64, decision: &mut Decision) {
+    let mut expired_versions: BTreeMap<&SecretId, BTreeSet<u32>> = BTreeMap::new();
+    // The versions are sorted by the end of their retention time.
     for &ExpiringVersion { end_ms, ref secret, version } in state.expiring_versions() {
         if end_ms > now_ms {
-            decision.again_at(end_ms);
+            decision.wake_at(end_ms);
             break;
         }
         if state.reason_to_keep(secret, version).is_none() {
-            over.entry(secret).or_default().insert(version);
+            expired_versions.entry(secret).or_default().insert(version);
         }
     }
-    decision.commands.extend(over.into_iter().map(|(secret, versions)| Command::DestroyVersions {
-        secret: secret.clone(),
-        versions: versions.into_iter().collect(),
-        why: "the retention time of old versions is over".to_owned(),
-    }));
-    decision
+
+    for (secret, versions) in expired_versions {
+        decision.commands.push(Command::DestroyVersions {
+            secret: secret.clone(),
+            versions: versions.into_iter().collect(),
+            why: "the retention time of old versions is over".to_owned(),
+        });
+    }
 }
 
 #[cfg(test)]
@@ -101,7 +123,7 @@ mod tests {
         let since = |number: u32| cluster.state.secrets()[&SecretId::new("db")].versions[&number].state_since_ms;
         let first = since(1) + 60_000;
         let early = decide(&cluster.state, first - 1);
-        assert_eq!((destroyed(&early), early.again_at_ms), (vec![], Some(first)));
+        assert_eq!((destroyed(&early), early.wake_at_ms), (vec![], Some(first)));
         // The running rotation would return to version 2.
         assert_eq!(destroyed(&decide(&cluster.state, since(2) + 60_000)), [1]);
         let late = decide(&cluster.state, since(2) + 60_000);

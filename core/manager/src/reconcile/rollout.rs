@@ -1,5 +1,6 @@
-//! Replaces or changes a service's tasks, a few at a time, by its update settings. Changes that need no order are made
-//! in all tasks at once. The others wait until the tasks changed before them are healthy.
+//! Replaces a service's tasks or changes their files, a few tasks at a time, according to the service's update
+//! settings. A change that cannot affect a program immediately is made in all tasks at once. Any other change waits
+//! until the tasks that were changed before are healthy.
 
 use wardroom_state::State;
 use wardroom_state::model::ids::TaskId;
@@ -10,11 +11,12 @@ use wardroom_state::model::task::{Task, TaskState};
 use crate::placement::Usage;
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
-use crate::reconcile::rollout_queue::RolloutQueue;
-use crate::reconcile::slots::{ServiceSlot, has_ended_early, has_failed_version};
+use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
+use crate::reconcile::slots::{ServiceSlot, has_ended_early, has_failed_version, most_advanced};
 use crate::stale_values::uses_failed_version;
 use crate::worklist::Scope;
 
+/// Takes the next rollout step for each service in the scope. `new_id` generates the ids of new tasks.
 pub(crate) fn decide(
     state: &State,
     scope: &Scope,
@@ -22,227 +24,307 @@ pub(crate) fn decide(
     now_ms: i64,
     new_id: &mut dyn FnMut() -> TaskId,
 ) -> Decision {
-    let mut rollout = TaskChanges::new(state, usage, now_ms, new_id);
+    let mut changes = TaskChanges::new(state, usage, now_ms, new_id);
     for service in scope.services.iter().filter_map(|id| state.services().get(id)) {
-        rollout.roll(&RolloutQueue::of(state, service, now_ms));
-        rollout.decision.finish(&service.id);
+        changes.roll_out(&RolloutQueue::of(state, service, now_ms));
+        changes.decision.assign_wakeup_to(&service.id);
     }
-    rollout.decide()
+    changes.into_decision()
 }
 
 impl<'a> TaskChanges<'a, '_> {
-    fn roll(&mut self, rollout_queue: &RolloutQueue<'a>) {
-        let mut waits = false;
-        for task in rollout_queue.live() {
-            let files = rollout_queue.files_to_change_now(task);
-            waits |= rollout_queue.needs_step(task);
-            if let Some(at_ms) = rollout_queue.replace_at_ms(task).filter(|at_ms| *at_ms > self.now_ms) {
-                self.decision.again_at(at_ms);
+    /// Makes the file changes that all tasks can get at once, and then changes the tasks whose turn has come.
+    fn roll_out(&mut self, queue: &RolloutQueue<'a>) {
+        let mut has_pending_steps = false;
+        for task in queue.live_tasks() {
+            let files = queue.files_after_immediate_changes(task);
+            has_pending_steps |= queue.needs_rollout_step(task);
+            if let Some(deadline_ms) = queue.read_deadline_ms(task)
+                && deadline_ms > self.now_ms
+            {
+                self.decision.wake_at(deadline_ms);
             }
-            self.give(task, files);
+            self.set_files(task, files);
         }
-        if waits {
-            self.change_next_tasks(rollout_queue);
+
+        if has_pending_steps {
+            self.change_next_tasks(queue);
         }
     }
 
-    /// Changes as many tasks as the parallelism allows. Tasks that do not run go first, because changing them costs no
-    /// capacity.
-    fn change_next_tasks(&mut self, rollout_queue: &RolloutQueue<'a>) {
-        let rollout = RolloutSettings::of(rollout_queue);
-        let slots_progress = slot_progress(rollout_queue, &rollout, &mut self.decision);
-        let at_once = match rollout.settings.parallelism {
+    /// Changes as many tasks as the parallelism allows. Tasks that are not running go first, because changing them does
+    /// not reduce the service's capacity.
+    fn change_next_tasks(&mut self, queue: &RolloutQueue<'a>) {
+        let rollout = Rollout::current(queue);
+        let parallelism = match rollout.settings.parallelism {
             0 => usize::MAX,
-            some => usize::try_from(some).unwrap_or(usize::MAX),
+            limit => usize::try_from(limit).unwrap_or(usize::MAX),
         };
-        let taken = slots_progress.iter().filter(|progress| self.takes_room(progress, &rollout)).count();
-        let todo = slots_progress.iter().filter_map(|progress| match progress {
-            SlotProgress::Todo(task) if may_step(rollout_queue, task) => Some(*task),
-            _ => None,
-        });
-        let mut todo: Vec<&Task> = todo.collect();
-        todo.sort_by_key(|task| (task.status.state == TaskState::Running, task.slot, &task.id));
-        for task in todo.into_iter().take(at_once.saturating_sub(taken)) {
-            self.step(rollout_queue, rollout.settings.order, task);
-        }
-    }
 
-    /// Whether a slot counts against the parallelism: its change is not finished, or the delay after it is not over.
-    fn takes_room(&mut self, progress: &SlotProgress<'_>, rollout: &RolloutSettings) -> bool {
-        match progress {
-            SlotProgress::UnderWay => true,
-            SlotProgress::Well(since_ms) | SlotProgress::Watched(since_ms) if *since_ms > 0 && !rollout.returning => {
-                let over_ms = since_ms.saturating_add_unsigned(rollout.settings.delay_ms);
-                if over_ms > self.now_ms {
-                    self.decision.again_at(over_ms);
-                }
-                over_ms > self.now_ms
+        let mut busy_slots = 0;
+        let mut pending_tasks = Vec::new();
+        for progress in progress_of_slots(queue, &rollout, &mut self.decision) {
+            if self.counts_against_parallelism(&progress, &rollout) {
+                busy_slots += 1;
             }
-            _ => false,
+            if let SlotProgress::Pending(task) = progress
+                && may_change_now(queue, task)
+            {
+                pending_tasks.push(task);
+            }
+        }
+
+        pending_tasks.sort_by_key(|task| (task.status.state == TaskState::Running, task.slot, &task.id));
+        for task in pending_tasks.into_iter().take(parallelism.saturating_sub(busy_slots)) {
+            self.change_task(queue, rollout.settings.order, task);
         }
     }
 
-    fn step(&mut self, rollout_queue: &RolloutQueue<'a>, order: RollOrder, task: &Task) {
-        if !rollout_queue.is_outdated(task) {
-            return self.give(task, rollout_queue.in_place(task));
-        }
-        let starts_first = order == RollOrder::StartFirst && task.status.state == TaskState::Running;
-        if !(starts_first && rollout_queue.is_complete() && self.start_successor(rollout_queue, task)) {
-            self.desire(task, TaskState::Shutdown);
-        }
-    }
-
-    /// Starts a successor beside the previous task. [`super::tasks`] ends the previous task once the successor is
-    /// healthy. Returns `false` if previous tasks occupy the ports on all suitable nodes.
-    fn start_successor(&mut self, rollout_queue: &RolloutQueue<'a>, task: &Task) -> bool {
-        let has_ports = rollout_queue.service.spec.run.ports.iter().any(|port| port.published != 0);
-        let node = match task.slot {
-            0 if has_ports => None,
-            0 => task.node.clone(),
-            _ => self.placement.pick(rollout_queue.service),
+    /// Whether the slot's change, or the delay that follows it, is still in progress. Requests a wakeup for the end of
+    /// the delay.
+    fn counts_against_parallelism(&mut self, progress: &SlotProgress<'_>, rollout: &Rollout) -> bool {
+        let since_ms = match *progress {
+            SlotProgress::InProgress => return true,
+            SlotProgress::Settled { since_ms } | SlotProgress::Monitored { since_ms } => since_ms,
+            SlotProgress::Pending(_) | SlotProgress::Failed | SlotProgress::Stopped => return false,
         };
-        if node.is_none() && has_ports {
+        let was_changed = since_ms > 0;
+        if !was_changed || rollout.reverts_failed_version {
             return false;
         }
-        self.create(rollout_queue, task.slot, node);
+
+        let delay_ends_ms = since_ms.saturating_add_unsigned(rollout.settings.delay_ms);
+        if delay_ends_ms <= self.now_ms {
+            return false;
+        }
+        self.decision.wake_at(delay_ends_ms);
+        true
+    }
+
+    /// Changes the task's files in place if that is enough. Otherwise starts to replace the task.
+    fn change_task(&mut self, queue: &RolloutQueue<'a>, order: RollOrder, task: &Task) {
+        if !queue.is_outdated(task) {
+            self.set_files(task, queue.files_without_restart(task));
+            return;
+        }
+
+        let starts_first = order == RollOrder::StartFirst && task.status.state == TaskState::Running;
+        if starts_first && queue.has_all_values() && self.try_start_successor(queue, task) {
+            return;
+        }
+        self.set_desired_state(task, TaskState::Shutdown);
+    }
+
+    /// Starts a successor while `task` still runs. [`super::tasks`] stops `task` once the successor is healthy. Returns
+    /// `false` if the successor cannot start yet, because no suitable node has its published ports free.
+    fn try_start_successor(&mut self, queue: &RolloutQueue<'a>, task: &Task) -> bool {
+        let publishes_ports = queue.service.spec.run.ports.iter().any(|port| port.published != 0);
+        let is_global = task.slot == 0;
+        if is_global && publishes_ports {
+            return false;
+        }
+
+        let node = if is_global { task.node.clone() } else { self.placement.pick(queue.service) };
+        if node.is_none() && publishes_ports {
+            return false;
+        }
+        self.create_task(queue, task.slot, node);
         true
     }
 }
 
-/// Whether a task may be changed now. A task that runs once is never replaced. A paused update replaces only tasks that
-/// use a failed version.
-fn may_step(rollout_queue: &RolloutQueue<'_>, task: &Task) -> bool {
-    let is_dangerous =
-        || has_failed_version(rollout_queue.state, task) || uses_failed_version(rollout_queue.state, task);
-    let stays = rollout_queue.service.spec.one_off || rollout_queue.service.is_paused() && !is_dangerous();
-    !(stays && rollout_queue.is_outdated(task))
+/// Whether the rollout may change the task now. A change in place is always allowed. A one-off task is never replaced,
+/// and while an update is paused, only tasks that have or use a failed version are replaced.
+fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
+    let may_be_replaced = if queue.service.spec.one_off {
+        false
+    } else if queue.service.is_paused() {
+        has_failed_version(queue.state, task) || uses_failed_version(queue.state, task)
+    } else {
+        true
+    };
+    may_be_replaced || !queue.is_outdated(task)
 }
 
+/// How far the rollout has advanced in one slot. Times are in Unix milliseconds.
 #[derive(Clone, Copy)]
 pub(crate) enum SlotProgress<'a> {
     /// This task still has to be changed.
-    Todo(&'a Task),
+    Pending(&'a Task),
     /// The slot is being changed, or its task has not been healthy for long enough.
-    UnderWay,
-    /// The changed task has failed and is not healthy yet. It does not block other slots; the update counts the failure
-    /// and decides.
+    InProgress,
+    /// The changed task has failed, and the slot has no healthy replacement yet. Such a slot does not block the others;
+    /// [`super::update`] counts the failure and decides whether to continue.
     Failed,
-    /// The task has been healthy since this time (Unix milliseconds), or 0 if nothing changed.
-    Well(i64),
-    /// The changed task runs since this time. It is still watched while the next ones are changed.
-    Watched(i64),
-    /// No task should run in this slot any more.
-    Over,
+    /// The task is healthy, and its monitor time is over. The delay before the next change counts from `since_ms`,
+    /// which is 0 if the task did not change.
+    Settled { since_ms: i64 },
+    /// The replacement has been running since `since_ms`. It is still monitored while the next tasks are replaced.
+    Monitored { since_ms: i64 },
+    /// The slot's task has ended, and the restart policy does not replace it.
+    Stopped,
 }
 
-/// The settings of the roll-out that runs now.
-pub(crate) struct RolloutSettings {
+/// The settings of a service's current rollout, which is an update, a rotation, or the rollback of either.
+pub(crate) struct Rollout {
     settings: RollSettings,
-    /// Failures before this time do not count.
-    began_ms: i64,
+    /// When the update started, or when the version that is being reverted failed. Earlier failures of tasks do not
+    /// count. This is 0 for any other rollout.
+    started_at_ms: i64,
     monitor_ms: u64,
-    /// Whether the next task is replaced as soon as the previous one runs. Like Docker, the roll-out then watches the
-    /// replaced task meanwhile. A file that changes in place must first be watched, before other tasks get it.
-    continues: bool,
-    /// Whether all tasks return to a version that was healthy before.
-    returning: bool,
+    /// Whether the next task is replaced as soon as the previous replacement runs, as in Docker. This applies only to
+    /// replaced tasks: a file that changes in place is monitored first, before other tasks get it.
+    overlaps_monitoring: bool,
+    /// Whether the tasks return from a failed version of a secret to the version that was healthy before.
+    reverts_failed_version: bool,
 }
 
-impl RolloutSettings {
-    pub(crate) fn of(rollout_queue: &RolloutQueue<'_>) -> Self {
-        let service = rollout_queue.service;
-        let status = service.update_status.as_ref();
-        let rolls =
-            status.filter(|status| matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted));
-        let is_rollback = rolls.is_some_and(|status| status.state == UpdateState::RollbackStarted);
-        let failed_at_ms = failed_at_ms(rollout_queue);
-        let settings = if is_rollback || failed_at_ms.is_some() { service.spec.rollback } else { service.spec.update };
+impl Rollout {
+    pub(crate) fn current(queue: &RolloutQueue<'_>) -> Self {
+        let spec = &queue.service.spec;
+        if let Some(failed_at_ms) = version_failed_at_ms(queue) {
+            return Self {
+                settings: spec.rollback,
+                started_at_ms: failed_at_ms,
+                // The previous version was healthy before, so it does not have to be monitored again.
+                monitor_ms: 0,
+                overlaps_monitoring: false,
+                reverts_failed_version: true,
+            };
+        }
+
+        let update = running_update(queue.service);
+        let (settings, started_at_ms) = match update {
+            Some(status) if status.state == UpdateState::RollbackStarted => (spec.rollback, status.started_at_ms),
+            Some(status) => (spec.update, status.started_at_ms),
+            None => (spec.update, 0),
+        };
         Self {
             settings,
-            began_ms: failed_at_ms.or(rolls.map(|status| status.started_at_ms)).unwrap_or(0),
-            // A value that was healthy before need not be watched again.
-            monitor_ms: if failed_at_ms.is_some() { 0 } else { settings.monitor_ms },
-            continues: rolls.is_some() && failed_at_ms.is_none(),
-            returning: failed_at_ms.is_some(),
+            started_at_ms,
+            monitor_ms: settings.monitor_ms,
+            overlaps_monitoring: update.is_some(),
+            reverts_failed_version: false,
         }
     }
 }
 
-/// When the failed version was marked as failed, if a task of the service still has one.
-fn failed_at_ms(rollout_queue: &RolloutQueue<'_>) -> Option<i64> {
-    let versions = rollout_queue
-        .live()
+/// If live tasks of the service still have failed versions, returns when the first of them was marked as failed.
+fn version_failed_at_ms(queue: &RolloutQueue<'_>) -> Option<i64> {
+    queue
+        .live_tasks()
         .flat_map(|task| &task.files)
-        .filter_map(|file| rollout_queue.state.version(&file.secret, file.version));
-    let failed = versions.filter(|version| version.state == VersionState::Failed);
-    failed.map(|version| version.state_since_ms).min()
+        .filter_map(|file| queue.state.version(&file.secret, file.version))
+        .filter(|version| version.state == VersionState::Failed)
+        .map(|version| version.state_since_ms)
+        .min()
 }
 
-/// Determines the progress of every slot, and adds to `decision` when to decide again.
-pub(crate) fn slot_progress<'a>(
-    rollout_queue: &RolloutQueue<'a>,
-    rollout: &RolloutSettings,
+/// Determines the progress of every slot, and requests a wakeup for the next time at which one of them advances.
+pub(crate) fn progress_of_slots<'a>(
+    queue: &RolloutQueue<'a>,
+    rollout: &Rollout,
     decision: &mut Decision,
 ) -> Vec<SlotProgress<'a>> {
-    rollout_queue.slots().iter().map(|place| progress(rollout_queue, rollout, place, decision)).collect()
+    queue.slots().iter().map(|slot| progress_of_slot(queue, rollout, slot, decision)).collect()
 }
 
-fn progress<'a>(
-    rollout_queue: &RolloutQueue<'a>,
-    rate: &RolloutSettings,
-    place: &ServiceSlot<'a>,
+fn progress_of_slot<'a>(
+    queue: &RolloutQueue<'a>,
+    rollout: &Rollout,
+    slot: &ServiceSlot<'a>,
     decision: &mut Decision,
 ) -> SlotProgress<'a> {
-    let failed = || place.tasks.iter().any(|task| failed_since(rollout_queue, task, rate.began_ms));
-    let best = |task: &&Task| (task.status.state, task.created_at_ms, task.id.clone());
-    let (todo, done): (Vec<&Task>, Vec<&Task>) = place.live().partition(|task| rollout_queue.needs_step(task));
-    if let Some(task) = done.into_iter().max_by_key(best) {
-        let settled = rollout_queue.settled_at_ms(task, rate.began_ms, rate.monitor_ms);
-        let continues = rate.continues && task.created_at_ms >= rate.began_ms;
-        let runs_since = |at_ms: i64| match i64::try_from(rate.monitor_ms) {
-            Ok(monitor_ms) if continues && at_ms > 0 => at_ms.saturating_sub(monitor_ms),
-            _ => at_ms,
-        };
-        return match settled {
-            Some(at_ms) if at_ms <= rollout_queue.now_ms => SlotProgress::Well(runs_since(at_ms)),
-            _ if failed() => SlotProgress::Failed,
-            // A returning task may wait long for a node. The other tasks must not keep the failed version until then.
-            None if rate.returning && task.node.is_none() => SlotProgress::Failed,
-            None => SlotProgress::UnderWay,
-            Some(at_ms) => {
-                decision.again_at(at_ms);
-                if continues { SlotProgress::Watched(runs_since(at_ms)) } else { SlotProgress::UnderWay }
-            }
-        };
+    let (pending_tasks, changed_tasks): (Vec<&Task>, Vec<&Task>) =
+        slot.live_tasks().partition(|task| queue.needs_rollout_step(task));
+    if let Some(task) = most_advanced(changed_tasks) {
+        return progress_of_changed_task(queue, rollout, slot, task, decision);
     }
-    if let Some(task) = todo.into_iter().max_by_key(best) {
-        // A successor that failed beside this task is retried after its restart delay.
-        let again = place.ended().first().is_some_and(|ended| {
-            ended.created_at_ms > task.created_at_ms && failed_since(rollout_queue, ended, rate.began_ms)
-        });
-        return match rollout_queue.restart(place) {
-            Restart::At(at_ms) if again => {
-                decision.again_at(at_ms);
-                SlotProgress::Failed
-            }
-            Restart::Never if again => SlotProgress::Failed,
-            _ => SlotProgress::Todo(task),
-        };
+    if let Some(task) = most_advanced(pending_tasks) {
+        return progress_of_pending_task(queue, rollout, slot, task, decision);
     }
-    if place.is_stopping() {
-        return SlotProgress::UnderWay;
-    }
-    match rollout_queue.restart(place) {
-        Restart::Never => SlotProgress::Over,
-        _ if failed() => SlotProgress::Failed,
-        _ => SlotProgress::UnderWay,
+
+    // The slot has no live task.
+    if slot.is_stopping() {
+        SlotProgress::InProgress
+    } else if queue.next_restart(slot) == Restart::Never {
+        SlotProgress::Stopped
+    } else if has_rollout_failure(queue, rollout, slot) {
+        SlotProgress::Failed
+    } else {
+        SlotProgress::InProgress
     }
 }
 
-/// Whether a task of the current generation has failed since `began_ms`. Failures with a rolled-back version do not
-/// count.
-fn failed_since(rollout_queue: &RolloutQueue<'_>, task: &Task, began_ms: i64) -> bool {
-    let current = task.generation == rollout_queue.service.generation && began_ms > 0;
-    let has_failed = has_ended_early(rollout_queue.service, task) && task.status.since_ms >= began_ms;
-    current && has_failed && !has_failed_version(rollout_queue.state, task)
+/// The progress of a slot whose `task` needs no further change. Requests a wakeup for the end of its monitor time.
+fn progress_of_changed_task<'a>(
+    queue: &RolloutQueue<'a>,
+    rollout: &Rollout,
+    slot: &ServiceSlot<'a>,
+    task: &Task,
+    decision: &mut Decision,
+) -> SlotProgress<'a> {
+    let Some(settled_at_ms) = queue.settled_at_ms(task, rollout.started_at_ms, rollout.monitor_ms) else {
+        // The task is not healthy. If it is waiting for a node, the other tasks must not keep a failed version for that
+        // long, so the slot does not block them.
+        let delays_revert = rollout.reverts_failed_version && task.node.is_none();
+        if has_rollout_failure(queue, rollout, slot) || delays_revert {
+            return SlotProgress::Failed;
+        }
+        return SlotProgress::InProgress;
+    };
+
+    // If monitoring overlaps with the next change, the delay counts from the start of the monitor time, not its end.
+    let overlaps = rollout.overlaps_monitoring && task.created_at_ms >= rollout.started_at_ms;
+    let since_ms = match i64::try_from(rollout.monitor_ms) {
+        Ok(monitor_ms) if overlaps && settled_at_ms > 0 => settled_at_ms.saturating_sub(monitor_ms),
+        _ => settled_at_ms,
+    };
+
+    if settled_at_ms <= queue.now_ms {
+        return SlotProgress::Settled { since_ms };
+    }
+    if has_rollout_failure(queue, rollout, slot) {
+        return SlotProgress::Failed;
+    }
+    decision.wake_at(settled_at_ms);
+    if overlaps { SlotProgress::Monitored { since_ms } } else { SlotProgress::InProgress }
+}
+
+/// The progress of a slot whose `task` still has to be changed. If a successor has already failed while `task` kept
+/// running, the next attempt follows the restart policy.
+fn progress_of_pending_task<'a>(
+    queue: &RolloutQueue<'a>,
+    rollout: &Rollout,
+    slot: &ServiceSlot<'a>,
+    task: &'a Task,
+    decision: &mut Decision,
+) -> SlotProgress<'a> {
+    let successor_failed = slot.ended_tasks().first().is_some_and(|last_ended| {
+        last_ended.created_at_ms > task.created_at_ms && failed_during_rollout(queue, rollout, last_ended)
+    });
+    if !successor_failed {
+        return SlotProgress::Pending(task);
+    }
+
+    match queue.next_restart(slot) {
+        Restart::Now => SlotProgress::Pending(task),
+        Restart::At(at_ms) => {
+            decision.wake_at(at_ms);
+            SlotProgress::Failed
+        }
+        Restart::Never => SlotProgress::Failed,
+    }
+}
+
+fn has_rollout_failure(queue: &RolloutQueue<'_>, rollout: &Rollout, slot: &ServiceSlot<'_>) -> bool {
+    slot.tasks.iter().any(|task| failed_during_rollout(queue, rollout, task))
+}
+
+/// Whether the task is of the current generation, and has failed since the rollout started. A task with a rolled-back
+/// version does not count, because that version explains its failure.
+fn failed_during_rollout(queue: &RolloutQueue<'_>, rollout: &Rollout, task: &Task) -> bool {
+    let is_current = task.generation == queue.service.generation;
+    let ended_since_start = rollout.started_at_ms > 0 && task.status.since_ms >= rollout.started_at_ms;
+    is_current && ended_since_start && has_ended_early(queue.service, task) && !has_failed_version(queue.state, task)
 }

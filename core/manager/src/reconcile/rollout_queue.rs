@@ -1,7 +1,10 @@
-//! Orders a service's changes: its update first, then, one at a time, rotations that restart or signal its tasks.
-//! Rotations that a health check watches also wait for each other. They run in the order in which they started, so that
-//! a failure has one cause. While a rotation waits or is paused, tasks keep their files, and new tasks get the previous
-//! version, unless an update waits because tasks fail with that one.
+//! Puts a service's changes in order, and derives from that order which files each task should have.
+//!
+//! The service's update goes first. Rotations that restart or signal its tasks, or that a health check can observe,
+//! follow one at a time in the order in which they started, so that a failure has only one possible cause.
+//!
+//! While a rotation waits or is paused, existing tasks keep their files, and new tasks get the previous version. There
+//! is one exception: if the previous version makes the tasks of a pending update fail, new tasks get the new version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,281 +13,356 @@ use wardroom_state::State;
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationPhase};
 use wardroom_state::model::secret::{Version, VersionState};
-use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState};
+use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState, UpdateStatus};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::placement::is_displaced;
-use crate::reconcile::settled::{has_health_check, is_watched};
-use crate::reconcile::slots::has_failed_value;
+use crate::reconcile::settled::{has_health_check, needs_monitoring};
+use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::replace_at_ms;
 
-/// A service with the order of its changes at one time.
+/// One service at one point in time, with the rotations that have to wait for their turn.
 pub(crate) struct RolloutQueue<'a> {
     pub(crate) state: &'a State,
     pub(crate) service: &'a Service,
     pub(crate) now_ms: i64,
-    /// Secrets whose rotation waits here, and the version that new tasks get meanwhile.
-    held: BTreeMap<&'a SecretId, u32>,
-    /// Of those, the secrets whose previous version would only make the update fail again.
-    repairing: BTreeSet<&'a SecretId>,
-    waiting: BTreeMap<&'a RotationId, String>,
+    /// For each secret whose rotation is held back, the previous version, which new tasks get in the meantime.
+    held_versions: BTreeMap<&'a SecretId, u32>,
+    /// The secrets whose previous version would only make the update fail again. New tasks get the new version of
+    /// these, although the rotation is held back.
+    previous_version_fails: BTreeSet<&'a SecretId>,
+    wait_reasons: BTreeMap<&'a RotationId, String>,
 }
 
 impl<'a> RolloutQueue<'a> {
+    /// Determines which of the service's running rotations may proceed, and holds back the others.
+    // RENAME: new
     pub(crate) fn of(state: &'a State, service: &'a Service, now_ms: i64) -> Self {
-        let mut rollout_queue = Self {
+        let mut queue = Self {
             state,
             service,
             now_ms,
-            held: BTreeMap::new(),
-            repairing: BTreeSet::new(),
-            waiting: BTreeMap::new(),
+            held_versions: BTreeMap::new(),
+            previous_version_fails: BTreeSet::new(),
+            wait_reasons: BTreeMap::new(),
         };
-        let mut active: Option<&Rotation> = None;
-        for rotation in rotations(state, service) {
+
+        let mut active_rotation: Option<&Rotation> = None;
+        for rotation in running_rotations(state, service) {
             if rotation.phase == RotationPhase::RollingBack {
-                if rollout_queue.has_version_of(rotation) {
-                    active = Some(rotation);
+                // A rollback never waits, but later rotations wait for it.
+                if queue.any_task_has_new_version(rotation) {
+                    active_rotation = Some(rotation);
                 }
             } else if rotation.paused {
-                rollout_queue.hold(rotation, None);
-            } else if let Some(update) = rollout_queue.blocking_update(rotation) {
-                rollout_queue.hold(rotation, Some(update));
-                if rollout_queue.has_failed_before(rotation) {
-                    rollout_queue.repairing.insert(&rotation.secret);
+                queue.hold_back(rotation, None);
+            } else if let Some(reason) = queue.blocked_by_update(rotation) {
+                queue.hold_back(rotation, Some(reason));
+                if queue.new_version_fixes_failure(rotation) {
+                    queue.previous_version_fails.insert(&rotation.secret);
                 }
-            } else if is_stepwise(state, service, rotation) {
-                match active {
-                    Some(first) => {
-                        let secret = state.secret_name(&first.secret);
-                        let service = &service.spec.name;
-                        rollout_queue
-                            .hold(rotation, Some(format!("waits for the rotation of {secret} at service {service}")));
-                    }
-                    None if rollout_queue.is_finished(rotation) => {}
-                    None => active = Some(rotation),
+            } else if must_run_alone(state, service, rotation) {
+                if let Some(active) = active_rotation {
+                    let secret = state.secret_name(&active.secret);
+                    let service = &service.spec.name;
+                    let reason = format!("waits for the rotation of {secret} at service {service}");
+                    queue.hold_back(rotation, Some(reason));
+                } else if !queue.has_settled_with(rotation) {
+                    active_rotation = Some(rotation);
                 }
             }
         }
-        rollout_queue
+        queue
     }
 
-    /// Lets a rotation wait. Without a previous version, new tasks get the new one.
-    fn hold(&mut self, rotation: &'a Rotation, why: Option<String>) {
-        let before = rotation.from.and_then(|from| self.state.version_with_value(&rotation.secret, from));
-        self.held.extend(before.map(|before| (&rotation.secret, before.number)));
-        self.waiting.extend(why.map(|why| (&rotation.id, why)));
+    /// Keeps the service on the rotation's previous version. If that version no longer has a value, only the reason is
+    /// recorded, and tasks get the new version.
+    fn hold_back(&mut self, rotation: &'a Rotation, reason: Option<String>) {
+        if let Some(from) = rotation.from
+            && let Some(previous) = self.state.version_with_value(&rotation.secret, from)
+        {
+            self.held_versions.insert(&rotation.secret, previous.number);
+        }
+        if let Some(reason) = reason {
+            self.wait_reasons.insert(&rotation.id, reason);
+        }
     }
 
-    fn blocking_update(&self, rotation: &Rotation) -> Option<String> {
+    /// If the rotation has to wait for an update of the service, returns the message that says so.
+    fn blocked_by_update(&self, rotation: &Rotation) -> Option<String> {
         let status = self.service.update_status.as_ref()?;
         let name = &self.service.spec.name;
-        let replaces = || on_changes(self.state, self.service, rotation).contains(&OnChange::Restart);
         match status.state {
             UpdateState::Updating => Some(format!("waits for the update of service {name}")),
             UpdateState::RollbackStarted => Some(format!("waits for the rollback of service {name}")),
             // Replacing tasks would continue the paused update.
-            UpdateState::Paused | UpdateState::RollbackPaused if replaces() => {
+            UpdateState::Paused | UpdateState::RollbackPaused if self.is_restarted_by(rotation) => {
                 Some(RotationMessage::UpdatePaused { service: name }.to_string())
             }
             _ => None,
         }
     }
 
-    /// Whether a task has failed with the previous version, and another one has run with the new version.
-    fn has_failed_before(&self, rotation: &Rotation) -> bool {
-        let has = |task: &Task, version| {
-            task.files.iter().any(|file| file.secret == rotation.secret && Some(file.version) == version)
-        };
-        let has_failed = |task: &Task| task.status.state == TaskState::Failed;
-        self.tasks().any(|task| has_failed(task) && has(task, rotation.from))
-            && self
-                .tasks()
-                .any(|task| !has_failed(task) && task.status.running_since_ms > 0 && has(task, Some(rotation.to)))
+    fn is_restarted_by(&self, rotation: &Rotation) -> bool {
+        on_change_actions(self.state, self.service, rotation).contains(&OnChange::Restart)
     }
 
-    /// Whether a task that has not ended has the rotation's version.
-    fn has_version_of(&self, rotation: &Rotation) -> bool {
-        let has = |file: &SecretFile| file.secret == rotation.secret && file.version == rotation.to;
-        self.reachable().any(|task| !task.status.state.is_final() && task.files.iter().any(has))
-    }
+    /// Whether one task has failed with the previous version, and another has run with the new version without failing.
+    fn new_version_fixes_failure(&self, rotation: &Rotation) -> bool {
+        let Some(previous_version) = rotation.from else { return false };
+        let previous_has_failed = self.tasks().any(|task| {
+            task.status.state == TaskState::Failed && has_version(task, &rotation.secret, previous_version)
+        });
+        if !previous_has_failed {
+            return false;
+        }
 
-    /// Whether every task has the rotation's version and has settled with it.
-    fn is_finished(&self, rotation: &Rotation) -> bool {
-        self.unended().filter(|task| task.node.is_some()).all(|task| {
-            let settled = self.rotation_settled_at_ms(task, rotation);
-            task.is_live() && settled.is_some_and(|at_ms| at_ms <= self.now_ms)
+        self.tasks().any(|task| {
+            let has_run = task.status.running_since_ms > 0;
+            has_run && task.status.state != TaskState::Failed && has_version(task, &rotation.secret, rotation.to)
         })
     }
 
+    /// Whether a reachable task that has not ended has the rotation's new version.
+    fn any_task_has_new_version(&self, rotation: &Rotation) -> bool {
+        self.reachable_tasks()
+            .any(|task| !task.status.state.is_final() && has_version(task, &rotation.secret, rotation.to))
+    }
+
+    /// Whether every task on a reachable node has the rotation's new version, and has stayed healthy with it.
+    fn has_settled_with(&self, rotation: &Rotation) -> bool {
+        self.unfinished_tasks().filter(|task| task.node.is_some()).all(|task| {
+            let settled_at_ms = self.rotation_settled_at_ms(task, rotation);
+            task.is_live() && settled_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms)
+        })
+    }
+
+    /// All tasks of the service, including those that have ended.
     pub(crate) fn tasks(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
         self.state.tasks_of(&self.service.id)
     }
 
-    /// All tasks except those on nodes that are down, for which no change waits.
-    fn reachable(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
+    /// All tasks except those that may still run on a node that is down. No change waits for such tasks.
+    fn reachable_tasks(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
         let state = self.state;
         self.tasks().filter(move |task| !state.is_unreachable(task))
     }
 
-    /// The reachable tasks that should run.
-    pub(crate) fn live(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
-        self.reachable().filter(|task| task.is_live())
+    /// The reachable tasks that should run and have not ended.
+    pub(crate) fn live_tasks(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.reachable_tasks().filter(|task| task.is_live())
     }
 
-    /// Reachable tasks that have not ended, except those that are being removed.
-    pub(crate) fn unended(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
-        self.reachable().filter(|task| !task.status.state.is_final() && task.desired < TaskState::Remove)
+    /// The reachable tasks that have not ended. This includes tasks that are shutting down, but not tasks that are
+    /// being removed.
+    pub(crate) fn unfinished_tasks(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.reachable_tasks().filter(|task| !task.status.state.is_final() && task.desired < TaskState::Remove)
     }
 
-    /// Why the rotation waits at this service; `None` if it does not wait or is itself paused.
-    pub(crate) fn why_waiting(&self, rotation: &Rotation) -> Option<&str> {
-        self.waiting.get(&rotation.id).map(String::as_str)
+    /// Why the rotation is held back at this service. Returns `None` if it is not held back, or if it is paused.
+    pub(crate) fn wait_reason(&self, rotation: &Rotation) -> Option<&str> {
+        self.wait_reasons.get(&rotation.id).map(String::as_str)
     }
 
-    /// The files that a new task gets.
-    pub(crate) fn files_for_new(&self) -> Vec<SecretFile> {
-        self.state.files_with(self.service, |grant| self.version_for_new(grant))
+    pub(crate) fn files_for_new_task(&self) -> Vec<SecretFile> {
+        self.state.files_with(self.service, |grant| self.version_for_new_task(grant))
     }
 
-    fn version_for_new(&self, grant: &Grant) -> Option<&'a Version> {
-        let held = self.held_version(grant).filter(|_| !self.repairing.contains(&grant.secret));
-        let before = held.and_then(|from| self.state.version_with_value(&grant.secret, from));
-        before.or_else(|| self.state.version_wanted(grant))
+    /// The version that a new task gets: the previous one while a rotation is held back, and otherwise the one that the
+    /// grant refers to.
+    fn version_for_new_task(&self, grant: &Grant) -> Option<&'a Version> {
+        if let Some(number) = self.held_version(grant)
+            && !self.previous_version_fails.contains(&grant.secret)
+            && let Some(previous) = self.state.version_with_value(&grant.secret, number)
+        {
+            return Some(previous);
+        }
+        self.state.version_wanted(grant)
     }
 
+    /// The previous version, if the grant follows a rotation that is held back. A pinned grant follows no rotation.
     fn held_version(&self, grant: &Grant) -> Option<u32> {
-        self.held.get(&grant.secret).copied().filter(|_| grant.pinned.is_none())
+        if grant.pinned.is_some() {
+            return None;
+        }
+        self.held_versions.get(&grant.secret).copied()
     }
 
-    /// The files that an existing task should have.
-    fn files_for(&self, task: &Task) -> Vec<SecretFile> {
-        self.state.files_with(self.service, |grant| {
-            let mut files = task.files.iter();
-            let has = files.find(|file| file.target == grant.target && file.secret == grant.secret);
-            // If the current version is revoked during its rotation, the other tasks keep theirs.
-            let has_no_current = grant.pinned.is_none() && self.state.version_wanted(grant).is_none();
-            let keeps = has.filter(|_| has_no_current || self.held_version(grant).is_some());
-            let kept = keeps.and_then(|file| self.state.version_with_value(&grant.secret, file.version));
-            // A failed version is replaced even if the rotation waits.
-            let kept = kept.filter(|version| version.state != VersionState::Failed);
-            kept.or_else(|| self.version_for_new(grant))
+    /// The files that an existing task should have, even if it has to be replaced to get them.
+    fn desired_files(&self, task: &Task) -> Vec<SecretFile> {
+        self.state.files_with(self.service, |grant| match self.version_to_keep(task, grant) {
+            Some(version) => Some(version),
+            None => self.version_for_new_task(grant),
         })
     }
 
-    /// Whether every secret that the service grants has a version to deliver.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.without_value().is_none()
+    /// Returns the version that the task has for the grant, if the task should keep it for now. A task keeps its
+    /// version while the rotation is held back, and after the current version was revoked during its rotation.
+    fn version_to_keep(&self, task: &Task, grant: &Grant) -> Option<&'a Version> {
+        let file = task.files.iter().find(|file| file.target == grant.target && file.secret == grant.secret)?;
+        let has_no_current_version = grant.pinned.is_none() && self.state.version_wanted(grant).is_none();
+        if !has_no_current_version && self.held_version(grant).is_none() {
+            return None;
+        }
+
+        let version = self.state.version_with_value(&grant.secret, file.version)?;
+        // A failed version is replaced even if the rotation is held back.
+        if version.state == VersionState::Failed { None } else { Some(version) }
     }
 
-    /// The name of a secret that the service grants and that has no version to deliver.
-    pub(crate) fn without_value(&self) -> Option<&'a str> {
-        // The task that syncs a Docker Swarm has to run then more than ever: it removes the revoked value there.
-        let mut grants = self.service.spec.grants.iter().filter(|_| !self.service.spec.run.executor.is_swarm());
-        let grant = grants.find(|grant| self.version_for_new(grant).is_none())?;
+    /// Whether every secret that is granted to the service has a version to deliver.
+    pub(crate) fn has_all_values(&self) -> bool {
+        self.secret_without_value().is_none()
+    }
+
+    /// The name of the first secret that is granted to the service, but has no version to deliver.
+    pub(crate) fn secret_without_value(&self) -> Option<&'a str> {
+        // A task that syncs a Docker Swarm must run even without a value, because it removes the revoked value there.
+        if self.service.spec.run.executor.is_swarm() {
+            return None;
+        }
+        let grant = self.service.spec.grants.iter().find(|grant| self.version_for_new_task(grant).is_none())?;
         Some(self.state.secret_name(&grant.secret))
     }
 
-    /// When the task is to be replaced, unless its program reads the new version before. Secrets whose rotation waits
-    /// do not count.
-    pub(crate) fn replace_at_ms(&self, task: &Task) -> Option<i64> {
-        let files = task.files.iter().filter(|file| !self.held.contains_key(&file.secret));
+    /// The time by which the task's program must have read the new versions of its files, or else the task is replaced.
+    /// Secrets whose rotation is held back do not count.
+    pub(crate) fn read_deadline_ms(&self, task: &Task) -> Option<i64> {
+        let files = task.files.iter().filter(|file| !self.held_versions.contains_key(&file.secret));
         files.filter_map(|file| replace_at_ms(self.state, self.service, task, file)).min()
     }
 
-    /// Whether the program had its time to read the new version of a file, and may still use an old one.
-    pub(crate) fn uses_old_value(&self, task: &Task) -> bool {
-        self.replace_at_ms(task).is_some_and(|at_ms| at_ms <= self.now_ms)
+    /// Whether the program may still use an old version of a file, although its time to read the new one is over.
+    pub(crate) fn missed_read_deadline(&self, task: &Task) -> bool {
+        self.read_deadline_ms(task).is_some_and(|deadline_ms| deadline_ms <= self.now_ms)
     }
 
-    /// Whether the task has to be replaced: it runs an earlier spec or on a node that no longer fits, a file changed
-    /// that requires a restart, or its program may still use an old value.
+    /// Whether the task has to be replaced: it runs an earlier spec, its node no longer satisfies the constraints, a
+    /// changed file requires a restart, or its program has not read a new version in time.
     pub(crate) fn is_outdated(&self, task: &Task) -> bool {
         self.has_older_generation(task)
             || is_displaced(self.state, self.service, task)
-            || self.in_place(task) != self.files_for(task)
-            || self.uses_old_value(task)
+            || self.files_without_restart(task) != self.desired_files(task)
+            || self.missed_read_deadline(task)
     }
 
     fn has_older_generation(&self, task: &Task) -> bool {
         task.generation != self.service.generation
     }
 
-    /// Whether the task has to be replaced, or files of it still have to change in order.
-    pub(crate) fn needs_step(&self, task: &Task) -> bool {
-        self.is_outdated(task) || self.files_to_change_now(task) != self.in_place(task)
+    /// Whether the task needs a change that is rolled out a few tasks at a time: a replacement, or a change of files
+    /// that has to be monitored.
+    pub(crate) fn needs_rollout_step(&self, task: &Task) -> bool {
+        self.is_outdated(task) || self.files_after_immediate_changes(task) != self.files_without_restart(task)
     }
 
-    /// Whether a file that differs from the wanted ones can change only with the task.
+    /// Whether the task has to be replaced to get its desired files.
+    // RENAME: files_require_restart
     pub(crate) fn restarts_for_files(&self, task: &Task) -> bool {
-        let wanted = self.files_for(task);
-        let needs_restart = |new: &SecretFile| {
-            let is_missing = restarts(new) && !task.files.contains(new);
-            is_missing || self.until_template_restarts(task, new.clone()).is_none_or(|file| file != *new)
-        };
-        wanted.iter().any(needs_restart) || task.files.iter().any(|file| restarts(file) && !wanted.contains(file))
+        let desired_files = self.desired_files(task);
+        for desired in &desired_files {
+            if restarts_on_change(desired) && !task.files.contains(desired) {
+                return true;
+            }
+            if self.file_until_restart(task, desired.clone()).as_ref() != Some(desired) {
+                return true;
+            }
+        }
+        // Removing a file with `on-change=restart` also requires a restart.
+        task.files.iter().any(|file| restarts_on_change(file) && !desired_files.contains(file))
     }
 
-    /// The task's files after all changes that need no restart. A task without a node gets all new files. A task that
-    /// is going to be replaced keeps its own files, in their newest versions, because its successor's may not suit it.
-    pub(crate) fn in_place(&self, task: &Task) -> Vec<SecretFile> {
-        let wanted = self.files_for(task).into_iter().filter_map(|file| self.until_template_restarts(task, file));
-        let wanted: Vec<SecretFile> = wanted.collect();
+    /// The task's files after all changes that need no restart. A task that has no node yet is not running, so it gets
+    /// the new files unless it is of an older generation.
+    pub(crate) fn files_without_restart(&self, task: &Task) -> Vec<SecretFile> {
+        let new_files: Vec<SecretFile> =
+            self.desired_files(task).into_iter().filter_map(|file| self.file_until_restart(task, file)).collect();
+        let needs_replacement =
+            self.has_older_generation(task) || (task.node.is_some() && self.restarts_for_files(task));
+        if needs_replacement { self.files_until_replaced(task, &new_files) } else { new_files }
+    }
+
+    /// The files of a task that is waiting to be replaced. It keeps its own set of files, because its successor's files
+    /// may not suit it, but it gets the versions from `new_files` that need no restart.
+    fn files_until_replaced(&self, task: &Task, new_files: &[SecretFile]) -> Vec<SecretFile> {
         let is_older = self.has_older_generation(task);
-        if !is_older && (task.node.is_none() || !self.restarts_for_files(task)) {
-            return wanted;
-        }
-        let mut files = BTreeMap::new();
+        let mut files_by_target = BTreeMap::new();
         if !is_older && self.service.spec.one_off {
-            // It has no successor that could get the new files.
-            files.extend(wanted.iter().filter(|new| !restarts(new)).map(|new| (&new.target, new.clone())));
+            // A one-off task never gets a successor, so it receives added files itself.
+            for new in new_files.iter().filter(|new| !restarts_on_change(new)) {
+                files_by_target.insert(&new.target, new.clone());
+            }
         }
+
         for file in &task.files {
             let mut grants = self.service.spec.grants.iter();
             let is_granted = grants.any(|grant| grant.target == file.target || grant.secret == file.secret);
-            match find(&wanted, &file.target) {
-                Some(new) if new.secret == file.secret && !restarts(new) && !restarts(file) => {
-                    let newest = SecretFile { uid: file.uid, gid: file.gid, mode: file.mode, ..new.clone() };
-                    files.insert(&file.target, newest);
-                }
-                _ if is_older || is_granted || restarts(file) => drop(files.insert(&file.target, file.clone())),
-                _ => {}
+            if let Some(new) = find_file(new_files, &file.target)
+                && new.secret == file.secret
+                && !restarts_on_change(new)
+                && !restarts_on_change(file)
+            {
+                let updated_file = SecretFile { uid: file.uid, gid: file.gid, mode: file.mode, ..new.clone() };
+                files_by_target.insert(&file.target, updated_file);
+            } else if is_older || is_granted || restarts_on_change(file) {
+                files_by_target.insert(&file.target, file.clone());
             }
         }
-        files.into_values().collect()
+        files_by_target.into_values().collect()
     }
 
-    /// What the task has in place of `wanted` for now. A value that a template with `on-change=restart` inserts changes
-    /// only with the task.
-    fn until_template_restarts(&self, task: &Task, wanted: SecretFile) -> Option<SecretFile> {
-        let present = task.file_at(&wanted.target);
-        let is_same_value = present.is_some_and(|file| file.version_id == wanted.version_id);
-        if is_same_value || self.service.spec.one_off || !self.state.insertions(task, &wanted).iter().any(restarts) {
-            return Some(wanted);
+    /// Returns `desired`, unless a template with `on-change=restart` inserts its value. Such a value changes only when
+    /// the task is replaced, so until then the task keeps the file that it has at that target, if any.
+    fn file_until_restart(&self, task: &Task, desired: SecretFile) -> Option<SecretFile> {
+        let current = task.file_at(&desired.target);
+        let is_same_value = current.is_some_and(|file| file.version_id == desired.version_id);
+        if is_same_value || self.service.spec.one_off {
+            return Some(desired);
         }
-        present.cloned()
+        let template_restarts = self.state.insertions(task, &desired).iter().any(restarts_on_change);
+        if template_restarts { current.cloned() } else { Some(desired) }
     }
 
-    /// The files after those changes in place that need no order: plain swaps, new and removed files, and returns from
-    /// a failed version.
-    pub(crate) fn files_to_change_now(&self, task: &Task) -> Vec<SecretFile> {
-        let in_its_turn = |new: SecretFile| {
-            let before = find(&task.files, &new.target).filter(|before| **before != new);
-            let is_watched = |file: &SecretFile| is_watched(self.state, self.service, task, file);
-            let watched = |before: &&SecretFile| is_watched(before) || is_watched(&new);
-            let waits = before.filter(watched).filter(|before| !has_failed_value(self.state, before));
-            waits.cloned().unwrap_or(new)
-        };
-        let files = self.in_place(task);
+    /// The task's files after the changes that all tasks get at once: swaps that need no monitoring, added and removed
+    /// files, and the return from a failed version.
+    pub(crate) fn files_after_immediate_changes(&self, task: &Task) -> Vec<SecretFile> {
+        let mut files = self.files_without_restart(task);
         if task.node.is_none() {
             return files;
         }
-        files.into_iter().map(in_its_turn).collect()
+        for file in &mut files {
+            if let Some(current) = find_file(&task.files, &file.target)
+                && self.change_waits_for_turn(task, current, file)
+            {
+                file.clone_from(current);
+            }
+        }
+        files
+    }
+
+    /// Whether replacing the file `current` with `new` has to wait for the task's turn in the rollout. A failed version
+    /// is replaced without waiting.
+    fn change_waits_for_turn(&self, task: &Task, current: &SecretFile, new: &SecretFile) -> bool {
+        if current == new {
+            return false;
+        }
+        let is_monitored = needs_monitoring(self.state, self.service, task, current)
+            || needs_monitoring(self.state, self.service, task, new);
+        is_monitored && !is_failed_version(self.state, current)
+    }
+}
+
+/// The status of the service's update or rollback, unless it has finished or is paused.
+pub(crate) fn running_update(service: &Service) -> Option<&UpdateStatus> {
+    let status = service.update_status.as_ref()?;
+    match status.state {
+        UpdateState::Updating | UpdateState::RollbackStarted => Some(status),
+        _ => None,
     }
 }
 
 /// The running rotations of secrets that the service follows, in the order in which they started.
-fn rotations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Rotation> {
+fn running_rotations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Rotation> {
     let grants = service.spec.grants.iter().filter(|grant| grant.pinned.is_none());
     let mut rotations: Vec<&Rotation> = grants.filter_map(|grant| state.running_rotation(&grant.secret)).collect();
     rotations.sort_by_key(|rotation| (rotation.started_at_ms, &rotation.id));
@@ -293,29 +371,33 @@ fn rotations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Rotation> {
 }
 
 /// The `on-change` of each grant that follows the rotation, and of each template that inserts such a grant's value.
-fn on_changes(state: &State, service: &Service, rotation: &Rotation) -> Vec<OnChange> {
-    let mut all = Vec::new();
+fn on_change_actions(state: &State, service: &Service, rotation: &Rotation) -> Vec<OnChange> {
+    let mut actions = Vec::new();
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == rotation.secret && grant.pinned.is_none()) {
-        all.push(grant.on_change.clone());
-        all.extend(state.templates_with(service, grant).into_iter().map(|template| template.on_change.clone()));
+        actions.push(grant.on_change.clone());
+        actions.extend(state.templates_with(service, grant).into_iter().map(|template| template.on_change.clone()));
     }
-    all
+    actions
 }
 
-/// Whether the rotation has to wait for others. Rotations with `auto` run together, so that a task with two new
-/// versions is replaced once.
-fn is_stepwise(state: &State, service: &Service, rotation: &Rotation) -> bool {
-    on_changes(state, service, rotation).iter().any(|on_change| match on_change {
+/// Whether the rotation can make the service's tasks fail immediately, so that it must not overlap with other such
+/// rotations. Rotations with `on-change=auto` run together, so that a task with two new versions is replaced only once.
+fn must_run_alone(state: &State, service: &Service, rotation: &Rotation) -> bool {
+    on_change_actions(state, service, rotation).iter().any(|on_change| match on_change {
         OnChange::Auto => false,
         OnChange::Swap => has_health_check(service),
         OnChange::Restart | OnChange::Signal(_) => true,
     })
 }
 
-fn restarts(file: &SecretFile) -> bool {
+fn has_version(task: &Task, secret: &SecretId, version: u32) -> bool {
+    task.files.iter().any(|file| file.secret == *secret && file.version == version)
+}
+
+fn restarts_on_change(file: &SecretFile) -> bool {
     file.on_change == OnChange::Restart
 }
 
-fn find<'a>(files: &'a [SecretFile], target: &str) -> Option<&'a SecretFile> {
+fn find_file<'a>(files: &'a [SecretFile], target: &str) -> Option<&'a SecretFile> {
     files.iter().find(|file| file.target == target)
 }

@@ -6,24 +6,27 @@ use wardroom_state::command::Command;
 
 use crate::reconcile::decision::Decision;
 
-/// `now_ms` must be the time that the state machine will compare with when it applies the command.
+/// Retires the old roots that nobody depends on, and requests a wakeup for the next expiry of a certificate from an old
+/// root. `now_ms` must be the cluster time, because the state machine repeats the check with that time.
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
-    let Some(cluster) = state.cluster().filter(|cluster| !cluster.retiring.is_empty()) else {
+    let Some(cluster) = state.cluster() else { return decision };
+    if cluster.retiring.is_empty() {
         return decision;
-    };
+    }
+
     for root in &cluster.retiring {
         if state.holders_of_certificates_from(&root.key_id, now_ms).is_empty() {
             decision.commands.push(Command::RetireRoot { fingerprint: root.fingerprint.clone() });
         }
     }
-    let retiring = |key_id: &str| cluster.retiring.iter().any(|root| root.key_id == key_id);
-    let certificates = state.nodes().values().map(|node| &node.certificate);
-    let certificates = certificates.chain(state.operators().values().map(|operator| &operator.certificate));
-    let expiries = certificates.filter(|certificate| retiring(&certificate.issuer));
-    for expires_ms in expiries.map(|certificate| certificate.not_after_ms) {
-        if expires_ms > now_ms {
-            decision.again_at(expires_ms);
+
+    let node_certificates = state.nodes().values().map(|node| &node.certificate);
+    let operator_certificates = state.operators().values().map(|operator| &operator.certificate);
+    for certificate in node_certificates.chain(operator_certificates) {
+        let is_from_old_root = cluster.retiring.iter().any(|root| root.key_id == certificate.issuer);
+        if is_from_old_root && certificate.not_after_ms > now_ms {
+            decision.wake_at(certificate.not_after_ms);
         }
     }
     decision
@@ -76,7 +79,7 @@ mod tests {
         let root = cluster.state.cluster().expect("the cluster was initialized").retiring[0].fingerprint.clone();
         renew(&mut cluster, "m1", "k2");
         let decision = decide(&cluster.state, cluster.now_ms);
-        assert_eq!((decision.commands.len(), decision.again_at_ms), (0, Some(50_000)));
+        assert_eq!((decision.commands.len(), decision.wake_at_ms), (0, Some(50_000)));
         renew(&mut cluster, "w1", "k2");
         let retire = Command::RetireRoot { fingerprint: root };
         let decision = decide(&cluster.state, cluster.now_ms);

@@ -1,7 +1,7 @@
-//! Finishes a rotation once every task has proven the new version, or rolls it back.
+//! Finishes a rotation once every task has verified the new version, or rolls the rotation back.
 //!
-//! A failure of a task has one cause. It does not count for a rotation if an update or another rotation caused it, or
-//! if the same slot already failed before.
+//! Each failure of a task is attributed to one cause. A failure does not count against a rotation if an update or
+//! another rotation caused it, or if the task's slot was already failing before the rotation started.
 
 use wardroom_api::RotationMessage;
 use wardroom_api::TaskActivity;
@@ -10,329 +10,373 @@ use wardroom_state::command::Command;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::rotation::{Rotation, RotationPhase, RotationProgress};
-use wardroom_state::model::service::{Grant, UpdateState};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
-use crate::reconcile::rollout_queue::RolloutQueue;
-use crate::reconcile::settled::{has_passed_on, is_at_rest, is_reloading};
-use crate::reconcile::slots::has_failed_value;
+use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
+use crate::reconcile::settled::{has_applied_secret, is_reloading, is_running_idle};
+use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::{may_use_old_value, verified_since_ms};
 
+/// Updates the phase, the message and the progress of every running rotation.
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for rotation in state.running_rotations() {
-        let followers = state.followers(rotation).map(|service| RolloutQueue::of(state, service, now_ms));
-        let step = advance(state, rotation, &followers.collect::<Vec<_>>(), &mut decision);
-        decision.commands.extend(step);
+        let queues: Vec<_> =
+            state.followers(rotation).map(|service| RolloutQueue::of(state, service, now_ms)).collect();
+        advance(state, rotation, &queues, &mut decision);
     }
     decision
 }
 
-/// Returns the command that updates the rotation, or `None` if it is up to date. `turns` are the services that it
-/// changes.
-fn advance(state: &State, rotation: &Rotation, turns: &[RolloutQueue<'_>], decision: &mut Decision) -> Option<Command> {
-    let progress = progress(state, rotation, turns, decision);
+/// Adds a command to `decision` if the rotation's phase, message or progress has changed. `queues` has one entry for
+/// each service that the rotation affects.
+fn advance(state: &State, rotation: &Rotation, queues: &[RolloutQueue<'_>], decision: &mut Decision) {
+    let progress = count_progress(state, rotation, queues, decision);
     let (phase, message) = match rotation.phase {
-        RotationPhase::RollingBack => roll_back(state, rotation, turns),
-        _ => roll_forward(state, rotation, turns, &progress),
+        RotationPhase::RollingBack => next_rollback_phase(state, rotation, queues),
+        _ => next_forward_phase(state, rotation, queues, &progress),
     };
-    let moved = phase != rotation.phase || message != rotation.message || progress != rotation.progress;
-    moved.then(|| Command::AdvanceRotation { rotation: rotation.id.clone(), phase, progress, message })
+    if phase != rotation.phase || message != rotation.message || progress != rotation.progress {
+        decision.commands.push(Command::AdvanceRotation { rotation: rotation.id.clone(), phase, progress, message });
+    }
 }
 
-/// Whether the command only counts tasks. No decision depends on these numbers.
-pub(crate) fn is_progress(state: &State, command: &Command) -> bool {
+/// Whether the command changes only the task counts of a rotation. No decision depends on these counts.
+pub(crate) fn only_updates_progress(state: &State, command: &Command) -> bool {
     let Command::AdvanceRotation { rotation, phase, message, .. } = command else { return false };
-    let before = state.rotations().get(rotation);
-    before.is_some_and(|before| (before.phase, &before.message) == (*phase, message))
+    let Some(stored) = state.rotations().get(rotation) else { return false };
+    stored.phase == *phase && stored.message == *message
 }
 
-/// For each service: counts the tasks that have proven the new version, and those that have settled with it.
-fn progress(
+/// Counts, for each service, the tasks that have verified the new version and the tasks that have settled with it.
+/// Requests a wakeup for the time at which the next task settles.
+fn count_progress(
     state: &State,
     rotation: &Rotation,
-    turns: &[RolloutQueue<'_>],
+    queues: &[RolloutQueue<'_>],
     decision: &mut Decision,
 ) -> Vec<RotationProgress> {
     let mut progress = state.rotation_progress(rotation);
-    for (of_service, rollout_queue) in progress.iter_mut().zip(turns) {
-        for task in rollout_queue.live().filter(|task| task.node.is_some()) {
-            match rollout_queue.rotation_settled_at_ms(task, rotation) {
-                Some(at_ms) if at_ms <= rollout_queue.now_ms => {
-                    of_service.settled = of_service.settled.saturating_add(1);
-                }
-                Some(at_ms) => decision.again_at(at_ms),
+    for (counts, queue) in progress.iter_mut().zip(queues) {
+        for task in queue.live_tasks().filter(|task| task.node.is_some()) {
+            match queue.rotation_settled_at_ms(task, rotation) {
+                Some(at_ms) if at_ms <= queue.now_ms => counts.settled = counts.settled.saturating_add(1),
+                Some(at_ms) => decision.wake_at(at_ms),
                 None => {}
             }
         }
-        if rollout_queue.service.spec.run.executor.is_swarm() {
-            // The receipt of its task says nothing about the Swarm.
-            of_service.verified = of_service.settled;
+        if queue.service.spec.run.executor.is_swarm() {
+            // A receipt from the task that syncs a Docker Swarm does not show that the Swarm has the version.
+            counts.verified = counts.settled;
         }
-        decision.finish(&rollout_queue.service.id);
+        decision.assign_wakeup_to(&queue.service.id);
     }
     progress
 }
 
-fn roll_forward(
+/// Returns the phase and the message that a rotation should have while it delivers its new version.
+fn next_forward_phase(
     state: &State,
     rotation: &Rotation,
-    turns: &[RolloutQueue<'_>],
+    queues: &[RolloutQueue<'_>],
     progress: &[RotationProgress],
 ) -> (RotationPhase, String) {
-    if let Some(failure) = turns.iter().find_map(|rollout_queue| failure(rollout_queue, rotation)) {
-        return if state.can_roll_back(rotation) {
-            (RotationPhase::RollingBack, RotationMessage::RolledBack { cause: &failure }.to_string())
-        } else {
-            let cause = format!("{failure}; there is no previous version to return to");
-            (RotationPhase::Failed, RotationMessage::Failed { cause: &cause }.to_string())
-        };
+    if let Some(failure) = queues.iter().find_map(|queue| find_new_failure(queue, rotation)) {
+        if state.can_roll_back(rotation) {
+            return (RotationPhase::RollingBack, RotationMessage::RolledBack { cause: &failure }.to_string());
+        }
+        let cause = format!("{failure}; there is no previous version to return to");
+        return (RotationPhase::Failed, RotationMessage::Failed { cause: &cause }.to_string());
     }
-    let mut rolls = false;
-    let mut verifies = false;
-    let mut fails = None;
-    for (rollout_queue, of_service) in turns.iter().zip(progress) {
-        let moved = is_moved(rollout_queue, rotation, rotation.to) && is_filled(rollout_queue, rotation);
-        if moved && of_service.verified == of_service.tasks && of_service.settled == of_service.tasks {
+
+    let mut is_rolling = false;
+    let mut is_verifying = false;
+    let mut continued_failure = None;
+    for (queue, counts) in queues.iter().zip(progress) {
+        let has_switched = all_tasks_switched_to(queue, rotation, rotation.to) && all_slots_filled(queue, rotation);
+        if has_switched && counts.verified == counts.tasks && counts.settled == counts.tasks {
             continue;
         }
-        // A service that failed before the rotation and still fails does not block the others, but the rotation cannot
-        // be completed there.
-        match fails_as_before(rollout_queue, rotation) {
-            Some(failure) => fails = Some(failure),
-            None if moved => verifies = true,
-            None => rolls = true,
+        // A service that was failing before the rotation, and still fails, does not block the other services. It only
+        // makes the rotation fail after they have finished.
+        match find_continued_failure(queue, rotation) {
+            Some(failure) => continued_failure = Some(failure),
+            None if has_switched => is_verifying = true,
+            None => is_rolling = true,
         }
     }
-    match fails {
-        _ if rolls => (RotationPhase::Rolling, why_waiting(rotation, turns)),
-        _ if verifies => (RotationPhase::Verifying, String::new()),
-        Some(failure) => (RotationPhase::Failed, failure),
-        None => (RotationPhase::Done, String::new()),
+
+    if is_rolling {
+        let reason = queues.iter().find_map(|queue| explain_wait(queue, rotation));
+        (RotationPhase::Rolling, reason.unwrap_or_default())
+    } else if is_verifying {
+        (RotationPhase::Verifying, String::new())
+    } else if let Some(failure) = continued_failure {
+        (RotationPhase::Failed, failure)
+    } else {
+        (RotationPhase::Done, String::new())
     }
 }
 
-fn why_waiting(rotation: &Rotation, turns: &[RolloutQueue<'_>]) -> String {
-    let mut reasons = turns.iter().filter_map(|rollout_queue| {
-        let why = rollout_queue.why_waiting(rotation).map(str::to_owned);
-        why.or_else(|| waits_for_readers(rollout_queue, rotation))
-            .or_else(|| waits_for_restart(rollout_queue, rotation))
-            .or_else(|| waits_for_swarm(rollout_queue, rotation))
-    });
-    reasons.next().unwrap_or_default()
+/// Returns the first reason why the rotation is waiting for this service, if there is one.
+fn explain_wait(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
+    if let Some(reason) = queue.wait_reason(rotation) {
+        return Some(reason.to_owned());
+    }
+    if let Some(reason) = explain_wait_for_readers(queue, rotation) {
+        return Some(reason);
+    }
+    if let Some(reason) = explain_wait_for_restart(queue, rotation) {
+        return Some(reason);
+    }
+    explain_wait_for_swarm(queue, rotation)
 }
 
-fn waits_for_swarm(rollout_queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
-    let spec = &rollout_queue.service.spec;
-    if !spec.run.executor.is_swarm() || is_filled(rollout_queue, rotation) {
+/// Returns a message if the service syncs a Docker Swarm that has not finished switching to the new version.
+fn explain_wait_for_swarm(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
+    let spec = &queue.service.spec;
+    if !spec.run.executor.is_swarm() || all_slots_filled(queue, rotation) {
         return None;
     }
-    let Some(task) = rollout_queue.live().find(|task| task.status.state == TaskState::Running) else {
+    let Some(task) = queue.live_tasks().find(|task| task.status.state == TaskState::Running) else {
         return Some(RotationMessage::SwarmNotSynced { service: &spec.name }.to_string());
     };
-    let progress = rollout_queue.state.syncing(&task.id).and_then(|syncing| syncing.get(&rotation.secret));
+
+    let progress = queue.state.syncing(&task.id).and_then(|syncing| syncing.get(&rotation.secret));
     let cause = match progress {
         Some(progress) => progress.text.as_str(),
-        None => match TaskActivity::parse(reason(task)) {
+        None => match TaskActivity::parse(error_or_message(task)) {
             Some(TaskActivity::Syncing { waits_for }) => waits_for,
-            _ => reason(task),
+            _ => error_or_message(task),
         },
     };
-    Some(if cause.is_empty() {
-        "waits for the Docker Swarm".to_owned()
+
+    if cause.is_empty() {
+        Some("waits for the Docker Swarm".to_owned())
     } else if progress.is_some_and(|progress| progress.needs_operator) {
-        RotationMessage::SwarmBlocked { cause }.to_string()
+        Some(RotationMessage::SwarmBlocked { cause }.to_string())
     } else {
-        RotationMessage::SwarmBusy { cause }.to_string()
-    })
-}
-
-/// Explains a task that gets the new version only when it is replaced, which a paused update prevents.
-fn waits_for_restart(rollout_queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
-    let service = rollout_queue.service;
-    let is_left_out = |task: &Task| {
-        let files = rollout_queue.in_place(task);
-        let gets = |target| files.iter().any(|file| file.target == target && file.version == rotation.to);
-        !service.followed_by(task, rotation).all(gets)
-    };
-    let waits = service.is_paused() && !rotation.paused && rollout_queue.live().any(is_left_out);
-    waits.then(|| RotationMessage::UpdatePaused { service: &service.spec.name }.to_string())
-}
-
-/// Explains what happens to tasks that have the new version and do not use it yet.
-fn waits_for_readers(rollout_queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
-    let lagging: Vec<&Task> = rollout_queue.live().filter(|task| lags_behind(rollout_queue, task, rotation)).collect();
-    let name = &rollout_queue.service.spec.name;
-    if !lagging.iter().any(|task| rollout_queue.uses_old_value(task)) {
-        return (!lagging.is_empty())
-            .then(|| format!("waits for the programs of service {name} to read the new version"));
+        Some(RotationMessage::SwarmBusy { cause }.to_string())
     }
-    Some(if rollout_queue.service.is_paused() {
-        RotationMessage::ReadersPaused { service: name }.to_string()
+}
+
+/// Returns a message if a task has to be replaced to get the new version, and a paused update prevents that.
+fn explain_wait_for_restart(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
+    if !queue.service.is_paused() || rotation.paused {
+        return None;
+    }
+    if queue.live_tasks().all(|task| gets_new_version_in_place(queue, task, rotation)) {
+        return None;
+    }
+    Some(RotationMessage::UpdatePaused { service: &queue.service.spec.name }.to_string())
+}
+
+/// Whether all files of the task that follow the rotation get the new version without a restart.
+fn gets_new_version_in_place(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
+    let files = queue.files_without_restart(task);
+    let mut targets = queue.service.followed_by(task, rotation);
+    targets.all(|target| files.iter().any(|file| file.target == target && file.version == rotation.to))
+}
+
+/// Returns a message if tasks have the new version, but their programs may still use an old one.
+fn explain_wait_for_readers(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
+    let lagging_tasks: Vec<&Task> =
+        queue.live_tasks().filter(|task| may_use_old_version(queue, task, rotation)).collect();
+    if lagging_tasks.is_empty() {
+        return None;
+    }
+
+    let name = &queue.service.spec.name;
+    if !lagging_tasks.iter().any(|task| queue.missed_read_deadline(task)) {
+        Some(format!("waits for the programs of service {name} to read the new version"))
+    } else if queue.service.is_paused() {
+        Some(RotationMessage::ReadersPaused { service: name }.to_string())
     } else {
-        format!("replaces tasks of service {name} that have not read the new version")
-    })
+        Some(format!("replaces tasks of service {name} that have not read the new version"))
+    }
 }
 
-fn lags_behind(rollout_queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
+/// Whether the task's program may still use an old version of the rotated secret. Only files with `on-change=auto`
+/// count.
+fn may_use_old_version(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
     let mut files = task.files.iter().filter(|file| file.secret == rotation.secret);
-    files.any(|file| may_use_old_value(rollout_queue.state, rollout_queue.service, task, file))
+    files.any(|file| may_use_old_value(queue.state, queue.service, task, file))
 }
 
-/// Finishes the rollback when no task and no worker has the failed version, and every task has proven the previous one.
-fn roll_back(state: &State, rotation: &Rotation, turns: &[RolloutQueue<'_>]) -> (RotationPhase, String) {
-    let current = state.secrets().get(&rotation.secret).and_then(|secret| secret.current);
-    let Some(from) = rotation.from.filter(|from| current == Some(*from)) else {
-        let message =
-            format!("{}; the previous version is no longer available; rotate the secret again", rotation.message);
-        return (RotationPhase::Failed, message);
+/// Returns the phase and the message that a rotation should have during its rollback. The rollback is finished when the
+/// workers have erased the failed version, and every task has verified the previous one.
+fn next_rollback_phase(state: &State, rotation: &Rotation, queues: &[RolloutQueue<'_>]) -> (RotationPhase, String) {
+    let current_version = state.secrets().get(&rotation.secret).and_then(|secret| secret.current);
+    let previous_version = match rotation.from {
+        Some(version) if current_version == Some(version) => version,
+        _ => {
+            let message =
+                format!("{}; the previous version is no longer available; rotate the secret again", rotation.message);
+            return (RotationPhase::Failed, message);
+        }
     };
-    let mut held = state.file_records_of_version(&rotation.secret, rotation.to);
-    // Tasks have to prove the version that the rotation started from.
-    let back = Rotation { to: from, ..rotation.clone() };
-    let is_back = |rollout_queue: &RolloutQueue<'_>| {
-        // A service that failed before the rotation may never fill its slots.
-        let is_complete = is_filled(rollout_queue, rotation) || fails_as_before(rollout_queue, &back).is_some();
-        // Until its reload hook has finished, a program may still use the failed version.
-        is_complete && is_moved(rollout_queue, rotation, from) && !rollout_queue.live().any(is_reloading)
-    };
-    let is_withdrawn = turns.iter().all(is_back)
-        && !held.any(|(key, file_record)| {
-            file_record.is_live() && (file_record.erasure_pending || !stays_with_task(state, key))
-        });
-    if !is_withdrawn {
+    // A rollback is checked like a rotation to the previous version.
+    let rollback = Rotation { to: previous_version, ..rotation.clone() };
+
+    if !queues.iter().all(|queue| has_rolled_back(queue, &rollback)) || awaits_erasure(state, rotation) {
         return (RotationPhase::RollingBack, rotation.message.clone());
     }
-    if state.rotation_progress(&back).iter().all(|of| of.verified == of.tasks) {
+    if state.rotation_progress(&rollback).iter().all(|counts| counts.verified == counts.tasks) {
         return (RotationPhase::RolledBack, rotation.message.clone());
     }
-    // A worker that cannot deliver the previous version either may never prove it.
-    let mut tasks = turns.iter().flat_map(RolloutQueue::live);
-    match tasks.find_map(|task| undelivered(state, task, &back)) {
-        Some(failure) => (RotationPhase::Failed, format!("{}; v{from} fails too: {failure}", rotation.message)),
+
+    // If a worker cannot deliver the previous version either, the rollback could wait forever.
+    let mut tasks = queues.iter().flat_map(RolloutQueue::live_tasks);
+    match tasks.find_map(|task| delivery_failure(state, task, &rollback)) {
+        Some(failure) => {
+            (RotationPhase::Failed, format!("{}; v{previous_version} fails too: {failure}", rotation.message))
+        }
         None => (RotationPhase::RollingBack, rotation.message.clone()),
     }
 }
 
-/// Whether a rollback leaves the file as it is: its grant is pinned to that version, or its task runs once.
-fn stays_with_task(state: &State, key: &FileRecordKey) -> bool {
-    let service = state.tasks().get(&key.task).and_then(|task| state.services().get(&task.service));
-    let pins = |grant: &Grant| grant.secret == key.secret && grant.pinned == Some(key.version);
-    service.is_some_and(|service| service.spec.one_off || service.spec.grants.iter().any(pins))
+/// Whether all tasks of the service have returned to the previous version, which is `rollback.to`.
+fn has_rolled_back(queue: &RolloutQueue<'_>, rollback: &Rotation) -> bool {
+    // A service that was failing before the rotation may never fill its slots.
+    if !all_slots_filled(queue, rollback) && find_continued_failure(queue, rollback).is_none() {
+        return false;
+    }
+    // Until its reload hook has finished, a program may still use the failed version.
+    all_tasks_switched_to(queue, rollback, rollback.to) && !queue.live_tasks().any(is_reloading)
 }
 
-/// Why the task's worker could not write the rotation's version, or could not tell the program about it.
-fn undelivered(state: &State, task: &Task, rotation: &Rotation) -> Option<String> {
-    let (key, file_record) = state.file_records_of_task(&task.id).find(|(key, file_record)| {
-        key.secret == rotation.secret && key.version == rotation.to && file_record.state == FileRecordState::Failed
+/// Whether a worker may still have a file with the rotation's failed version that the rollback has to remove.
+fn awaits_erasure(state: &State, rotation: &Rotation) -> bool {
+    let mut file_records = state.file_records_of_version(&rotation.secret, rotation.to);
+    file_records.any(|(key, record)| record.is_live() && (record.erasure_pending || !is_kept_by_rollback(state, key)))
+}
+
+/// Whether a rollback leaves the file unchanged, because a grant pins its version or its service is a one-off.
+fn is_kept_by_rollback(state: &State, key: &FileRecordKey) -> bool {
+    let Some(task) = state.tasks().get(&key.task) else { return false };
+    let Some(service) = state.services().get(&task.service) else { return false };
+    let mut grants = service.spec.grants.iter();
+    service.spec.one_off || grants.any(|grant| grant.secret == key.secret && grant.pinned == Some(key.version))
+}
+
+/// Returns the error if the task's worker could not write the rotation's version, or could not notify the program.
+fn delivery_failure(state: &State, task: &Task, rotation: &Rotation) -> Option<String> {
+    let (key, record) = state.file_records_of_task(&task.id).find(|(key, record)| {
+        key.secret == rotation.secret && key.version == rotation.to && record.state == FileRecordState::Failed
     })?;
-    Some(format!("task {}: file {}: {}", task.name, key.file_target(), file_record.message))
+    Some(format!("task {}: file {}: {}", task.name, key.file_target(), record.message))
 }
 
-/// Whether every task was given `version` and may use no other value.
-fn is_moved(rollout_queue: &RolloutQueue<'_>, rotation: &Rotation, version: u32) -> bool {
-    let given = |task: &Task| {
-        let mut targets = rollout_queue.service.followed_by(task, rotation);
-        targets.all(|target| {
+/// Whether every task was assigned `version` of the rotated secret, and no program may still use another version.
+fn all_tasks_switched_to(queue: &RolloutQueue<'_>, rotation: &Rotation, version: u32) -> bool {
+    queue.unfinished_tasks().all(|task| {
+        let is_assigned = queue.service.followed_by(task, rotation).all(|target| {
             let mut files = task.files.iter();
             files.any(|file| file.target == target && file.secret == rotation.secret && file.version == version)
-        })
-    };
-    rollout_queue.unended().all(|task| given(task) && !lags_behind(rollout_queue, task, rotation))
+        });
+        is_assigned && !may_use_old_version(queue, task, rotation)
+    })
 }
 
-/// Whether no slot waits for its next task. A Docker Swarm runs on without the task that syncs it, so that one is
-/// waited for even if its node is down.
-fn is_filled(rollout_queue: &RolloutQueue<'_>, rotation: &Rotation) -> bool {
-    if rollout_queue.service.spec.run.executor.is_swarm() {
-        return rollout_queue.live().any(|task| has_passed_on(rollout_queue.state, task, &rotation.secret));
+/// Whether no slot is waiting for its next task.
+///
+/// A Docker Swarm keeps running without the task that syncs it. For such a service, the rotation therefore waits until
+/// a task has synced the secret, even if that task's node is down.
+fn all_slots_filled(queue: &RolloutQueue<'_>, rotation: &Rotation) -> bool {
+    if queue.service.spec.run.executor.is_swarm() {
+        return queue.live_tasks().any(|task| has_applied_secret(queue.state, task, &rotation.secret));
     }
-    rollout_queue.slots().iter().all(|place| {
-        let occupied = place.tasks.iter().any(|task| !task.status.state.is_final());
-        occupied || rollout_queue.restart(place) == Restart::Never
+    queue.slots().iter().all(|slot| {
+        let is_occupied = slot.tasks.iter().any(|task| !task.status.state.is_final());
+        is_occupied || queue.next_restart(slot) == Restart::Never
     })
 }
 
-/// Returns the first failure that the new version caused: a task that ran and then ended by itself, a failed reload
-/// hook, or a file that could not be written. Rejected tasks do not count, because they never ran with the version.
-fn failure(rollout_queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
-    rollout_queue.tasks().find_map(|task| {
-        let has_failed =
-            has_failed_with(rollout_queue, task, rotation) && !rollout_queue.was_failing(task, rotation.started_at_ms);
-        if has_failed || first_reload_failed(rollout_queue, task, rotation) {
-            return Some(format!("failure of task {}: {}", task.name, reason(task)));
+/// Describes the first failure that the new version caused: a failed task, a failed reload hook, or a file that could
+/// not be written. Rejected tasks do not count, because they never ran with the version.
+fn find_new_failure(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
+    queue.tasks().find_map(|task| {
+        let is_new_failure =
+            failed_with_new_version(queue, task, rotation) && !queue.was_slot_failing(task, rotation.started_at_ms);
+        if is_new_failure || first_reload_failed(queue, task, rotation) {
+            return Some(format!("failure of task {}: {}", task.name, error_or_message(task)));
         }
-        undelivered(rollout_queue.state, task, rotation)
+        delivery_failure(queue.state, task, rotation)
     })
 }
 
-/// Returns the failure of a task that was given the new version, if its slot failed before the rotation too. Here a
-/// rejected task counts, because the rotation would otherwise wait for its slot forever.
-fn fails_as_before(rollout_queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
-    let mut tasks = rollout_queue.tasks().filter(|task| task.created_at_ms > rotation.started_at_ms);
-    let task = tasks.find(|task| {
-        let is_rejected = task.status.state == TaskState::Rejected && has(task, rotation);
-        (is_rejected || has_failed_with(rollout_queue, task, rotation))
-            && rollout_queue.was_failing(task, rotation.started_at_ms)
+/// Describes a task that failed with the new version, in a slot that was already failing before the rotation. Rejected
+/// tasks count, because the rotation would otherwise wait for their slots forever.
+fn find_continued_failure(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
+    let mut new_tasks = queue.tasks().filter(|task| task.created_at_ms > rotation.started_at_ms);
+    let task = new_tasks.find(|task| {
+        let is_rejected = task.status.state == TaskState::Rejected && has_new_version(task, rotation);
+        let has_failed = is_rejected || failed_with_new_version(queue, task, rotation);
+        has_failed && queue.was_slot_failing(task, rotation.started_at_ms)
     })?;
-    Some(format!("task {} fails with the new version as it did with the previous one: {}", task.name, reason(task)))
+    let error = error_or_message(task);
+    Some(format!("task {} fails with the new version as it did with the previous one: {}", task.name, error))
 }
 
-/// Whether the task failed with the new version, and nothing else explains the failure: no update, and no other secret.
-fn has_failed_with(rollout_queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
-    let failed = task.status.state == TaskState::Failed && task.status.since_ms >= rotation.started_at_ms;
-    // A one-off task may fail for other reasons.
-    let counts = failed && has(task, rotation) && !rollout_queue.service.spec.one_off;
-    counts
-        && !is_of_update(rollout_queue, task)
-        && !task.files.iter().any(|file| is_cause(rollout_queue.state, file, task, rotation))
+/// Whether the task failed with the new version, and neither an update nor another secret explains the failure.
+fn failed_with_new_version(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
+    let failed_since_start = task.status.state == TaskState::Failed && task.status.since_ms >= rotation.started_at_ms;
+    if !failed_since_start || !has_new_version(task, rotation) {
+        return false;
+    }
+    // The exit status of a one-off task says nothing about its secrets.
+    if queue.service.spec.one_off || was_created_by_update(queue, task) {
+        return false;
+    }
+    !task.files.iter().any(|file| is_likelier_cause(queue.state, file, task, rotation))
 }
 
 /// Whether the task started with the new version, and its reload hook failed. No file of a new task has changed, so its
 /// worker reports that failure only as the task's error, and not in a receipt.
-fn first_reload_failed(rollout_queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
-    let has_hook = rollout_queue.service.spec.run.reload.is_some();
-    let is_new = task.created_at_ms >= rotation.started_at_ms && !is_of_update(rollout_queue, task);
-    if !has_hook || !is_new || !is_at_rest(task) || task.status.error.is_empty() || !has(task, rotation) {
+fn first_reload_failed(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
+    let has_hook = queue.service.spec.run.reload.is_some();
+    let is_new = task.created_at_ms >= rotation.started_at_ms && !was_created_by_update(queue, task);
+    let runs_with_error = is_running_idle(task) && !task.status.error.is_empty();
+    if !has_hook || !is_new || !runs_with_error || !has_new_version(task, rotation) {
         return false;
     }
-    // If a file is missing, the error is about that file.
-    task.files.iter().all(|file| verified_since_ms(rollout_queue.state, task, file).is_some())
+    // If a file is missing, the error is about that file and not about the hook.
+    task.files.iter().all(|file| verified_since_ms(queue.state, task, file).is_some())
 }
 
-fn has(task: &Task, rotation: &Rotation) -> bool {
-    let mut files = task.files.iter();
-    files.any(|file| file.secret == rotation.secret && file.version == rotation.to)
+fn has_new_version(task: &Task, rotation: &Rotation) -> bool {
+    task.files.iter().any(|file| file.secret == rotation.secret && file.version == rotation.to)
 }
 
-/// Whether a running update created the task. The update then counts the failure.
-fn is_of_update(rollout_queue: &RolloutQueue<'_>, task: &Task) -> bool {
-    rollout_queue.service.update_status.as_ref().is_some_and(|status| {
-        matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted)
-            && task.created_at_ms >= status.started_at_ms
-            && task.generation == rollout_queue.service.generation
-    })
+/// Whether a running update or its rollback created the task. A failure of such a task counts against the update.
+fn was_created_by_update(queue: &RolloutQueue<'_>, task: &Task) -> bool {
+    let Some(status) = running_update(queue.service) else { return false };
+    task.created_at_ms >= status.started_at_ms && task.generation == queue.service.generation
 }
 
-/// Whether another secret's version is the more likely cause: it has failed already, or its rotation started later.
-fn is_cause(state: &State, file: &SecretFile, task: &Task, rotation: &Rotation) -> bool {
-    file.secret != rotation.secret && (has_failed_value(state, file) || is_later(state, &file.secret, task, rotation))
+/// Whether `file` belongs to another secret that is more likely than `rotation` to have made the task fail. That is the
+/// case if the file's version is already marked as failed, or if its rotation started later.
+fn is_likelier_cause(state: &State, file: &SecretFile, task: &Task, rotation: &Rotation) -> bool {
+    file.secret != rotation.secret
+        && (is_failed_version(state, file) || has_version_of_later_rotation(state, &file.secret, task, rotation))
 }
 
-fn is_later(state: &State, secret: &SecretId, task: &Task, rotation: &Rotation) -> bool {
-    state.running_rotation(secret).is_some_and(|other| {
-        let forward = other.phase != RotationPhase::RollingBack;
-        let starts_later = (other.started_at_ms, &other.id) > (rotation.started_at_ms, &rotation.id);
-        forward && has(task, other) && starts_later
-    })
+/// Whether the task has the new version of `secret` from a running rotation that started after `rotation`.
+fn has_version_of_later_rotation(state: &State, secret: &SecretId, task: &Task, rotation: &Rotation) -> bool {
+    let Some(other) = state.running_rotation(secret) else { return false };
+    let started_later = (other.started_at_ms, &other.id) > (rotation.started_at_ms, &rotation.id);
+    other.phase != RotationPhase::RollingBack && has_new_version(task, other) && started_later
 }
 
-fn reason(task: &Task) -> &str {
-    match (task.status.error.as_str(), task.status.message.as_str()) {
-        ("", "") => "no reason given",
-        ("", message) => message,
-        (error, _) => error,
+/// The task's error, or its status message if it has no error.
+fn error_or_message(task: &Task) -> &str {
+    if !task.status.error.is_empty() {
+        &task.status.error
+    } else if !task.status.message.is_empty() {
+        &task.status.message
+    } else {
+        "no reason given"
     }
 }

@@ -1,7 +1,7 @@
-//! Removes runners: those that have left or were lost, and those whose token has ended or is not accepted any more.
+//! Removes runners that have left or are lost, and runners whose token has expired or is no longer accepted.
 //!
-//! A runner that still answers first erases its files, so that their erasure is proven. A runner cannot call
-//! `ConfirmErasure`, so the copies in its rendered files are closed here, by the reports of its task.
+//! A runner that is still reachable first erases its files, so that their erasure is confirmed. A runner cannot call
+//! `ConfirmErasure`, so this loop also closes the copies in its rendered files, based on the reports of its task.
 
 use wardroom_api::TaskActivity;
 use wardroom_state::State;
@@ -14,67 +14,86 @@ use wardroom_state::model::task::Task;
 use wardroom_state::model::unconfirmed_copy::{Closure, Holder};
 
 use crate::reconcile::decision::Decision;
-use crate::reconcile::settled::is_well;
+use crate::reconcile::settled::is_healthy;
 use crate::runner::{heartbeats_ms, service_name};
 
-/// How long a runner that is down may come back, in heartbeats.
+/// How long a runner may be down before it is removed, in heartbeat periods.
 const HEARTBEATS_DOWN_MAX: u64 = 6;
-/// How long a runner that answers may take to confirm that its files are erased, in heartbeats.
+/// How long a reachable runner may take to confirm that its files are erased, in heartbeat periods.
 const HEARTBEATS_ERASING_MAX: u64 = 60;
 
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for node in state.runner_nodes() {
         let copies: Vec<FileRecordKey> =
-            state.tasks_on(&node.id).flat_map(|task| replaced_copies(state, task)).collect();
+            state.tasks_on(&node.id).flat_map(|task| overwritten_copies(state, task)).collect();
         if !copies.is_empty() {
             decision.commands.push(Command::CloseCopies { copies, closure: Closure::Erased });
         }
-        let ends_at_ms = state.runner_ends_at_ms(node);
-        let late_at_ms = ends_at_ms.saturating_add_unsigned(heartbeats_ms(state, HEARTBEATS_ERASING_MAX));
-        let lost_at_ms = lost_at_ms(state, node).map_or(late_at_ms, |at_ms| at_ms.min(late_at_ms));
-        let is_over = ends_at_ms <= now_ms || lost_at_ms <= now_ms;
-        if !is_over {
-            decision.again_at(lost_at_ms.min(ends_at_ms));
-        } else if let Some(service) = service(state, &node.id) {
-            decision.commands.push(Command::RemoveService { id: service.id.clone() });
-        } else if lost_at_ms <= now_ms || !state.file_records_on(&node.id).any(|(_, file_record)| file_record.is_live())
-        {
-            decision.commands.push(Command::RemoveNode { node: node.id.clone(), force: true });
-        } else {
-            decision.again_at(lost_at_ms);
-        }
+        remove_if_expired_or_lost(state, node, now_ms, &mut decision);
     }
     decision
 }
 
-/// The copies of versions that the task no longer has, once `render --watch` has rewritten its files and their commands
-/// have succeeded.
-fn replaced_copies(state: &State, task: &Task) -> Vec<FileRecordKey> {
+/// Takes the next step to remove a runner whose access has expired, or that is lost. Its service is removed first,
+/// which makes it erase its files. Its node is removed when that is confirmed, or when the leader stops waiting.
+fn remove_if_expired_or_lost(state: &State, node: &Node, now_ms: i64, decision: &mut Decision) {
+    let expires_at_ms = state.runner_ends_at_ms(node);
+    let erasure_deadline_ms = expires_at_ms.saturating_add_unsigned(heartbeats_ms(state, HEARTBEATS_ERASING_MAX));
+    let give_up_at_ms = match lost_at_ms(state, node) {
+        Some(lost_at_ms) => lost_at_ms.min(erasure_deadline_ms),
+        None => erasure_deadline_ms,
+    };
+
+    let removal_starts_ms = expires_at_ms.min(give_up_at_ms);
+    if now_ms < removal_starts_ms {
+        decision.wake_at(removal_starts_ms);
+    } else if let Some(service) = find_runner_service(state, &node.id) {
+        decision.commands.push(Command::RemoveService { id: service.id.clone() });
+    } else if now_ms < give_up_at_ms && state.file_records_on(&node.id).any(|(_, record)| record.is_live()) {
+        decision.wake_at(give_up_at_ms);
+    } else {
+        decision.commands.push(Command::RemoveNode { node: node.id.clone(), force: true });
+    }
+}
+
+/// Returns the rendered copies of versions that the task no longer has. Returns none until `render --watch` has
+/// rewritten its files, and their reload commands have succeeded.
+fn overwritten_copies(state: &State, task: &Task) -> Vec<FileRecordKey> {
     let is_reloaded = task.status.activity() == Some(TaskActivity::Reloaded);
-    if !is_reloaded || !task.status.error.is_empty() || !is_well(state, task) {
+    if !is_reloaded || !task.status.error.is_empty() || !is_healthy(state, task) {
         return Vec::new();
     }
-    let file_records = || state.file_records_of_task(&task.id);
-    let is_rendered = |key: &FileRecordKey| {
-        state.unconfirmed_copy(key).is_some_and(|copy| matches!(copy.holder, Holder::RenderedFiles { .. }))
-    };
-    let is_held = |copy: &FileRecordKey| {
-        file_records()
-            .any(|(key, file_record)| key.secret == copy.secret && key.version == copy.version && file_record.is_live())
-    };
-    file_records().map(|(key, _)| key).filter(|key| is_rendered(key) && !is_held(key)).cloned().collect()
+
+    let keys = state.file_records_of_task(&task.id).map(|(key, _)| key);
+    keys.filter(|key| is_rendered_copy(state, key) && !still_has_version(state, task, key)).cloned().collect()
 }
 
-/// When a node that is down counts as lost.
+fn is_rendered_copy(state: &State, key: &FileRecordKey) -> bool {
+    state.unconfirmed_copy(key).is_some_and(|copy| matches!(copy.holder, Holder::RenderedFiles { .. }))
+}
+
+/// Whether the task may still have a file with the same version as `copy`, at any target.
+fn still_has_version(state: &State, task: &Task, copy: &FileRecordKey) -> bool {
+    let mut file_records = state.file_records_of_task(&task.id);
+    file_records.any(|(key, record)| key.secret == copy.secret && key.version == copy.version && record.is_live())
+}
+
+/// When the runner counts as lost, or `None` if it is not down. A runner that has left is lost immediately.
 fn lost_at_ms(state: &State, node: &Node) -> Option<i64> {
+    if node.state != NodeState::Down {
+        return None;
+    }
     let wait_ms = if node.has_left() { 0 } else { heartbeats_ms(state, HEARTBEATS_DOWN_MAX) };
-    (node.state == NodeState::Down).then(|| node.state_since_ms.saturating_add_unsigned(wait_ms))
+    Some(node.state_since_ms.saturating_add_unsigned(wait_ms))
 }
 
-fn service<'a>(state: &'a State, node: &NodeId) -> Option<&'a Service> {
+/// Finds the service that delivers the runner's secrets.
+fn find_runner_service<'a>(state: &'a State, node: &NodeId) -> Option<&'a Service> {
     let name = service_name(node);
-    state.find_service(&name).ok().filter(|service| service.spec.name == name)
+    let service = state.find_service(&name).ok()?;
+    // `find_service` also accepts references other than the exact name.
+    if service.spec.name == name { Some(service) } else { None }
 }
 
 #[cfg(test)]
@@ -134,7 +153,7 @@ mod tests {
     fn a_runner_gets_only_its_own_service_and_is_removed_after_its_files() {
         let mut cluster = cluster();
         assert_eq!((held(&cluster), cluster.state.tasks_on(&node_id("r1")).count()), (1, 1));
-        assert_eq!(decide(&cluster.state, cluster.now_ms).again_at_ms, Some(900_000));
+        assert_eq!(decide(&cluster.state, cluster.now_ms).wake_at_ms, Some(900_000));
         cluster.apply(Command::RemoveOperator { id: OperatorId::new("o1") });
         let decision = decide(&cluster.state, cluster.now_ms);
         assert!(matches!(decision.commands[..], [Command::RemoveService { .. }]), "{decision:?}");
@@ -156,7 +175,7 @@ mod tests {
             let decision = decide(&cluster.state, cluster.now_ms);
             cluster.carry_out(decision);
             let waits = decide(&cluster.state, cluster.now_ms);
-            assert_eq!((waits.commands.len(), waits.again_at_ms), (0, Some(cluster.now_ms + 300_000)));
+            assert_eq!((waits.commands.len(), waits.wake_at_ms), (0, Some(cluster.now_ms + 300_000)));
             let decision = decide(&cluster.state, cluster.now_ms + 300_000);
             assert!(matches!(decision.commands[..], [Command::RemoveNode { .. }]), "{decision:?}");
         }
@@ -167,7 +186,7 @@ mod tests {
         let mut cluster = cluster();
         cluster.node_state("r1", NodeState::Down);
         let lost_at_ms = cluster.now_ms + 30_000;
-        assert_eq!(decide(&cluster.state, cluster.now_ms).again_at_ms, Some(lost_at_ms));
+        assert_eq!(decide(&cluster.state, cluster.now_ms).wake_at_ms, Some(lost_at_ms));
         assert_eq!(decide(&cluster.state, lost_at_ms).commands.len(), 1);
         let left = Command::SetNodeState {
             node: node_id("r1"),

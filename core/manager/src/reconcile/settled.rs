@@ -1,4 +1,5 @@
-//! Decides when a task has stayed healthy for the whole monitoring time of its service.
+//! Decides whether a task is healthy, and when it has settled: when it has stayed healthy for its service's monitor
+//! time.
 
 use wardroom_api::TaskActivity;
 use wardroom_state::State;
@@ -7,37 +8,44 @@ use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::rotation::Rotation;
 use wardroom_state::model::service::{Executor, OnChange, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
-use wardroom_state::model::unconfirmed_copy::Syncing;
 
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::stale_values::{may_use_old_value, verified_since_ms};
 
-/// Whether the task runs, its reload hook does not, and every file of it has a receipt that matches its version. A
-/// template that has lost one of its values does not count, and neither does a file that a Docker Swarm has refused,
-/// because they would hold up every other change of the task.
-pub(crate) fn is_well(state: &State, task: &Task) -> bool {
-    let is_accounted_for = |file: &SecretFile| {
+/// Whether the task is running, is not applying a change, and has a verified receipt for each of its files.
+///
+/// Two kinds of file need no verified receipt, because they would block every other change of the task: a template that
+/// has lost one of its values, and a file that a Docker Swarm has refused.
+pub(crate) fn is_healthy(state: &State, task: &Task) -> bool {
+    if !is_running_idle(task) && !only_syncs_rotations(state, task) {
+        return false;
+    }
+    task.files.iter().all(|file| {
         verified_since_ms(state, task, file).is_some()
             || state.is_failed_template(task, file)
             || is_refused_by_swarm(state, task, file)
-    };
-    // Each rotation waits for the Docker Swarm by itself, possibly for days.
-    let only_rotates = |syncing: &Syncing| syncing.keys().all(|secret| state.running_rotation(secret).is_some());
-    let is_free = is_at_rest(task) || (is_running(task) && state.syncing(&task.id).is_some_and(only_rotates));
-    is_free && task.files.iter().all(is_accounted_for)
+    })
+}
+
+/// Whether the task is running, and all secrets that it is syncing to a Docker Swarm are being rotated. Each of those
+/// rotations waits for the Swarm itself, possibly for days, so other changes do not have to.
+fn only_syncs_rotations(state: &State, task: &Task) -> bool {
+    let Some(syncing) = state.syncing(&task.id) else { return false };
+    is_running(task) && syncing.keys().all(|secret| state.running_rotation(secret).is_some())
 }
 
 fn is_refused_by_swarm(state: &State, task: &Task, file: &SecretFile) -> bool {
     let mut file_records = state.file_records_of_task(&task.id);
     state.syncs_swarm(task)
-        && file_records.any(|(key, file_record)| key.is_of(file) && file_record.state == FileRecordState::Failed)
+        && file_records.any(|(key, record)| key.is_of(file) && record.state == FileRecordState::Failed)
 }
 
-/// Like [`is_at_rest`], but only for changes of this secret, if the task has said which ones it is syncing.
-pub(crate) fn has_passed_on(state: &State, task: &Task, secret: &SecretId) -> bool {
+/// Whether the task is running, and has finished passing changes of `secret` on to its programs or its Docker Swarm. If
+/// the task has not reported which secrets it is syncing, it must have finished with all of them.
+pub(crate) fn has_applied_secret(state: &State, task: &Task, secret: &SecretId) -> bool {
     match state.syncing(&task.id) {
         Some(syncing) => is_running(task) && !syncing.contains_key(secret),
-        None => is_at_rest(task),
+        None => is_running_idle(task),
     }
 }
 
@@ -45,8 +53,8 @@ fn is_running(task: &Task) -> bool {
     task.is_live() && task.status.state == TaskState::Running
 }
 
-/// Whether the task runs, and is not passing a change of its files on to programs or to a Docker Swarm.
-pub(crate) fn is_at_rest(task: &Task) -> bool {
+/// Whether the task is running, and is neither running its reload hook nor syncing a Docker Swarm.
+pub(crate) fn is_running_idle(task: &Task) -> bool {
     let is_busy = matches!(task.status.activity(), Some(TaskActivity::Reloading | TaskActivity::Syncing { .. }));
     is_running(task) && !is_busy
 }
@@ -56,81 +64,98 @@ pub(crate) fn is_reloading(task: &Task) -> bool {
     task.status.activity() == Some(TaskActivity::Reloading)
 }
 
-/// Whether the service has a health check.
+/// Whether the service has a health check. As in Docker, the test `NONE` disables the check.
 pub(crate) fn has_health_check(service: &Service) -> bool {
-    let health = service.spec.run.health.as_ref();
-    health.is_some_and(|health| health.test.first().is_none_or(|word| word != "NONE"))
+    let Some(health) = &service.spec.run.health else { return false };
+    health.test.first().is_none_or(|keyword| keyword != "NONE")
 }
 
-/// Whether the next task waits for this one. A signal or a failing health check can affect the task as soon as the file
-/// changes. Otherwise a change matters only when the program reads the file again, so all tasks get it together.
-pub(crate) fn is_watched(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
-    let affects_at_once = |copy: &SecretFile| !matches!(copy.on_change, OnChange::Swap | OnChange::Auto);
-    has_health_check(service) || state.with_insertions(task, file).iter().any(affects_at_once)
+/// Whether a change of the file has to be monitored in this task before the next task gets it.
+///
+/// A restart, a signal or a failing health check can affect the task as soon as the file changes. Any other change
+/// matters only when the program reads the file again, so all tasks get it at once.
+pub(crate) fn needs_monitoring(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
+    if has_health_check(service) {
+        return true;
+    }
+    let copies = state.with_insertions(task, file);
+    copies.iter().any(|copy| !matches!(copy.on_change, OnChange::Swap | OnChange::Auto))
 }
 
 impl RolloutQueue<'_> {
-    /// When a healthy task counts as settled: the monitor time after the last change to it since `began_ms`. Returns 0
-    /// if nothing changed, and `None` while the task is not healthy.
-    pub(crate) fn settled_at_ms(&self, task: &Task, began_ms: i64, monitor_ms: u64) -> Option<i64> {
-        if !is_well(self.state, task) {
+    /// Returns when the task settles, which is `monitor_ms` after the last change to its status or its monitored files.
+    /// Returns 0 if nothing has changed since `started_at_ms`, and `None` while the task is not healthy.
+    pub(crate) fn settled_at_ms(&self, task: &Task, started_at_ms: i64, monitor_ms: u64) -> Option<i64> {
+        if !is_healthy(self.state, task) {
             return None;
         }
-        let watched = task.files.iter().filter(|file| is_watched(self.state, self.service, task, file));
-        let changed = watched.filter_map(|file| verified_since_ms(self.state, task, file));
-        let last = changed.chain([task.status.since_ms]).filter(|at_ms| *at_ms >= began_ms).max();
-        Some(last.map_or(0, |at_ms| at_ms.saturating_add_unsigned(monitor_ms)))
+
+        let monitored_files = task.files.iter().filter(|file| needs_monitoring(self.state, self.service, task, file));
+        let file_changes = monitored_files.filter_map(|file| verified_since_ms(self.state, task, file));
+        let last_change_ms = file_changes.fold(task.status.since_ms, i64::max);
+        if last_change_ms < started_at_ms {
+            return Some(0);
+        }
+        Some(last_change_ms.saturating_add_unsigned(monitor_ms))
     }
 
-    /// Until when a task is watched because its files were written, changed, erased or read since `began_ms`; 0 if none
-    /// was. A plain swap counts too: the next task does not wait for it, but a program may read the file again and
-    /// crash.
-    pub(crate) fn files_watched_until_ms(&self, task: &Task, began_ms: i64, monitor_ms: u64) -> i64 {
-        if self.runs_nothing() {
+    /// Returns the time `monitor_ms` after a file of the task was last written, erased or read. Returns 0 if none was
+    /// since `started_at_ms`. Every file counts, even one that needs no monitoring before the next task gets it,
+    /// because the program may read it again and crash.
+    pub(crate) fn files_monitored_until_ms(&self, task: &Task, started_at_ms: i64, monitor_ms: u64) -> i64 {
+        if self.has_no_program() {
             return 0;
         }
         let file_records = self.state.file_records_of_task(&task.id);
-        let changes = file_records.map(|(key, file_record)| self.last_affected_ms(key, file_record));
-        let last = changes.filter(|at_ms| *at_ms >= began_ms).max();
-        last.map_or(0, |at_ms| at_ms.saturating_add_unsigned(monitor_ms))
+        match file_records.map(|(key, record)| self.last_file_event_ms(key, record)).max() {
+            Some(last_event_ms) if last_event_ms >= started_at_ms => last_event_ms.saturating_add_unsigned(monitor_ms),
+            _ => 0,
+        }
     }
 
-    /// Like [`Self::settled_at_ms`], for one rotation. A plain swap is watched as well: if a program reads the file
-    /// again and crashes, the rotation must be rolled back. A service without a program only needs the receipts.
-    /// Returns `None` also while the program may have to be replaced to use the new version.
+    /// Returns when the task settles with the rotation's new version. Returns `None` while the task is not healthy, has
+    /// not verified that version, or may still have to be replaced to use it.
     pub(crate) fn rotation_settled_at_ms(&self, task: &Task, rotation: &Rotation) -> Option<i64> {
         let state = self.state;
         let service = self.service;
         if task.status.state != TaskState::Running || !state.has_verified_rotation(service, task, rotation) {
             return None;
         }
-        if self.runs_nothing() || state.syncs_swarm(task) {
-            // The task itself watches the program of `wardroom run`, or the Swarm's services, for their monitor times.
-            return has_passed_on(state, task, &rotation.secret).then_some(0);
+        if self.has_no_program() || state.syncs_swarm(task) {
+            // The leader adds no monitor time, because the task itself monitors the program of `wardroom run` or the
+            // Swarm's services.
+            return if has_applied_secret(state, task, &rotation.secret) { Some(0) } else { None };
         }
+
         let monitor_ms = service.spec.update.monitor_ms;
-        let settled = self.settled_at_ms(task, rotation.started_at_ms, monitor_ms)?;
-        let files = || task.files.iter().filter(|file| file.secret == rotation.secret);
-        if files().any(|file| may_use_old_value(state, service, task, file)) {
-            return None;
+        let settled_at_ms = self.settled_at_ms(task, rotation.started_at_ms, monitor_ms)?;
+        let mut copies = Vec::new();
+        for file in task.files.iter().filter(|file| file.secret == rotation.secret) {
+            if may_use_old_value(state, service, task, file) {
+                return None;
+            }
+            copies.extend(state.with_insertions(task, file));
         }
-        let copies: Vec<SecretFile> = files().flat_map(|file| state.with_insertions(task, file)).collect();
-        let changed = state.file_records_of_task(&task.id).filter(|(key, _)| copies.iter().any(|copy| key.is_of(copy)));
-        let last = changed.map(|(key, file_record)| self.last_affected_ms(key, file_record)).max();
-        Some(last.map_or(settled, |at_ms| settled.max(at_ms.saturating_add_unsigned(monitor_ms))))
+
+        // Even a plain swap is monitored: if the program reads the file and crashes, the rotation must be rolled back.
+        let file_records = state.file_records_of_task(&task.id);
+        let rotated_records = file_records.filter(|(key, _)| copies.iter().any(|copy| key.is_of(copy)));
+        match rotated_records.map(|(key, record)| self.last_file_event_ms(key, record)).max() {
+            Some(last_event_ms) => Some(settled_at_ms.max(last_event_ms.saturating_add_unsigned(monitor_ms))),
+            None => Some(settled_at_ms),
+        }
     }
 
-    /// When a change of the file last affected the program: when the file was written or erased, or when the program
-    /// read it.
-    fn last_affected_ms(&self, key: &FileRecordKey, file_record: &FileRecord) -> i64 {
+    /// When the file was written or erased, or when the program read it, whichever is later.
+    fn last_file_event_ms(&self, key: &FileRecordKey, record: &FileRecord) -> i64 {
         match self.state.reading(key) {
-            Some(Reading::Read(at_ms)) => at_ms.max(file_record.since_ms),
-            _ => file_record.since_ms,
+            Some(Reading::Read(read_at_ms)) => read_at_ms.max(record.since_ms),
+            _ => record.since_ms,
         }
     }
 
-    /// Whether the service has no program for the leader to watch: it runs none, and has no reload hook.
-    fn runs_nothing(&self) -> bool {
+    /// Whether the service only writes files and has no reload hook, so that the leader has no program to monitor.
+    fn has_no_program(&self) -> bool {
         let run = &self.service.spec.run;
         run.executor == Executor::Files && run.reload.is_none()
     }

@@ -1,4 +1,4 @@
-//! Groups a service's tasks by slot, or by node if the service is global.
+//! Groups a service's tasks by slot, or by node if the service is global, and classifies their failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,79 +12,99 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::placement::keeps_tasks;
 use crate::reconcile::rollout_queue::RolloutQueue;
 
+/// The current and earlier tasks of one slot of a replicated service, or of one node of a global service.
 #[derive(Default)]
 pub(crate) struct ServiceSlot<'a> {
     pub(crate) tasks: Vec<&'a Task>,
 }
 
 impl<'a> ServiceSlot<'a> {
-    pub(crate) fn live(&self) -> impl Iterator<Item = &'a Task> {
+    /// The tasks that should run and have not ended.
+    pub(crate) fn live_tasks(&self) -> impl Iterator<Item = &'a Task> {
         self.tasks.iter().copied().filter(|task| task.is_live())
     }
 
-    /// Whether a task was told to end and has not ended yet.
+    /// Whether a task was told to stop and has not ended yet.
     pub(crate) fn is_stopping(&self) -> bool {
         self.tasks.iter().any(|task| task.desired.is_final() && !task.status.state.is_final())
     }
 
-    /// The ended tasks, newest first.
-    pub(crate) fn ended(&self) -> Vec<&'a Task> {
-        let mut ended = self.tasks.clone();
-        ended.retain(|task| task.status.state.is_final());
-        ended.sort_by_key(|task| std::cmp::Reverse((task.status.since_ms, &task.id)));
-        ended
+    /// The tasks that have ended, starting with the one that ended last.
+    pub(crate) fn ended_tasks(&self) -> Vec<&'a Task> {
+        let mut tasks = self.tasks.clone();
+        tasks.retain(|task| task.status.state.is_final());
+        tasks.sort_by_key(|task| std::cmp::Reverse((task.status.since_ms, &task.id)));
+        tasks
     }
 }
 
 impl<'a> RolloutQueue<'a> {
-    /// Every slot that the service should have, except those that wait for a node that is down. For a global service,
-    /// the nodes that it has run on and that accept its tasks.
+    /// The slots that a rollout has to change and wait for.
     pub(crate) fn slots(&self) -> Vec<ServiceSlot<'a>> {
         match self.service.spec.mode {
-            Mode::Replicated(replicas) => {
-                let mut slots: BTreeMap<u32, ServiceSlot<'_>> =
-                    (1..=replicas).map(|slot| (slot, ServiceSlot::default())).collect();
-                let mut unreachable = BTreeSet::new();
-                for task in self.tasks() {
-                    if task.is_live() && self.state.is_unreachable(task) {
-                        unreachable.insert(task.slot);
-                    } else if let Some(place) = slots.get_mut(&task.slot) {
-                        place.tasks.push(task);
-                    }
-                }
-                slots.retain(|slot, place| !unreachable.contains(slot) || place.live().next().is_some());
-                slots.into_values().collect()
-            }
-            Mode::Global => {
-                let takes = |id: &&NodeId| {
-                    let is_up = self.state.nodes().get(*id).is_some_and(|node| node.state != NodeState::Down);
-                    is_up && keeps_tasks(self.state, id, self.service)
-                };
-                let mut nodes: BTreeMap<&NodeId, ServiceSlot<'_>> = BTreeMap::new();
-                for task in self.tasks() {
-                    if let Some(node) = task.node.as_ref().filter(takes) {
-                        nodes.entry(node).or_default().tasks.push(task);
-                    }
-                }
-                nodes.into_values().collect()
-            }
+            Mode::Replicated(replicas) => self.replicated_slots(replicas),
+            Mode::Global => self.global_slots(),
         }
     }
 
-    /// Whether the task's slot was already failing at `at_ms`: a task had failed there, and none has kept running
-    /// since.
-    pub(crate) fn was_failing(&self, task: &Task, at_ms: i64) -> bool {
-        let is_here = |other: &&Task| other.slot == task.slot && (task.slot != 0 || other.node == task.node);
-        let here = || self.tasks().filter(is_here);
-        let was_up = |task: &Task| {
-            let status = &task.status;
-            let ran_then = !status.state.is_final() || status.since_ms >= at_ms;
-            let up_since_ms = status.running_since_ms;
-            let monitor_ms = self.service.spec.update.monitor_ms;
-            ran_then && up_since_ms > 0 && up_since_ms.saturating_add_unsigned(monitor_ms) <= at_ms
-        };
-        here().any(|task| has_failed(task) && task.status.since_ms < at_ms) && !here().any(was_up)
+    /// The slots from 1 to `replicas`, except those whose only live task is on a node that is down.
+    fn replicated_slots(&self, replicas: u32) -> Vec<ServiceSlot<'a>> {
+        let mut slots: BTreeMap<u32, ServiceSlot<'_>> =
+            (1..=replicas).map(|number| (number, ServiceSlot::default())).collect();
+        let mut unreachable_slots = BTreeSet::new();
+        for task in self.tasks() {
+            if task.is_live() && self.state.is_unreachable(task) {
+                unreachable_slots.insert(task.slot);
+            } else if let Some(slot) = slots.get_mut(&task.slot) {
+                slot.tasks.push(task);
+            }
+        }
+
+        slots.retain(|number, slot| !unreachable_slots.contains(number) || slot.live_tasks().next().is_some());
+        slots.into_values().collect()
     }
+
+    /// One slot for each node that has had a task of the service, is not down, and may still run the service.
+    fn global_slots(&self) -> Vec<ServiceSlot<'a>> {
+        let mut slots: BTreeMap<&NodeId, ServiceSlot<'_>> = BTreeMap::new();
+        for task in self.tasks() {
+            let Some(node_id) = &task.node else { continue };
+            let is_up = self.state.nodes().get(node_id).is_some_and(|node| node.state != NodeState::Down);
+            if is_up && keeps_tasks(self.state, node_id, self.service) {
+                slots.entry(node_id).or_default().tasks.push(task);
+            }
+        }
+        slots.into_values().collect()
+    }
+
+    /// Whether the task's slot was already failing at `at_ms`: a task had failed there before, and no task was running
+    /// stably at that time.
+    pub(crate) fn was_slot_failing(&self, task: &Task, at_ms: i64) -> bool {
+        let mut earlier_failures = self.tasks().filter(|other| has_failed(other) && other.status.since_ms < at_ms);
+        if !earlier_failures.any(|other| is_same_slot(other, task)) {
+            return false;
+        }
+        !self.tasks().any(|other| is_same_slot(other, task) && self.was_stable_at(other, at_ms))
+    }
+
+    /// Whether the task was running at `at_ms`, and had been running for at least the service's monitor time.
+    fn was_stable_at(&self, task: &Task, at_ms: i64) -> bool {
+        let status = &task.status;
+        let has_started = status.running_since_ms > 0;
+        let had_ended = status.state.is_final() && status.since_ms < at_ms;
+        let stable_since_ms = status.running_since_ms.saturating_add_unsigned(self.service.spec.update.monitor_ms);
+        has_started && !had_ended && stable_since_ms <= at_ms
+    }
+}
+
+/// Whether two tasks of a service share a slot. All tasks of a global service have slot 0, so their node decides.
+fn is_same_slot(task: &Task, other: &Task) -> bool {
+    task.slot == other.slot && (task.slot != 0 || task.node == other.node)
+}
+
+/// Picks the task that is closest to running from a list of live tasks. If several are equally close, picks the newest.
+pub(crate) fn most_advanced(tasks: Vec<&Task>) -> Option<&Task> {
+    tasks.into_iter().max_by_key(|task| (task.status.state, task.created_at_ms, &task.id))
 }
 
 /// Whether the task failed or was rejected.
@@ -92,18 +112,18 @@ pub(crate) fn has_failed(task: &Task) -> bool {
     matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
 }
 
-/// Whether the task failed, or its program should run without end and has exited.
+/// Whether the task failed, or its program has exited although it should run forever.
 pub(crate) fn has_ended_early(service: &Service, task: &Task) -> bool {
-    let runs_for_ever = service.spec.restart.condition == RestartCondition::Any && !service.spec.one_off;
-    has_failed(task) || runs_for_ever && task.status.state == TaskState::Complete
+    let should_run_forever = service.spec.restart.condition == RestartCondition::Any && !service.spec.one_off;
+    has_failed(task) || (should_run_forever && task.status.state == TaskState::Complete)
 }
 
 /// Whether one of the task's files has a version whose rotation was rolled back.
 pub(crate) fn has_failed_version(state: &State, task: &Task) -> bool {
-    task.files.iter().any(|file| has_failed_value(state, file))
+    task.files.iter().any(|file| is_failed_version(state, file))
 }
 
-/// Whether the rotation of the file's version was rolled back.
-pub(crate) fn has_failed_value(state: &State, file: &SecretFile) -> bool {
+/// Whether the file has a version whose rotation was rolled back.
+pub(crate) fn is_failed_version(state: &State, file: &SecretFile) -> bool {
     state.version(&file.secret, file.version).is_some_and(|version| version.state == VersionState::Failed)
 }

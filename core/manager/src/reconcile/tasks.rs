@@ -13,11 +13,12 @@ use crate::placement::{Usage, awaits_stack_until_ms, is_displaced, keeps_tasks, 
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::RolloutQueue;
-use crate::reconcile::settled::is_well;
-use crate::reconcile::slots::ServiceSlot;
+use crate::reconcile::settled::is_healthy;
+use crate::reconcile::slots::{ServiceSlot, most_advanced};
 use crate::worklist::Scope;
 
-/// Compares services with their tasks. `new_id` generates the ids of new tasks.
+/// Creates, places and stops tasks until each service in the scope has the tasks that its spec asks for. `new_id`
+/// generates the ids of new tasks.
 pub(crate) fn decide(
     state: &State,
     scope: &Scope,
@@ -25,193 +26,228 @@ pub(crate) fn decide(
     now_ms: i64,
     new_id: &mut dyn FnMut() -> TaskId,
 ) -> Decision {
-    let mut round = TaskChanges::new(state, usage, now_ms, new_id);
+    let mut changes = TaskChanges::new(state, usage, now_ms, new_id);
     for id in &scope.services {
-        if round.orphan_unreachable(id) {
-            // The next round sees which slots are empty.
+        if changes.orphan_unreachable_tasks(id) {
+            // The next round sees which slots have become empty, and fills them.
             continue;
         }
         let Some(service) = state.services().get(id) else {
             // The service was removed.
-            state.tasks_of(id).for_each(|task| round.end(task, TaskState::Remove));
+            for task in state.tasks_of(id) {
+                changes.stop_task(task, TaskState::Remove);
+            }
             continue;
         };
-        let rollout_queue = RolloutQueue::of(state, service, now_ms);
+
+        let queue = RolloutQueue::of(state, service, now_ms);
         match service.spec.mode {
-            Mode::Replicated(replicas) => round.fill_slots(&rollout_queue, replicas),
-            Mode::Global => round.cover_nodes(&rollout_queue),
+            Mode::Replicated(replicas) => changes.reconcile_replicated(&queue, replicas),
+            Mode::Global => changes.reconcile_global(&queue),
         }
-        round.update_unreachable(&rollout_queue);
-        round.decision.finish(id);
+        changes.update_files_of_unreachable_tasks(&queue);
+        changes.decision.assign_wakeup_to(id);
     }
-    round.decide()
+    changes.into_decision()
 }
 
-/// The tasks of one slot, or of one node of a global service.
-struct Slot<'a> {
-    place: ServiceSlot<'a>,
-    /// Tasks that should run and have not ended.
-    live: Vec<&'a Task>,
-    /// Whether a task was told to end and has not ended yet.
-    stopping: bool,
-    /// A task that is kept on a node that is down. It is not among the `live` ones.
-    unreachable: Option<&'a Task>,
+/// The tasks of one slot, or of one node of a global service, grouped by their state.
+struct SlotStatus<'a> {
+    /// The current and earlier tasks that the restart policy takes into account.
+    history: ServiceSlot<'a>,
+    /// The reachable tasks that should run and have not ended.
+    live_tasks: Vec<&'a Task>,
+    /// Whether a reachable task was told to stop and has not ended yet.
+    is_stopping: bool,
+    /// A task that may still run on a node that is down.
+    unreachable_task: Option<&'a Task>,
+}
+
+impl<'a> SlotStatus<'a> {
+    fn new(state: &State, mut tasks: Vec<&'a Task>) -> Self {
+        let unreachable_task = tasks.iter().copied().find(|task| state.is_unreachable(task));
+        if let Some(unreachable) = unreachable_task {
+            // Tasks that ended before the unreachable one must not delay or prevent its replacement.
+            tasks.retain(|task| !task.status.state.is_final() || task.created_at_ms > unreachable.created_at_ms);
+        }
+
+        let unfinished = tasks.iter().filter(|task| !state.is_unreachable(task) && !task.status.state.is_final());
+        let (stopping_tasks, live_tasks): (Vec<&Task>, Vec<&Task>) =
+            unfinished.partition(|task| task.desired.is_final());
+        Self { history: ServiceSlot { tasks }, live_tasks, is_stopping: !stopping_tasks.is_empty(), unreachable_task }
+    }
 }
 
 impl<'a> TaskChanges<'a, '_> {
-    /// Tells a task to end, unless it was told so or has no worker that could end it.
-    fn end(&mut self, task: &Task, desired: TaskState) {
+    /// Raises the task's desired state to `desired`, which is `Shutdown` or `Remove`. Does nothing if the task has
+    /// already ended, or if its worker is unreachable and could not stop it.
+    fn stop_task(&mut self, task: &Task, desired: TaskState) {
         if task.desired < desired && !task.status.state.is_final() && !self.state.is_unreachable(task) {
-            self.desire(task, desired);
+            self.set_desired_state(task, desired);
         }
     }
 
-    fn slot(&self, mut tasks: Vec<&'a Task>) -> Slot<'a> {
-        let unreachable = tasks.iter().copied().find(|task| self.state.is_unreachable(task));
-        if let Some(unreachable) = unreachable {
-            // How the tasks before it have ended says nothing about its replacement.
-            tasks.retain(|task| !task.status.state.is_final() || task.created_at_ms > unreachable.created_at_ms);
+    /// Keeps one task in each of the slots from 1 to `replicas`, and removes the tasks of all other slots.
+    fn reconcile_replicated(&mut self, queue: &RolloutQueue<'a>, replicas: u32) {
+        let mut tasks_by_slot: BTreeMap<u32, Vec<&Task>> = (1..=replicas).map(|slot| (slot, Vec::new())).collect();
+        for task in queue.tasks() {
+            tasks_by_slot.entry(task.slot).or_default().push(task);
         }
-        let here = tasks.iter().filter(|task| !self.state.is_unreachable(task) && !task.status.state.is_final());
-        let (stopping, live): (Vec<&Task>, Vec<&Task>) = here.partition(|task| task.desired.is_final());
-        Slot { stopping: !stopping.is_empty(), live, unreachable, place: ServiceSlot { tasks } }
-    }
+        let stack_wait_ends_ms = awaits_stack_until_ms(self.state, queue.service, self.now_ms);
 
-    fn fill_slots(&mut self, rollout_queue: &RolloutQueue<'a>, replicas: u32) {
-        let mut by_slot: BTreeMap<u32, Vec<&Task>> = (1..=replicas).map(|slot| (slot, Vec::new())).collect();
-        for task in rollout_queue.tasks() {
-            by_slot.entry(task.slot).or_default().push(task);
-        }
-        let awaits_stack = awaits_stack_until_ms(self.state, rollout_queue.service, self.now_ms);
-        for (number, tasks) in by_slot {
-            let slot = self.slot(tasks);
+        for (number, tasks) in tasks_by_slot {
+            let slot = SlotStatus::new(self.state, tasks);
             if number == 0 || number > replicas {
-                slot.live.iter().for_each(|task| self.end(task, TaskState::Remove));
-                continue;
-            }
-            if let Some(kept) = self.keep_one(rollout_queue, &slot) {
-                if kept.node.is_none() {
-                    self.place_pending(rollout_queue, kept);
+                for task in &slot.live_tasks {
+                    self.stop_task(task, TaskState::Remove);
                 }
-            } else if let Some(until_ms) = awaits_stack.filter(|_| number > 1) {
-                self.decision.again_at(until_ms);
-            } else if self.may_start(rollout_queue, &slot) {
-                match slot.unreachable {
-                    // A task that runs once is never replaced.
-                    Some(_) if rollout_queue.service.spec.one_off => {}
-                    Some(task) => self.replace_unreachable(rollout_queue, task),
-                    None => {
-                        let node = self.place(rollout_queue);
-                        self.start(rollout_queue, number, node, &slot);
-                    }
+            } else if let Some(occupant) = self.stop_surplus_tasks(queue, &slot) {
+                if occupant.node.is_none() {
+                    self.assign_pending_task(queue, occupant);
                 }
+            } else if number > 1
+                && let Some(until_ms) = stack_wait_ends_ms
+            {
+                // A new service gets only its first task until the rest of its stack is deployed.
+                self.decision.wake_at(until_ms);
+            } else if self.may_start_task(queue, &slot) {
+                self.fill_slot(queue, number, &slot);
             }
         }
     }
 
-    /// Returns the slot's task if it may stay on its node, and shuts down all others. An outdated task runs beside its
-    /// successor only until that one is healthy.
-    fn keep_one(&mut self, rollout_queue: &RolloutQueue<'_>, slot: &Slot<'a>) -> Option<&'a Task> {
-        let state = self.state;
-        let stays = |task: &Task| {
-            let keeps = |id| keeps_tasks(state, id, rollout_queue.service);
-            task.node.as_ref().is_none_or(keeps) || is_displaced(state, rollout_queue.service, task)
-        };
-        let best = |tasks: Vec<&'a Task>| {
-            let key = |task: &&Task| (task.status.state, task.created_at_ms, task.id.clone());
-            tasks.into_iter().max_by_key(key)
-        };
-        let staying = slot.live.iter().copied().filter(|task| stays(task));
-        let (old, current): (Vec<&Task>, Vec<&Task>) = match slot.live.len() {
-            0 | 1 => (Vec::new(), staying.collect()),
-            _ => staying.partition(|task| rollout_queue.is_outdated(task)),
-        };
-        let old = best(old);
-        let current = best(current);
-        let overlapping = old.filter(|_| !current.is_some_and(|current| is_well(state, current)));
-        let kept = current.or(overlapping);
-        for task in &slot.live {
-            let keeps = |kept: Option<&Task>| kept.is_some_and(|kept| kept.id == task.id);
-            if !keeps(kept) && !keeps(overlapping) {
-                self.end(task, TaskState::Shutdown);
+    /// Creates a task for an empty slot of a replicated service.
+    fn fill_slot(&mut self, queue: &RolloutQueue<'a>, number: u32, slot: &SlotStatus<'a>) {
+        match slot.unreachable_task {
+            // A one-off task is never replaced.
+            Some(_) if queue.service.spec.one_off => {}
+            Some(task) => self.replace_unreachable_task(queue, task),
+            None => {
+                let node = self.choose_node(queue);
+                self.start_next_task(queue, number, node, slot);
             }
         }
-        // A task that was just told to end still occupies the slot.
-        kept.or_else(|| slot.live.first().copied())
     }
 
-    /// Whether the slot may get a new task: the previous one must have ended, and the restart policy must allow
-    /// another.
-    fn may_start(&mut self, rollout_queue: &RolloutQueue<'_>, slot: &Slot<'_>) -> bool {
-        if slot.stopping {
+    /// Keeps the slot's best live task and shuts down the others, except that an outdated task keeps running until its
+    /// successor is healthy. Returns the task that occupies the slot, or `None` if the slot has no live task.
+    fn stop_surplus_tasks(&mut self, queue: &RolloutQueue<'_>, slot: &SlotStatus<'a>) -> Option<&'a Task> {
+        let candidates = slot.live_tasks.iter().copied().filter(|task| may_stay_on_node(queue, task));
+        // A single task counts as current even if it is outdated, because the rollout decides when to replace it.
+        let (outdated_tasks, current_tasks): (Vec<&Task>, Vec<&Task>) =
+            candidates.partition(|task| slot.live_tasks.len() > 1 && queue.is_outdated(task));
+        let current = most_advanced(current_tasks);
+        let mut predecessor = most_advanced(outdated_tasks);
+        if predecessor.is_some() && current.is_some_and(|task| is_healthy(self.state, task)) {
+            predecessor = None;
+        }
+
+        for task in &slot.live_tasks {
+            let is_current = current.is_some_and(|current| current.id == task.id);
+            let is_predecessor = predecessor.is_some_and(|predecessor| predecessor.id == task.id);
+            if !is_current && !is_predecessor {
+                self.stop_task(task, TaskState::Shutdown);
+            }
+        }
+
+        match (current, predecessor) {
+            (Some(task), _) | (None, Some(task)) => Some(task),
+            // A task that was just told to stop still occupies the slot.
+            (None, None) => slot.live_tasks.first().copied(),
+        }
+    }
+
+    /// Whether the slot may get a new task now: the previous task must have ended, and the restart policy must allow
+    /// another. Requests a wakeup if a restart delay is still running.
+    fn may_start_task(&mut self, queue: &RolloutQueue<'_>, slot: &SlotStatus<'_>) -> bool {
+        if slot.is_stopping {
             return false;
         }
-        let restart = rollout_queue.restart(&slot.place);
-        if let Restart::At(due_ms) = restart {
-            self.decision.again_at(due_ms);
+        match queue.next_restart(&slot.history) {
+            Restart::Now => true,
+            Restart::At(due_ms) => {
+                self.decision.wake_at(due_ms);
+                false
+            }
+            Restart::Never => false,
         }
-        restart == Restart::Now
     }
 
-    /// Chooses a node. A task that lacks some of its files waits without a node.
-    pub(super) fn place(&mut self, rollout_queue: &RolloutQueue<'a>) -> Option<NodeId> {
-        if rollout_queue.is_complete() { self.placement.pick(rollout_queue.service) } else { None }
+    /// Chooses a node for a task. Returns `None` if no node is suitable, or if one of the task's secrets has no value.
+    pub(super) fn choose_node(&mut self, queue: &RolloutQueue<'a>) -> Option<NodeId> {
+        if queue.has_all_values() { self.placement.pick(queue.service) } else { None }
     }
 
-    fn place_pending(&mut self, rollout_queue: &RolloutQueue<'a>, task: &Task) {
-        // A task of an earlier generation is replaced, not placed.
-        if rollout_queue.is_outdated(task) {
+    /// Assigns a task without a node to a node, or records why that is not possible.
+    fn assign_pending_task(&mut self, queue: &RolloutQueue<'a>, task: &Task) {
+        // The rollout replaces an outdated task, so it does not need a node.
+        if queue.is_outdated(task) {
             return;
         }
-        let Some(node) = self.place(rollout_queue) else {
-            return self.explain(rollout_queue, task);
+        let Some(node) = self.choose_node(queue) else {
+            self.record_why_pending(queue, task);
+            return;
         };
-        self.give(task, rollout_queue.files_for_new());
+        self.set_files(task, queue.files_for_new_task());
         self.changes.push(TaskChange::Place { task: task.id.clone(), node });
     }
 
-    /// Sets the task's message to the reason why it has no node, if that changed.
-    fn explain(&mut self, rollout_queue: &RolloutQueue<'_>, task: &Task) {
-        let message = match rollout_queue.without_value() {
+    /// Sets the task's message to the reason why it has no node, if that reason has changed.
+    fn record_why_pending(&mut self, queue: &RolloutQueue<'_>, task: &Task) {
+        let message = match queue.secret_without_value() {
             Some(secret) => format!(
                 "secret {secret} has no version to deliver; rotate it, or remove it from the service with --secret-rm"
             ),
-            None => self.placement.reason(rollout_queue.service),
+            None => self.placement.reason(queue.service),
         };
         if task.status.message != message {
             self.changes.push(TaskChange::Wait { task: task.id.clone(), message });
         }
     }
 
-    /// Creates the slot's next task.
-    fn start(&mut self, rollout_queue: &RolloutQueue<'_>, number: u32, node: Option<NodeId>, slot: &Slot<'_>) {
-        if let Some(ended) = slot.place.ended().first().filter(|ended| !ended.desired.is_final()) {
-            self.desire(ended, TaskState::Shutdown);
+    /// Creates the slot's next task. If the previous task ended by itself, also records that it should no longer run.
+    fn start_next_task(&mut self, queue: &RolloutQueue<'_>, number: u32, node: Option<NodeId>, slot: &SlotStatus<'_>) {
+        if let Some(previous) = slot.history.ended_tasks().first()
+            && !previous.desired.is_final()
+        {
+            self.set_desired_state(previous, TaskState::Shutdown);
         }
-        self.create(rollout_queue, number, node);
+        self.create_task(queue, number, node);
     }
 
-    /// Runs one task on every node that accepts tasks, and shuts down tasks on nodes that may not keep them.
-    fn cover_nodes(&mut self, rollout_queue: &RolloutQueue<'a>) {
-        let service = rollout_queue.service;
-        let mut by_node: BTreeMap<&NodeId, Vec<&Task>> = BTreeMap::new();
-        for task in rollout_queue.tasks() {
+    /// Runs one task on every suitable node, and shuts down the tasks on nodes that may no longer run the service.
+    fn reconcile_global(&mut self, queue: &RolloutQueue<'a>) {
+        let service = queue.service;
+        let mut tasks_by_node: BTreeMap<&NodeId, Vec<&Task>> = BTreeMap::new();
+        for task in queue.tasks() {
             match &task.node {
-                Some(node) => by_node.entry(node).or_default().push(task),
-                None => self.end(task, TaskState::Remove),
+                Some(node) => tasks_by_node.entry(node).or_default().push(task),
+                None => self.stop_task(task, TaskState::Remove),
             }
         }
-        let complete = rollout_queue.is_complete();
+
+        let has_all_values = queue.has_all_values();
         for node in suitable_nodes(self.state, service) {
-            let slot = self.slot(by_node.get(node).cloned().unwrap_or_default());
-            if self.keep_one(rollout_queue, &slot).is_none() && self.may_start(rollout_queue, &slot) && complete {
-                self.start(rollout_queue, 0, Some(node.clone()), &slot);
+            let slot = SlotStatus::new(self.state, tasks_by_node.get(node).cloned().unwrap_or_default());
+            let occupant = self.stop_surplus_tasks(queue, &slot);
+            if occupant.is_none() && self.may_start_task(queue, &slot) && has_all_values {
+                self.start_next_task(queue, 0, Some(node.clone()), &slot);
             }
         }
-        for (node, tasks) in by_node {
+
+        for (node, tasks) in tasks_by_node {
             if !keeps_tasks(self.state, node, service) {
-                self.slot(tasks).live.iter().for_each(|task| self.end(task, TaskState::Shutdown));
+                for task in SlotStatus::new(self.state, tasks).live_tasks {
+                    self.stop_task(task, TaskState::Shutdown);
+                }
             }
         }
     }
+}
+
+/// Whether the task may stay on its node for now. If an update has changed the constraints so that the node no longer
+/// satisfies them, the task stays until the rollout moves it.
+fn may_stay_on_node(queue: &RolloutQueue<'_>, task: &Task) -> bool {
+    let Some(node) = &task.node else { return true };
+    keeps_tasks(queue.state, node, queue.service) || is_displaced(queue.state, queue.service, task)
 }

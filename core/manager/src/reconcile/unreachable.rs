@@ -1,6 +1,8 @@
-//! Decides what happens to the tasks of a node that is down. They probably still run, and ending them when the node
-//! is back would be an outage that nothing requires. So a task is given up only once another one has taken its place,
-//! or if it would not stay anyway. Until then its slot counts as empty, and no rotation or update waits for it.
+//! Decides what happens to the tasks of a node that is down.
+//!
+//! These tasks probably still run, and stopping them when the node returns would cause a needless outage. A task is
+//! therefore orphaned only after its replacement has started, or if it is no longer wanted. Until then, its slot counts
+//! as empty, and no rotation or update waits for it.
 
 use wardroom_state::State;
 use wardroom_state::command::TaskChange;
@@ -13,48 +15,52 @@ use crate::placement::keeps_tasks;
 use crate::reconcile::decision::TaskChanges;
 use crate::reconcile::rollout_queue::RolloutQueue;
 
-/// After a cut that has hit several nodes, they come back one by one, because each waits up to 8 s between its
-/// attempts. The first one must not take over the tasks of the others.
-const RETURN_MS: i64 = 15_000;
+/// How long a node that has just returned waits before it takes over the tasks of nodes that are still down. After a
+/// network partition, nodes return one by one, because each waits up to 8 s between its attempts to connect.
+const RECONNECT_GRACE_MS: i64 = 15_000;
 
 impl<'a> TaskChanges<'a, '_> {
-    /// Orphans the service's unreachable tasks that are not kept. Returns whether there were any.
-    pub(super) fn orphan_unreachable(&mut self, service: &ServiceId) -> bool {
+    /// Orphans the service's unreachable tasks that are not worth keeping. Returns whether it orphaned any.
+    pub(super) fn orphan_unreachable_tasks(&mut self, service: &ServiceId) -> bool {
         let state = self.state;
-        let before = self.changes.len();
-        for task in state.tasks_of(service).filter(|task| state.is_unreachable(task) && !is_kept(state, task)) {
+        let mut has_orphaned = false;
+        for task in state.tasks_of(service).filter(|task| state.is_unreachable(task) && !should_keep(state, task)) {
             let message = match node_of(state, task) {
                 Some(node) => format!("node {} is down", node.hostname),
                 None => "its node was removed".to_owned(),
             };
             self.changes.push(TaskChange::Orphan { task: task.id.clone(), message });
+            has_orphaned = true;
         }
-        self.changes.len() > before
+        has_orphaned
     }
 
-    /// Creates a task in place of an unreachable one, if another node takes it.
-    pub(super) fn replace_unreachable(&mut self, rollout_queue: &RolloutQueue<'a>, task: &Task) {
+    /// Creates a replacement for an unreachable task, if another node can run it.
+    pub(super) fn replace_unreachable_task(&mut self, queue: &RolloutQueue<'a>, task: &Task) {
         let state = self.state;
-        let Some(node) = self.place(rollout_queue).and_then(|id| state.nodes().get(&id)) else { return };
-        let has_returned = node_of(state, task).is_some_and(|own| own.state_since_ms < node.state_since_ms);
-        let due_ms = node.state_since_ms.saturating_add(RETURN_MS);
-        if has_returned && self.now_ms < due_ms {
-            self.decision.again_at(due_ms);
+        let Some(new_node_id) = self.choose_node(queue) else { return };
+        let Some(new_node) = state.nodes().get(&new_node_id) else { return };
+
+        // If the new node came up after the task's node went down, the task's node may be about to return, too.
+        let came_up_later =
+            node_of(state, task).is_some_and(|old_node| old_node.state_since_ms < new_node.state_since_ms);
+        let grace_ends_ms = new_node.state_since_ms.saturating_add(RECONNECT_GRACE_MS);
+        if came_up_later && self.now_ms < grace_ends_ms {
+            self.decision.wake_at(grace_ends_ms);
         } else {
-            self.create(rollout_queue, task.slot, Some(node.id.clone()));
+            self.create_task(queue, task.slot, Some(new_node.id.clone()));
         }
     }
 
-    /// Gives unreachable tasks the results of ended rotations, so that a worker that is back changes its files in one
-    /// step. Not those of running ones: a rollback would have to wait for the worker.
-    pub(super) fn update_unreachable(&mut self, rollout_queue: &RolloutQueue<'a>) {
+    /// Gives unreachable tasks the versions from finished rotations, so that a returning worker changes its files in
+    /// one step. Does nothing while a rotation runs, because a rollback would then have to wait for that worker.
+    pub(super) fn update_files_of_unreachable_tasks(&mut self, queue: &RolloutQueue<'a>) {
         let state = self.state;
-        let mut grants = rollout_queue.service.spec.grants.iter();
-        if grants.any(|grant| state.running_rotation(&grant.secret).is_some()) {
+        if queue.service.spec.grants.iter().any(|grant| state.running_rotation(&grant.secret).is_some()) {
             return;
         }
-        for task in rollout_queue.tasks().filter(|task| task.is_live() && state.is_unreachable(task)) {
-            self.give(task, rollout_queue.in_place(task));
+        for task in queue.tasks().filter(|task| task.is_live() && state.is_unreachable(task)) {
+            self.set_files(task, queue.files_without_restart(task));
         }
     }
 }
@@ -63,24 +69,26 @@ fn node_of<'a>(state: &'a State, task: &Task) -> Option<&'a Node> {
     state.nodes().get(task.node.as_ref()?)
 }
 
-fn is_kept(state: &State, task: &Task) -> bool {
-    let (Some(node), Some(service)) = (node_of(state, task), state.services().get(&task.service)) else {
-        return false;
-    };
-    let may_return = !node.has_left() && !state.is_runner(&node.id);
+/// Whether an unreachable task should be kept: it has started, its node may return, and it would then keep running.
+fn should_keep(state: &State, task: &Task) -> bool {
+    let Some(node) = node_of(state, task) else { return false };
+    let Some(service) = state.services().get(&task.service) else { return false };
+
+    let node_may_return = !node.has_left() && !state.is_runner(&node.id);
     let is_wanted = task.generation == service.generation || service.is_paused();
-    let has_place = match service.spec.mode {
+    let has_slot = match service.spec.mode {
         Mode::Global => task.slot == 0,
         Mode::Replicated(replicas) => (1..=replicas).contains(&task.slot) && !is_replaced(state, task),
     };
-    let would_stay = is_wanted && has_place && keeps_tasks(state, &node.id, service);
-    state.keeps_unreachable_tasks() && has_started(task) && may_return && would_stay
+    let would_keep_running = is_wanted && has_slot && keeps_tasks(state, &node.id, service);
+    state.keeps_unreachable_tasks() && has_started(task) && node_may_return && would_keep_running
 }
 
-/// A task that is only assigned does not count: its node may be cut off too, and not be marked as down yet.
+/// Whether a reachable task has started in the same slot. A task that is only assigned to a node does not count,
+/// because that node may be unreachable too, and not yet marked as down.
 fn is_replaced(state: &State, task: &Task) -> bool {
-    let mut of_slot = state.tasks_of(&task.service).filter(|other| other.slot == task.slot);
-    of_slot.any(|other| has_started(other) && !state.is_unreachable(other))
+    let mut tasks_in_slot = state.tasks_of(&task.service).filter(|other| other.slot == task.slot);
+    tasks_in_slot.any(|other| has_started(other) && !state.is_unreachable(other))
 }
 
 fn has_started(task: &Task) -> bool {

@@ -3,85 +3,119 @@
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::file_record::FileRecordState;
-use wardroom_state::model::service::{FailureAction, Grant, RollSettings, ServiceSpec, UpdateState, UpdateStatus};
+use wardroom_state::model::service::{
+    FailureAction, Grant, RollSettings, Service, ServiceSpec, UpdateState, UpdateStatus,
+};
 use wardroom_state::model::task::{SecretFile, Task};
 
 use crate::reconcile::decision::Decision;
-use crate::reconcile::rollout::{RolloutSettings, SlotProgress, slot_progress};
-use crate::reconcile::rollout_queue::RolloutQueue;
-use crate::reconcile::slots::{ServiceSlot, has_ended_early, has_failed, has_failed_version};
+use crate::reconcile::rollout::{Rollout, SlotProgress, progress_of_slots};
+use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
+use crate::reconcile::slots::{has_ended_early, has_failed, has_failed_version};
 use crate::worklist::Scope;
 
+/// Completes, pauses or rolls back the running updates of the services in the scope.
 pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for service in scope.services.iter().filter_map(|id| state.services().get(id)) {
-        let Some(status) = &service.update_status else { continue };
-        if !matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted) {
-            continue;
-        }
-        let rollout_queue = RolloutQueue::of(state, service, now_ms);
-        if let Some((state, message)) = next(&rollout_queue, status, &mut decision) {
+        let Some(status) = running_update(service) else { continue };
+        let queue = RolloutQueue::of(state, service, now_ms);
+        if let Some((state, message)) = next_update_state(&queue, status, &mut decision) {
             decision.commands.push(Command::AdvanceUpdate { service: service.id.clone(), state, message });
         }
-        decision.finish(&service.id);
+        decision.assign_wakeup_to(&service.id);
     }
     decision
 }
 
-/// How an update or a rollback ends, if it does so now.
-fn next(
-    rollout_queue: &RolloutQueue<'_>,
+/// Returns the new state and message of a running update or rollback, or `None` if it continues unchanged.
+fn next_update_state(
+    queue: &RolloutQueue<'_>,
     status: &UpdateStatus,
     decision: &mut Decision,
 ) -> Option<(UpdateState, String)> {
     let is_rollback = status.state == UpdateState::RollbackStarted;
-    let settings = if is_rollback { &rollout_queue.service.spec.rollback } else { &rollout_queue.service.spec.update };
-    let why = |what: &str, task: &Task| format!("{what} due to failure or early termination of task {}", task.id);
-    if let Some(task) = too_many_failures(rollout_queue, status, settings) {
-        match settings.on_failure {
-            FailureAction::Continue => {}
-            _ if is_rollback => return Some((UpdateState::RollbackPaused, why("rollback paused", task))),
-            FailureAction::Pause => return Some((UpdateState::Paused, why("update paused", task))),
-            FailureAction::Rollback => {
-                return Some(match obstacle_to_rollback(rollout_queue) {
-                    None => (UpdateState::RollbackStarted, why("update rolled back", task)),
-                    Some(obstacle) => (UpdateState::Paused, format!("{}; {obstacle}", why("update paused", task))),
-                });
-            }
-        }
-    }
-    let is_over = |progress: &SlotProgress<'_>| {
-        matches!(progress, SlotProgress::Well(_) | SlotProgress::Failed | SlotProgress::Over)
-    };
-    // A slot whose successor failed beside the previous task is not finished, because the update tries it again.
-    let still_changes =
-        |task: &Task| rollout_queue.needs_step(task) || rollout_queue.files_to_change_now(task) != task.files;
-    if !slot_progress(rollout_queue, &RolloutSettings::of(rollout_queue), decision).iter().all(is_over)
-        || rollout_queue.live().any(still_changes)
+    let settings = if is_rollback { &queue.service.spec.rollback } else { &queue.service.spec.update };
+    if let Some(task) = find_failure_over_limit(queue, status, settings)
+        && let Some(outcome) = apply_failure_action(queue, status, settings.on_failure, task)
     {
+        return Some(outcome);
+    }
+
+    if !all_tasks_updated(queue, decision) {
         return None;
     }
-    // Tasks whose files changed in place are watched like replaced tasks, because they may still have to be replaced.
-    let watched_until_ms = |task: &Task| {
-        let watched = rollout_queue.files_watched_until_ms(task, status.started_at_ms, settings.monitor_ms);
-        rollout_queue.replace_at_ms(task).map_or(watched, |at_ms| at_ms.max(watched))
-    };
-    if let Some(until_ms) =
-        rollout_queue.live().map(watched_until_ms).max().filter(|at_ms| *at_ms > rollout_queue.now_ms)
+
+    let end_times = queue.live_tasks().map(|task| monitored_until_ms(queue, status, settings, task));
+    if let Some(until_ms) = end_times.max()
+        && until_ms > queue.now_ms
     {
-        decision.again_at(until_ms);
+        decision.wake_at(until_ms);
         return None;
     }
-    Some(if is_rollback {
-        (UpdateState::RollbackCompleted, "rollback completed".to_owned())
+
+    if is_rollback {
+        Some((UpdateState::RollbackCompleted, "rollback completed".to_owned()))
     } else {
-        (UpdateState::Completed, "update completed".to_owned())
-    })
+        Some((UpdateState::Completed, "update completed".to_owned()))
+    }
 }
 
-/// A member can make an update fail, so no rollback by itself shares a secret again.
-fn obstacle_to_rollback(rollout_queue: &RolloutQueue<'_>) -> Option<String> {
-    let RolloutQueue { state, service, .. } = rollout_queue;
+/// Returns the new state and message of an update or rollback in which too many tasks have failed, or `None` if
+/// `action` lets it continue. `task` is the newest failure.
+fn apply_failure_action(
+    queue: &RolloutQueue<'_>,
+    status: &UpdateStatus,
+    action: FailureAction,
+    task: &Task,
+) -> Option<(UpdateState, String)> {
+    let outcome = match action {
+        FailureAction::Continue => return None,
+        _ if status.state == UpdateState::RollbackStarted => {
+            (UpdateState::RollbackPaused, failure_message("rollback paused", task))
+        }
+        FailureAction::Pause => (UpdateState::Paused, failure_message("update paused", task)),
+        FailureAction::Rollback => match obstacle_to_rollback(queue.state, queue.service) {
+            None => (UpdateState::RollbackStarted, failure_message("update rolled back", task)),
+            Some(obstacle) => (UpdateState::Paused, format!("{}; {obstacle}", failure_message("update paused", task))),
+        },
+    };
+    Some(outcome)
+}
+
+fn failure_message(outcome: &str, task: &Task) -> String {
+    format!("{outcome} due to failure or early termination of task {}", task.id)
+}
+
+/// Whether every slot has settled, failed or stopped, and no live task still has to be replaced or get other files.
+fn all_tasks_updated(queue: &RolloutQueue<'_>, decision: &mut Decision) -> bool {
+    let all_slots_finished = progress_of_slots(queue, &Rollout::current(queue), decision).iter().all(|progress| {
+        matches!(progress, SlotProgress::Settled { .. } | SlotProgress::Failed | SlotProgress::Stopped)
+    });
+    if !all_slots_finished {
+        return false;
+    }
+    // A failed slot may still run its previous task, which the update tries to replace again.
+    queue
+        .live_tasks()
+        .all(|task| !queue.needs_rollout_step(task) && queue.files_after_immediate_changes(task) == task.files)
+}
+
+/// Returns until when the update has to monitor a task whose files changed in place. The task may still fail, or may
+/// have to be replaced because its program does not read the new files.
+fn monitored_until_ms(queue: &RolloutQueue<'_>, status: &UpdateStatus, settings: &RollSettings, task: &Task) -> i64 {
+    let until_ms = queue.files_monitored_until_ms(task, status.started_at_ms, settings.monitor_ms);
+    match queue.read_deadline_ms(task) {
+        Some(deadline_ms) => deadline_ms.max(until_ms),
+        None => until_ms,
+    }
+}
+
+/// Returns why the service cannot be rolled back automatically, or `None` if it can.
+///
+/// An automatic rollback must not restore a team's access to a shared secret that an admin has taken away. Otherwise a
+/// member of the team could regain the secret by making the update fail.
+fn obstacle_to_rollback(state: &State, service: &Service) -> Option<String> {
     match state.rollback_spec(service) {
         Ok(previous) => {
             let secret = state.shares_only_in(previous, &service.spec).next()?;
@@ -91,72 +125,90 @@ fn obstacle_to_rollback(rollout_queue: &RolloutQueue<'_>) -> Option<String> {
     }
 }
 
-/// Returns the newest failure if more slots failed than the settings allow.
-fn too_many_failures<'a>(
-    rollout_queue: &RolloutQueue<'a>,
+/// If a larger share of the slots has failed than the settings allow, returns the task with the newest failure.
+fn find_failure_over_limit<'a>(
+    queue: &RolloutQueue<'a>,
     status: &UpdateStatus,
     settings: &RollSettings,
 ) -> Option<&'a Task> {
-    let places = rollout_queue.slots();
-    let age = |task: &&'a Task| (task.status.since_ms, task.id.clone());
-    let failed = |place: &ServiceSlot<'a>| {
-        let failures = place.tasks.iter().copied().filter(|task| counts(rollout_queue, status, settings, task));
-        failures.max_by_key(age)
-    };
-    let failures: Vec<&Task> = places.iter().filter_map(failed).collect();
-    let share = u128::try_from(failures.len()).unwrap_or(0) * 1_000_000;
-    let allowed = u128::from(settings.max_failure_ppm) * u128::try_from(places.len()).unwrap_or(0);
-    failures.into_iter().max_by_key(age).filter(|_| share > allowed)
+    let slots = queue.slots();
+    let mut failure_per_slot = Vec::new();
+    for slot in &slots {
+        let failures = slot.tasks.iter().copied().filter(|task| is_update_failure(queue, status, settings, task));
+        if let Some(task) = newest_failure(failures) {
+            failure_per_slot.push(task);
+        }
+    }
+
+    // The limit is in parts per million. Both sides are multiplied by the number of slots, to avoid a division.
+    let failed_share = u128::try_from(failure_per_slot.len()).unwrap_or(0) * 1_000_000;
+    let allowed_share = u128::from(settings.max_failure_ppm) * u128::try_from(slots.len()).unwrap_or(0);
+    if failed_share > allowed_share { newest_failure(failure_per_slot) } else { None }
 }
 
-/// Whether a task counts as a failure of the update: it was created or changed by the update, and then failed while it
-/// was watched or never started.
-fn counts(rollout_queue: &RolloutQueue<'_>, status: &UpdateStatus, settings: &RollSettings, task: &Task) -> bool {
-    let state = rollout_queue.state;
-    let service = rollout_queue.service;
-    if has_failed_version(state, task) {
+fn newest_failure<'a>(failed_tasks: impl IntoIterator<Item = &'a Task>) -> Option<&'a Task> {
+    failed_tasks.into_iter().max_by_key(|task| (task.status.since_ms, &task.id))
+}
+
+/// Whether the task counts as a failure of the update: the update created or changed it, and it then failed.
+fn is_update_failure(queue: &RolloutQueue<'_>, status: &UpdateStatus, settings: &RollSettings, task: &Task) -> bool {
+    let service = queue.service;
+    if has_failed_version(queue.state, task) {
+        // A rotation caused this failure.
         return false;
     }
     if task.is_live() {
-        // Whether a worker failed to write a file that the update added. A template that has lost a removed secret is
-        // no failure, because a rollback would give that secret back. A Docker Swarm refuses the same files again.
-        let is_added = |file: &SecretFile| {
-            let was_granted = service.previous.as_ref().is_some_and(|previous| is_granted(previous, file));
-            !(was_granted && (state.is_failed_template(task, file) || state.syncs_swarm(task)))
-        };
-        return state.file_records_of_task(&task.id).any(|(key, file_record)| {
-            let failed = file_record.state == FileRecordState::Failed && file_record.since_ms >= status.started_at_ms;
-            failed && task.files.iter().any(|file| key.is_of(file) && is_added(file))
-        });
+        return has_failed_delivery(queue, status, task);
     }
-    let ended_ms = task.status.since_ms;
-    let began_ms = task.status.running_since_ms;
-    if task.generation != service.generation || ended_ms < status.started_at_ms {
+
+    let ended_at_ms = task.status.since_ms;
+    if task.generation != service.generation || ended_at_ms < status.started_at_ms {
         return false;
     }
     if task.created_at_ms < status.started_at_ms {
-        // Only new files in place can have caused the failure. A program may exit successfully to be restarted with
-        // them.
-        let was_changed = service.previous.as_ref().is_some_and(|previous| has_other_files(task, previous));
-        return has_failed(task) && was_changed && !rollout_queue.was_failing(task, status.started_at_ms);
+        // The update did not create this task, so it can have caused the failure only by changing files in place. A
+        // successful exit does not count, because a program may exit to be restarted with the new files.
+        let files_changed = service.previous.as_ref().is_some_and(|previous| files_differ_from_spec(task, previous));
+        return has_failed(task) && files_changed && !queue.was_slot_failing(task, status.started_at_ms);
     }
+
     let monitor_ms = i64::try_from(settings.monitor_ms).unwrap_or(i64::MAX);
-    has_ended_early(service, task) && (began_ms == 0 || ended_ms.saturating_sub(began_ms) <= monitor_ms)
+    let never_started = task.status.running_since_ms == 0;
+    let ended_while_monitored = ended_at_ms.saturating_sub(task.status.running_since_ms) <= monitor_ms;
+    has_ended_early(service, task) && (never_started || ended_while_monitored)
 }
 
-/// Whether the task's files differ from those that `previous` grants.
-fn has_other_files(task: &Task, previous: &ServiceSpec) -> bool {
-    let files = &task.files;
-    files.iter().any(|file| !is_granted(previous, file))
-        || previous.grants.iter().any(|grant| !files.iter().any(|file| gives(grant, file)))
+/// Whether the task's worker has failed to deliver a file since the update started, and the update is to blame.
+fn has_failed_delivery(queue: &RolloutQueue<'_>, status: &UpdateStatus, task: &Task) -> bool {
+    queue.state.file_records_of_task(&task.id).any(|(key, record)| {
+        let has_failed = record.state == FileRecordState::Failed && record.since_ms >= status.started_at_ms;
+        has_failed && task.files.iter().any(|file| key.is_of(file) && !is_expected_failure(queue, task, file))
+    })
+}
+
+/// Whether a failed delivery of the file must not count against the update. This applies to two kinds of file that the
+/// previous spec already granted:
+///
+/// - A template that has lost a value, because a rollback would give the removed secret back to the service.
+/// - A file that a Docker Swarm refuses, because the Swarm would refuse it again after a rollback.
+fn is_expected_failure(queue: &RolloutQueue<'_>, task: &Task, file: &SecretFile) -> bool {
+    let was_granted = queue.service.previous.as_ref().is_some_and(|previous| is_granted(previous, file));
+    was_granted && (queue.state.is_failed_template(task, file) || queue.state.syncs_swarm(task))
+}
+
+/// Whether the task has a file that `spec` does not grant, or lacks a file that it grants.
+fn files_differ_from_spec(task: &Task, spec: &ServiceSpec) -> bool {
+    task.files.iter().any(|file| !is_granted(spec, file))
+        || spec.grants.iter().any(|grant| !task.files.iter().any(|file| grant_matches_file(grant, file)))
 }
 
 fn is_granted(spec: &ServiceSpec, file: &SecretFile) -> bool {
-    spec.grants.iter().any(|grant| gives(grant, file))
+    spec.grants.iter().any(|grant| grant_matches_file(grant, file))
 }
 
-fn gives(grant: &Grant, file: &SecretFile) -> bool {
-    (&grant.target, &grant.secret) == (&file.target, &file.secret)
+fn grant_matches_file(grant: &Grant, file: &SecretFile) -> bool {
+    grant.target == file.target
+        && grant.secret == file.secret
         && (grant.uid, grant.gid, grant.mode) == (file.uid, file.gid, file.mode)
         && grant.pinned.is_none_or(|version| version == file.version)
 }

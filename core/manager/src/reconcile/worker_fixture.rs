@@ -3,14 +3,14 @@
 use wardroom_api::Insertion;
 use wardroom_state::command::{Command, ReadReceipt, Receipt, TaskReport};
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState, Reading};
-use wardroom_state::model::ids::{NodeId, SecretId, TaskId};
+use wardroom_state::model::ids::{SecretId, TaskId};
 use wardroom_state::model::node::NodeState;
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::reconcile::cluster_fixture::{INPUT, Programs, TEMPLATE, TestCluster, digest};
 
 /// The files that a worker writes for the task, and the value that it inserts into a template.
-fn written(task: &Task) -> Vec<SecretFile> {
+fn written_files(task: &Task) -> Vec<SecretFile> {
     let mut files = task.files.clone();
     match task.file_at(INPUT) {
         None => files.retain(|file| file.target != TEMPLATE),
@@ -73,52 +73,58 @@ impl TestCluster {
         self.apply(Command::Report { node, tasks: Vec::new(), receipts: vec![receipt], inventory: false });
     }
 
-    /// Lets every worker that is not down follow its assignments: tasks run and prove their files, or end and erase
-    /// them.
+    /// Lets every worker that is not down follow its assignments. Live tasks run and confirm their files, and other
+    /// tasks stop and erase them.
     pub(crate) fn run_workers(&mut self) {
-        let up = |id: &NodeId| self.state.nodes().get(id).is_some_and(|node| node.state != NodeState::Down);
-        let reached = self.state.tasks().values().filter(|task| task.node.as_ref().is_some_and(up));
-        let tasks: Vec<Task> = reached.cloned().collect();
+        let tasks: Vec<Task> = self.state.tasks().values().filter(|task| self.is_node_up(task)).cloned().collect();
         for task in tasks {
-            let ended = task.status.state.is_final();
             if task.is_live() {
-                let starts = task.status.state < TaskState::Running;
-                self.report(&task.id, TaskState::Running);
-                for file in &written(&task) {
-                    self.receipt_at(
-                        &task.id,
-                        file.secret.as_str(),
-                        &file.target,
-                        file.version,
-                        FileRecordState::Present,
-                    );
-                }
-                if let (Some(template), None) = (task.file_at(TEMPLATE), task.file_at(INPUT)) {
-                    self.receipt(&task.id, TEMPLATE, template.version, FileRecordState::Failed);
-                }
-                self.read_files(&task, starts);
-            } else if !ended {
+                self.run_task(&task);
+            } else if !task.status.state.is_final() {
                 self.report(&task.id, TaskState::Shutdown);
             }
-            let kept: Vec<_> = if task.is_live() { task.files.clone() } else { Vec::new() };
-            let erasure_pending =
-                self.state.file_records_of_task(&task.id).filter(|(_, file_record)| file_record.erasure_pending);
-            let is_kept = |key: &FileRecordKey| {
-                let mut files = kept.iter().filter(|file| file.target == key.target);
-                files.any(|file| file.secret == key.secret && file.version == key.version)
-            };
-            let erasure_pending: Vec<FileRecordKey> =
-                erasure_pending.map(|(key, _)| key.clone()).filter(|key| !is_kept(key)).collect();
-            for key in erasure_pending {
-                self.receipt_at(&task.id, key.secret.as_str(), &key.target, key.version, FileRecordState::Erased);
-            }
+            self.confirm_erasures(&task);
         }
     }
 
-    fn read_files(&mut self, task: &Task, starts: bool) {
+    fn is_node_up(&self, task: &Task) -> bool {
+        let Some(id) = &task.node else { return false };
+        self.state.nodes().get(id).is_some_and(|node| node.state != NodeState::Down)
+    }
+
+    /// Reports that the task is running, that its files are written, and which of them its program reads.
+    fn run_task(&mut self, task: &Task) {
+        let is_starting = task.status.state < TaskState::Running;
+        self.report(&task.id, TaskState::Running);
+        for file in &written_files(task) {
+            self.receipt_at(&task.id, file.secret.as_str(), &file.target, file.version, FileRecordState::Present);
+        }
+        if let (Some(template), None) = (task.file_at(TEMPLATE), task.file_at(INPUT)) {
+            self.receipt(&task.id, TEMPLATE, template.version, FileRecordState::Failed);
+        }
+        self.read_files(task, is_starting);
+    }
+
+    /// Confirms the task's pending erasures, except for files that it still needs.
+    fn confirm_erasures(&mut self, task: &Task) {
+        let mut erased_keys = Vec::new();
+        for (key, record) in self.state.file_records_of_task(&task.id) {
+            let mut files = task.files.iter().filter(|file| file.target == key.target);
+            let is_needed =
+                task.is_live() && files.any(|file| file.secret == key.secret && file.version == key.version);
+            if record.erasure_pending && !is_needed {
+                erased_keys.push(key.clone());
+            }
+        }
+        for key in erased_keys {
+            self.receipt_at(&task.id, key.secret.as_str(), &key.target, key.version, FileRecordState::Erased);
+        }
+    }
+
+    fn read_files(&mut self, task: &Task, is_starting: bool) {
         let reading = match self.programs {
             Programs::Unseen => return,
-            Programs::ReadAtStart if !starts => Reading::Watched,
+            Programs::ReadAtStart if !is_starting => Reading::Watched,
             Programs::NeverRead => Reading::Watched,
             Programs::ReadAtStart | Programs::ReadAgain => Reading::Read(self.now_ms),
         };
@@ -138,16 +144,17 @@ impl TestCluster {
             node: task.node.clone().expect("only placed tasks report"),
             tasks: Vec::new(),
             receipts: Vec::new(),
-            reads: written(task).iter().map(read).collect(),
+            reads: written_files(task).iter().map(read).collect(),
             inventory: false,
         });
     }
 
+    /// Reports that the task has failed, and that its files are erased.
     pub(crate) fn fail(&mut self, task: &TaskId) {
         self.report(task, TaskState::Failed);
-        let held = self.state.file_records_of_task(task).filter(|(_, file_record)| file_record.is_live());
-        let held: Vec<FileRecordKey> = held.map(|(key, _)| key.clone()).collect();
-        for key in held {
+        let live_records = self.state.file_records_of_task(task).filter(|(_, record)| record.is_live());
+        let keys: Vec<FileRecordKey> = live_records.map(|(key, _)| key.clone()).collect();
+        for key in keys {
             self.receipt_at(task, key.secret.as_str(), &key.target, key.version, FileRecordState::Erased);
         }
     }

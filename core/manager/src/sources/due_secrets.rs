@@ -1,5 +1,5 @@
-//! Decides when a secret is due for a new value, by its age or its source. A secret that follows a source is due when
-//! the source should be asked again. No secret is due while its rotation runs.
+//! Decides when a secret is due for a new value. A secret that copies its value from a source is due when the source
+//! has to be polled again, and any other secret is due by its age. No secret is due while its rotation runs.
 
 use std::collections::BTreeMap;
 
@@ -9,30 +9,34 @@ use wardroom_state::model::secret::{Schedule, Secret};
 
 use crate::wire::hours::rotation_time_ms;
 
-/// Longest wait before a source is asked again after a failure.
+/// After a failure, a source is polled again after at most this long.
 const RETRY_MS: u64 = 60_000;
 
-/// When this leader last asked the source of each secret, in Unix milliseconds.
+/// When this leader last requested a value for each secret, in Unix milliseconds.
 pub(crate) type LastRequests = BTreeMap<SecretId, i64>;
 
-/// When the secret is due, in Unix milliseconds; `None` if only a change of the state can make it due. A revoked secret
-/// is never due, because an operator has to rotate it.
-pub(crate) fn due_at(state: &State, secret: &Secret, requests: &LastRequests, now_ms: i64) -> Option<i64> {
-    if state.held_since_ms(secret.schedule.as_deref()?).is_some() || state.running_rotation(&secret.id).is_some() {
+/// When the secret is due, in Unix milliseconds, or `None` if only a change of the state can make it due. A revoked
+/// secret is never due, because an operator has to rotate it.
+pub(crate) fn due_at(state: &State, secret: &Secret, last_requests: &LastRequests, now_ms: i64) -> Option<i64> {
+    let schedule = secret.schedule.as_deref()?;
+    let waits_for_old_cluster = state.held_since_ms(schedule).is_some();
+    if waits_for_old_cluster || state.running_rotation(&secret.id).is_some() {
         return None;
     }
-    if let Schedule::Follow { every_ms: every_ms @ 1.., .. } = secret.schedule.as_deref()? {
-        let created_ms = secret.versions.get(&secret.current?)?.created_at_ms;
-        // A new leader does not know when the source was last asked, and counts from the creation of the current
-        // version.
-        let asked_ms = requests.get(&secret.id).copied().unwrap_or(created_ms);
-        let wait_ms = match &secret.schedule_failure {
-            Some(_) => RETRY_MS.min(*every_ms),
-            None => *every_ms,
-        };
-        return Some(asked_ms.saturating_add_unsigned(wait_ms));
+
+    match schedule {
+        Schedule::Follow { every_ms, .. } if *every_ms > 0 => next_poll_ms(secret, *every_ms, last_requests),
+        _ => rotation_time_ms(state, secret, now_ms),
     }
-    rotation_time_ms(state, secret, now_ms)
+}
+
+/// When the secret's source has to be polled again, or `None` if the secret has no current version.
+fn next_poll_ms(secret: &Secret, interval_ms: u64, last_requests: &LastRequests) -> Option<i64> {
+    let current_version = secret.versions.get(&secret.current?)?;
+    // A new leader does not know when the source was last polled, so it counts from the creation of the version.
+    let last_poll_ms = last_requests.get(&secret.id).copied().unwrap_or(current_version.created_at_ms);
+    let wait_ms = if secret.schedule_failure.is_some() { RETRY_MS.min(interval_ms) } else { interval_ms };
+    Some(last_poll_ms.saturating_add_unsigned(wait_ms))
 }
 
 #[cfg(test)]
@@ -172,7 +176,7 @@ mod tests {
 
     const HOUR_MS: i64 = AGE_MS / 24;
 
-    /// Lets the current value expire so long after its creation.
+    /// Makes the current value expire `lifetime_ms` after its creation, and returns that time.
     fn expire_after(cluster: &mut TestCluster, lifetime_ms: i64) -> i64 {
         let version = cluster.state.secrets()[&id()].versions[&1].id.clone();
         let at_ms = created(cluster) + lifetime_ms;

@@ -1,5 +1,7 @@
-//! Says which credential a value is: which database account, or which key for a retire hook. Only the leader can read
-//! values, so it adds this to the change that stores one, and catches up on those that were stored without.
+//! Tracks values as credentials: records which database account, or which key for a retire hook, each version is.
+//!
+//! The state machine cannot decrypt values, so the manager adds this information to the change that stores a value. The
+//! leader later tracks the versions that were stored without it.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +16,8 @@ use crate::context::Context;
 use crate::secret_values;
 use crate::sources::requests::{SourcePath, database_of, logins};
 
+/// Whether the state's format can store credential records.
+// RENAME: supports_credential_records
 pub(crate) fn has_records(state: &State) -> bool {
     u32::from(state.format()) >= wardroom_api::CREDENTIALS_FORMAT
 }
@@ -25,168 +29,249 @@ pub(crate) struct NewValue<'a> {
     pub(crate) bytes: &'a SecretBytes,
 }
 
-/// The commands that follow the creation of a secret, whose first value may come `from` a database.
+/// Returns the commands that track a new value: as a key if the secret has a retire hook, and as an account if `from`
+/// is a database role. They must follow the command that stores the value.
+// RENAME: track_new_value
 pub(crate) fn track_first(context: &Context, new: &NewValue<'_>, from: Option<&str>, has_hook: bool) -> Vec<Command> {
+    let mut commands = Vec::new();
     if !context.replica.read(has_records) {
-        return Vec::new();
+        return commands;
     }
-    let key = has_hook.then(|| Identity::Key(key_of(context, new.secret, new.bytes)));
-    let account = from.and_then(|from| account_of(context, from, new.bytes));
-    key.into_iter().chain(account).map(|identity| track(new.secret, new.version, identity)).collect()
+    if has_hook {
+        let key = Identity::Key(key_of(context, new.secret, new.bytes));
+        commands.push(track_command(new.secret, new.version, key));
+    }
+    if let Some(from) = from
+        && let Some(account) = identify_account(context, from, new.bytes)
+    {
+        commands.push(track_command(new.secret, new.version, account));
+    }
+    commands
 }
 
-/// The commands of a rotation, with those that refuse a retired key and track the new value.
+/// Surrounds a `rotation` command with the commands that keep the credential records correct. They track the stored
+/// versions, refuse the new value if it is a key that was already retired, and then track the new value.
+// RENAME: rotation_with_tracking
 pub(crate) fn with_rotation(context: &Context, new: &NewValue<'_>, rotation: Command) -> Vec<Command> {
     let (from, has_hook, has_keys) = context.replica.read(|state| {
         let from = state.secrets().get(new.secret).and_then(logins).map(str::to_owned);
-        let has_keys = state.credentials_of(new.secret).any(|(key, _)| key.kind == Kind::Key);
-        (from, state.retire_hooks().contains_key(new.secret), has_keys)
+        let has_hook = state.retire_hooks().contains_key(new.secret);
+        (from, has_hook, has_credentials(state, new.secret, Kind::Key))
     });
+
     let mut commands = track_stored(context, new.secret);
     if has_keys {
         let key = key_of(context, new.secret, new.bytes);
         commands.push(Command::Credential(CredentialChange::CheckNotRetired { secret: new.secret.clone(), key }));
     }
     commands.push(rotation);
-    commands.extend(note_same_value(context, new));
+    if let Some(command) = link_to_same_value(context, new) {
+        commands.push(command);
+    }
     commands.extend(track_first(context, new, from.as_deref(), has_hook));
     commands
 }
 
-/// The fingerprints of the value itself, and of the same with other line ends. Of a destroyed version, nothing else is
-/// left to compare.
+/// Returns the fingerprints of the exact value, and of the trimmed value with no line ending, with `\n` and with
+/// `\r\n`. These can be compared even with a destroyed version, of which only the fingerprint remains.
+// RENAME: fingerprint_variants
 pub(crate) fn variants_of(context: &Context, id: &SecretId, value: &SecretBytes) -> [[u8; 32]; 4] {
-    let root = context.keyring.master_key();
-    let fingerprint = |value: &SecretBytes| root.fingerprint(&context.config.cluster_id, id.as_str(), value);
-    let line = trimmed(value);
-    let ending_in = |end: &[u8]| fingerprint(&SecretBytes::new([line.expose(), end].concat()));
-    [fingerprint(value), ending_in(b""), ending_in(b"\n"), ending_in(b"\r\n")]
+    let master_key = context.keyring.master_key();
+    let cluster = &context.config.cluster_id;
+    let line = trim_value(value);
+
+    let exact = master_key.fingerprint(cluster, id.as_str(), value);
+    let [bare, with_lf, with_crlf] = [b"".as_slice(), b"\n", b"\r\n"].map(|line_ending| {
+        let variant = SecretBytes::new([line.expose(), line_ending].concat());
+        master_key.fingerprint(cluster, id.as_str(), &variant)
+    });
+    [exact, bare, with_lf, with_crlf]
 }
 
-/// Links the value to an earlier one that has another line end.
-fn note_same_value(context: &Context, new: &NewValue<'_>) -> Option<Command> {
+/// If an earlier version differs from the new value only in its line ending, returns the command that records both as
+/// the same value.
+fn link_to_same_value(context: &Context, new: &NewValue<'_>) -> Option<Command> {
     let variants = variants_of(context, new.secret, new.bytes);
-    let own = variants[0];
-    let fingerprint = context.replica.read(|state| {
-        let mut versions = state.secrets().get(new.secret).filter(|_| has_records(state))?.versions.values();
-        let first = versions.find(|version| variants.contains(&version.fingerprint))?;
-        Some(state.value_identity(new.secret, first))
+    let earlier_fingerprint = context.replica.read(|state| {
+        if !has_records(state) {
+            return None;
+        }
+        let secret = state.secrets().get(new.secret)?;
+        let earlier_version = secret.versions.values().find(|version| variants.contains(&version.fingerprint))?;
+        Some(state.value_identity(new.secret, earlier_version))
     })?;
-    let (secret, version) = (new.secret.clone(), new.version.clone());
-    (fingerprint != own).then_some(Command::Credential(CredentialChange::NoteSameValue {
-        secret,
-        version,
-        fingerprint,
+
+    let [exact_fingerprint, ..] = variants;
+    if earlier_fingerprint == exact_fingerprint {
+        return None;
+    }
+    Some(Command::Credential(CredentialChange::NoteSameValue {
+        secret: new.secret.clone(),
+        version: new.version.clone(),
+        fingerprint: earlier_fingerprint,
     }))
 }
 
-/// Whether [`track_stored`] may find something.
-pub(super) fn lacks_records(state: &State, secret: &Secret) -> bool {
+/// Whether the secret has a version that may be a credential, but has no credential record.
+pub(super) fn has_untracked_versions(state: &State, secret: &Secret) -> bool {
     has_records(state) && (untracked_keys(state, secret).next().is_some() || untracked_account(state, secret).is_some())
 }
 
+/// The versions that the secret's retire hook has to retire at some point, and that have no credential record yet.
 pub(super) fn untracked_keys<'a>(state: &'a State, secret: &'a Secret) -> impl Iterator<Item = &'a Version> {
     let hook = state.retire_hooks().get(&secret.id);
     secret.versions.values().filter(move |version| {
         let Some(hook) = hook else { return false };
-        let is_erasure_pending = secret.current == Some(version.number) || version.is_old();
-        let is_tracked = || state.credential_of(&secret.id, version.number, Kind::Key).is_some();
-        is_erasure_pending && !hook.exempt.contains(&version.number) && !is_tracked()
+        let has_value = secret.current == Some(version.number) || version.is_old();
+        let must_be_retired = has_value && !hook.exempt.contains(&version.number);
+        must_be_retired && state.credential_of(&secret.id, version.number, Kind::Key).is_none()
     })
 }
 
+/// The current version, if the secret follows a database and that version has no credential record yet.
 fn untracked_account<'a>(state: &State, secret: &'a Secret) -> Option<&'a Version> {
     database_of(state, secret)?;
-    let current = secret.versions.get(&secret.current?)?;
-    state.credential_of(&secret.id, current.number, Kind::Account).is_none().then_some(current)
+    let current_version = secret.versions.get(&secret.current?)?;
+    let is_tracked = state.credential_of(&secret.id, current_version.number, Kind::Account).is_some();
+    if is_tracked { None } else { Some(current_version) }
 }
 
-fn has_accounts(state: &State, id: &SecretId) -> bool {
-    state.credentials_of(id).any(|(key, _)| key.kind == Kind::Account)
+fn has_credentials(state: &State, id: &SecretId, kind: Kind) -> bool {
+    state.credentials_of(id).any(|(key, _)| key.kind == kind)
 }
 
-/// Tracks the versions that were stored by an earlier release, or before the secret got its hook or its source.
+/// The versions of a secret that may be accounts of a database role, and have no credential record yet.
+struct UntrackedAccounts {
+    /// The role, as `SOURCE:ROLE`.
+    from: String,
+    current: Version,
+    /// The newest other version, if no account of the secret has been tracked so far.
+    previous: Option<Version>,
+}
+
+impl UntrackedAccounts {
+    fn find(state: &State, secret: &Secret) -> Option<Self> {
+        let current = untracked_account(state, secret)?.clone();
+        let from = logins(secret)?.to_owned();
+        let previous = if has_credentials(state, &secret.id, Kind::Account) {
+            None
+        } else {
+            secret.versions.values().rfind(|version| version.number != current.number).cloned()
+        };
+        Some(Self { from, current, previous })
+    }
+
+    /// Returns the commands that track the current version, and the previous one if it is the role's other account.
+    /// Returns none if the current version is not an account of the role.
+    fn track(&self, context: &Context, id: &SecretId) -> Vec<Command> {
+        let Some(current_account) = self.identify(context, id, &self.current) else { return Vec::new() };
+        let mut commands = vec![track_command(id, &self.current.id, current_account.clone())];
+
+        if let Some(previous) = &self.previous
+            && let Identity::Account { from, names, others } = current_account
+        {
+            let other_account = Identity::Account { from, names: others, others: names };
+            // A destroyed version cannot be decrypted. The accounts take turns, so it is taken to be the other one.
+            let is_destroyed = previous.encrypted.is_none();
+            if is_destroyed || self.identify(context, id, previous).as_ref() == Some(&other_account) {
+                commands.push(track_command(id, &previous.id, other_account));
+            }
+        }
+        commands
+    }
+
+    /// Decrypts a version, and finds out which of the role's accounts it is.
+    fn identify(&self, context: &Context, id: &SecretId, version: &Version) -> Option<Identity> {
+        let value = decrypt_version(context, id, version)?;
+        identify_account(context, &self.from, &value)
+    }
+}
+
+/// Returns the commands that track the versions that have no credential record, because an earlier release stored them,
+/// or because the secret got its retire hook or its source later.
+// RENAME: track_stored_versions
 pub(crate) fn track_stored(context: &Context, id: &SecretId) -> Vec<Command> {
-    let found = context.replica.read(|state| {
-        let secret = state.secrets().get(id).filter(|secret| lacks_records(state, secret))?;
-        let keys: Vec<Version> = untracked_keys(state, secret).cloned().collect();
-        let current = untracked_account(state, secret).cloned();
-        let previous = secret.versions.values().rfind(|version| Some(version.number) != secret.current);
-        let previous = previous.filter(|_| !has_accounts(state, id)).cloned();
-        Some((keys, current.zip(logins(secret).map(str::to_owned)), previous))
+    let (keys, accounts) = context.replica.read(|state| match state.secrets().get(id) {
+        Some(secret) if has_untracked_versions(state, secret) => {
+            (untracked_keys(state, secret).cloned().collect(), UntrackedAccounts::find(state, secret))
+        }
+        _ => (Vec::new(), None),
     });
-    let Some((keys, account, previous)) = found else { return Vec::new() };
+
     let mut commands = Vec::new();
     for version in &keys {
-        if let Some(value) = value_of(context, id, version) {
-            commands.push(track(id, &version.id, Identity::Key(key_of(context, id, &value))));
+        if let Some(value) = decrypt_version(context, id, version) {
+            commands.push(track_command(id, &version.id, Identity::Key(key_of(context, id, &value))));
         }
     }
-    let Some((current, from)) = account else { return commands };
-    let account_in = |version| account_of(context, &from, &value_of(context, id, version)?);
-    let Some(identity) = account_in(&current) else { return commands };
-    commands.push(track(id, &current.id, identity.clone()));
-    if let (Some(previous), Identity::Account { from, names, others }) = (&previous, identity) {
-        let other = Identity::Account { from, names: others, others: names };
-        // The accounts take turns, which is all that is known of a destroyed version.
-        if previous.encrypted.is_none() || account_in(previous).as_ref() == Some(&other) {
-            commands.push(track(id, &previous.id, other));
-        }
+    if let Some(accounts) = accounts {
+        commands.extend(accounts.track(context, id));
     }
     commands
 }
 
-/// The same before the whole secret is revoked or removed. If an earlier release has revoked it, either account may
-/// still work.
+/// Returns the commands that track all credentials of a secret, before the whole secret is revoked or removed.
+///
+/// If an earlier release has already revoked a database secret, no value is left to identify, and either account may
+/// still work. Both accounts are then tracked under the last version.
 pub(crate) fn track_before_revoke(context: &Context, id: &SecretId) -> Vec<Command> {
-    let revoked = context.replica.read(|state| {
+    let revoked_untracked = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
-        if !has_records(state) || secret.current.is_some() || has_accounts(state, id) {
+        if !has_records(state) || secret.current.is_some() || has_credentials(state, id, Kind::Account) {
             return None;
         }
-        Some((database_of(state, secret)?.to_owned(), secret.versions.last_key_value()?.1.id.clone()))
+        let from = database_of(state, secret)?;
+        let (_, last_version) = secret.versions.last_key_value()?;
+        Some((from.to_owned(), last_version.id.clone()))
     });
+
     let mut commands = track_stored(context, id);
-    if let Some((from, version)) = revoked
-        && let Some(names) = accounts_at(context, &from)
+    if let Some((from, last_version)) = revoked_untracked
+        && let Some(names) = account_names(context, &from)
     {
-        commands.push(track(id, &version, Identity::Account { from, names: names.into(), others: BTreeSet::new() }));
+        let both_accounts = Identity::Account { from, names: names.into(), others: BTreeSet::new() };
+        commands.push(track_command(id, &last_version, both_accounts));
     }
     commands
 }
 
-fn track(secret: &SecretId, version: &VersionId, identity: Identity) -> Command {
+fn track_command(secret: &SecretId, version: &VersionId, identity: Identity) -> Command {
     Command::Credential(CredentialChange::Track { secret: secret.clone(), version: version.clone(), identity })
 }
 
-fn value_of(context: &Context, id: &SecretId, version: &Version) -> Option<SecretBytes> {
+/// Returns `None` if the version was destroyed or cannot be decrypted.
+fn decrypt_version(context: &Context, id: &SecretId, version: &Version) -> Option<SecretBytes> {
     secret_values::open(context, id, &version.id, version.encrypted.as_ref()?).ok()
 }
 
-/// Equal for values that differ only in what `--trim` removes.
+/// The fingerprint by which a key is identified. It is the same for values that differ only in what `--trim` removes.
+// RENAME: key_fingerprint
 pub(crate) fn key_of(context: &Context, id: &SecretId, value: &SecretBytes) -> [u8; 32] {
-    context.keyring.master_key().fingerprint(&context.config.cluster_id, id.as_str(), &trimmed(value))
+    context.keyring.master_key().fingerprint(&context.config.cluster_id, id.as_str(), &trim_value(value))
 }
 
-fn trimmed(value: &SecretBytes) -> SecretBytes {
+/// Returns the value without anything that `--trim` would remove.
+fn trim_value(value: &SecretBytes) -> SecretBytes {
     let text = saved_text(value.expose());
     let mut bytes = text.as_ref().unwrap_or(value).expose();
-    // All of them, as `$(cat)` does, and as `--trim` does in several steps.
-    while let [rest @ .., b'\n' | b'\r'] = bytes {
-        bytes = rest;
+    // Remove all trailing line endings, as a hook does if it reads the value with `$(cat)`.
+    while let [start @ .., b'\n' | b'\r'] = bytes {
+        bytes = start;
     }
     SecretBytes::new(bytes.to_vec())
 }
 
-pub(super) fn accounts_at(context: &Context, from: &str) -> Option<[String; 2]> {
-    let place = SourcePath::of(context, from).ok()?;
-    context.hooks.accounts(&place.definition, place.path)
+/// The names of the two accounts of the database role `from`, or `None` if `from` is not a database role.
+pub(super) fn account_names(context: &Context, from: &str) -> Option<[String; 2]> {
+    let source = SourcePath::of(context, from).ok()?;
+    context.hooks.accounts(&source.definition, source.path)
 }
 
-pub(super) fn account_of(context: &Context, from: &str, value: &SecretBytes) -> Option<Identity> {
-    let place = SourcePath::of(context, from).ok()?;
-    let name = context.hooks.account_in(&place.definition, place.path, value)?;
-    let both = context.hooks.accounts(&place.definition, place.path)?;
-    let (names, others) = both.into_iter().partition(|account| *account == name);
+/// Finds out which account of the database role `from` the value logs in with. Returns `None` if it is neither.
+pub(super) fn identify_account(context: &Context, from: &str, value: &SecretBytes) -> Option<Identity> {
+    let source = SourcePath::of(context, from).ok()?;
+    let name = context.hooks.account_in(&source.definition, source.path, value)?;
+    let role_accounts = context.hooks.accounts(&source.definition, source.path)?;
+    let (names, others) = role_accounts.into_iter().partition(|account| *account == name);
     Some(Identity::Account { from: from.to_owned(), names, others })
 }

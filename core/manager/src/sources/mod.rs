@@ -1,11 +1,34 @@
-//! Gets values from outside the cluster, from stores, databases and hook programs, and withdraws old ones there.
+//! Gets values from external stores, databases and hook programs, and withdraws old credentials at those systems.
 //!
 //! `requests` talks to a source through [`crate::Hooks`], for an operator's call or for the leader. On the leader,
-//! `scheduled_rotations` does so whenever `due_secrets` or `withdrawals` find work.
+//! `scheduled_rotations` runs the work that `due_secrets` and `withdrawals` find.
 //!
-//! A database account and a key with a retire hook are credentials. `identities` says which credential a value is,
-//! `uses` what still uses it, and `withdrawals` does its steps at the other system. `accounts` decides when one of a
-//! role's two accounts can be issued again.
+//! A *credential* is a database account, or a key with a retire hook. `identities` records which credential a value is,
+//! `uses` lists what may still use it, and `withdrawals` withdraws it. A database role has two accounts that take
+//! turns, and `accounts` decides when the next one can be issued.
+//!
+//! # Guarantees
+//!
+//! - A credential is withdrawn only once nothing may use it, unless an operator revokes it (invariant I13). Whatever is
+//!   unknown counts as a use, because withdrawing too early causes an outage, while withdrawing late can be repaired.
+//! - The start of a withdrawal is committed before the other system is contacted, and its result afterwards. A
+//!   credential therefore counts as closed only after that system has confirmed it, and a new leader repeats an
+//!   unfinished attempt.
+//! - An account gets a new password only after its disabling is recorded, and is not disabled again after that. A retry
+//!   therefore cannot lock out the account's next password. Two cases do not wait for that record: a cluster whose
+//!   format cannot store it yet, and a restored secret whose current password no longer works.
+//! - The leader runs at most one job for each secret at a time. If an operator changes the secret during a scheduled
+//!   rotation, the operator's change wins.
+//! - A restored cluster creates and withdraws no credentials until an admin confirms that the old cluster is gone,
+//!   because the old cluster may still use them.
+//!
+//! # Assumptions
+//!
+//! - A withdrawal can be repeated safely, because a leader can fail after the other system has acted.
+//! - The state machine keeps a value from becoming current or being pinned once its withdrawal has started.
+//! - Values are used only where the cluster can see them: in tasks, rendered files and synced Docker Swarms.
+//! - A program that has read a new key no longer uses the old one. A program that has read a new account may keep
+//!   connections with the old one for up to [`uses::CONNECTIONS_MS`].
 
 pub(crate) mod accounts;
 pub(crate) mod due_secrets;

@@ -1,6 +1,7 @@
-//! Asks outside sources for values, with logins that are stored as secrets.
+//! Sends requests to external sources.
 //!
-//! No service can be granted such a login. It is decrypted here for each request.
+//! The address and credentials of a source are stored as a secret that no service can be granted. They are decrypted
+//! here for each request.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -11,7 +12,6 @@ use wardroom_api::v1::SourceCheck;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::node::Node;
 use wardroom_state::model::secret::{Schedule, Secret};
 use wardroom_state::validate::SOURCE;
 use wardroom_view::sources::KIND_LABEL;
@@ -21,126 +21,153 @@ use crate::hooks::{SourceOperation, SourceReply};
 use crate::secret_values;
 use crate::wire::error::Failure;
 
-/// How often a source is asked for new values, unless the schedule says otherwise.
-const EVERY_MS: u64 = 300_000;
-/// Pause before a login is renewed again, after a failure.
+/// How often a source is polled for a new value, unless the schedule sets an interval.
+const DEFAULT_POLL_INTERVAL_MS: u64 = 300_000;
+/// How long to wait before the next attempt, if a source's credentials could not be renewed.
 const RENEWAL_RETRY: Duration = Duration::from_secs(10);
 
-/// A path at a source, with the source's decrypted login.
+/// A path at a source, with everything that is needed to send a request there.
 pub(crate) struct SourcePath<'a> {
     pub(crate) source: &'a str,
     pub(crate) path: &'a str,
+    /// The source's decrypted settings, including its credentials.
     pub(crate) definition: SecretBytes,
 }
 
 impl<'a> SourcePath<'a> {
-    /// Parses `SOURCE:PATH#FIELD` and decrypts the source's login.
+    /// Parses `SOURCE:PATH#FIELD`, and decrypts the definition of that source.
+    // RENAME: resolve
     pub(crate) fn of(context: &Context, from: &'a str) -> Result<Self, Failure> {
         let (source, path) = from.split_once(':').unwrap_or((from, ""));
-        let definition = context.replica.read(|state| {
-            let secret = state.find_secret(&format!("{SOURCE}{source}"));
-            let secret = secret.ok().filter(|secret| secret.name.starts_with(SOURCE));
-            secret.map(|secret| secret.id.clone()).ok_or_else(|| {
-                Failure::not_found(format!("source {source} not found; `wardroom source ls` lists them"))
-            })
+        let secret_id = context.replica.read(|state| match state.find_secret(&format!("{SOURCE}{source}")) {
+            Ok(secret) if secret.name.starts_with(SOURCE) => Ok(secret.id.clone()),
+            _ => Err(Failure::not_found(format!("source {source} not found; `wardroom source ls` lists them"))),
         })?;
-        let definition = current(context, &definition)?;
-        let missing =
-            || Failure::precondition(format!("source {source} has no stored credentials; add the source again"));
-        Ok(Self { source, path, definition: definition.ok_or_else(missing)? })
+        let Some(definition) = current(context, &secret_id)? else {
+            return Err(Failure::precondition(format!(
+                "source {source} has no stored credentials; add the source again"
+            )));
+        };
+        Ok(Self { source, path, definition })
     }
 
-    /// Like [`Self::ask`], and records in this manager's status whether the source has answered. A missing value is an
-    /// answer, too.
+    /// Sends a request, and records in this manager's status whether the source is working. A source that reports a
+    /// missing value counts as working.
+    // RENAME: request_and_record_status
     pub(crate) async fn check(self, context: &Context, operation: SourceOperation<'_>) -> Result<SourceReply, Failure> {
         let source = self.source;
-        let answer = self.ask(context, operation).await;
-        let error = match &answer {
+        let result = self.ask(context, operation).await;
+        let error = match &result {
             Ok(_) | Err(Failure::Source { kind: ErrorKind::NotFound, .. }) => String::new(),
             Err(Failure::Source { text, .. }) => text.clone(),
-            // The source was not asked.
-            Err(_) => return answer,
+            // The request was refused before it was sent, which says nothing about the source.
+            Err(_) => return result,
         };
         context.tables.sources.note_check(source, SourceCheck { at_ms: context.clock.now_ms(), error });
-        answer
+        result
     }
 
+    /// Sends a request to the source. Refuses to create or withdraw credentials while an old cluster may use them.
+    // RENAME: request
     pub(crate) async fn ask(self, context: &Context, operation: SourceOperation<'_>) -> Result<SourceReply, Failure> {
         if matches!(operation, SourceOperation::Make { .. } | SourceOperation::Withdraw(..)) {
             check_may_change(context, self.source)?;
         }
-        self.send(context, operation).await
+        self.request_unchecked(context, operation).await
     }
 
-    /// Like [`Self::ask`], but also while an earlier cluster may still use the source's logins.
-    pub(super) async fn send(self, context: &Context, operation: SourceOperation<'_>) -> Result<SourceReply, Failure> {
-        let answer = context.hooks.ask(self.definition, self.path, operation).await;
-        answer.map_err(|error| Failure::Source { kind: error.kind(), text: source_error(self.source, &error) })
+    /// Sends a request to the source, even if it changes credentials that an old cluster may still use.
+    pub(super) async fn request_unchecked(
+        self,
+        context: &Context,
+        operation: SourceOperation<'_>,
+    ) -> Result<SourceReply, Failure> {
+        let result = context.hooks.ask(self.definition, self.path, operation).await;
+        result.map_err(|error| Failure::Source { kind: error.kind(), text: source_error(self.source, &error) })
     }
 }
 
-/// Whether this manager leads a forced or restored cluster whose state still has to record that. Until then the state
-/// does not show whether changes outside have to wait.
+/// The `SOURCE` in `SOURCE:PATH`.
+pub(super) fn source_name(from: &str) -> &str {
+    from.split(':').next().unwrap_or(from)
+}
+
+/// Whether this manager has forced a new cluster or restored a backup, and the state does not record that yet. Until it
+/// does, the state cannot show that changes at external systems have to wait.
 pub(crate) fn is_taking_over(context: &Context) -> bool {
-    let is_other = |node: &Node| node.id.as_str() != context.config.node_id;
-    context.new_cluster_marker.is_set() && context.replica.read(|state| state.managers().any(is_other))
+    context.new_cluster_marker.is_set()
+        && context.replica.read(|state| state.managers().any(|node| node.id.as_str() != context.config.node_id))
 }
 
-/// Refuses to create or close the logins of a source while an earlier cluster may still use them.
+/// Refuses to create or withdraw credentials at a source while an old cluster may still use them.
+// RENAME: check_may_change_credentials
 pub(crate) fn check_may_change(context: &Context, from: &str) -> Result<(), Failure> {
-    let logins = Schedule::Follow { from: from.to_owned(), every_ms: 0 };
-    if !is_taking_over(context) && context.replica.read(|state| state.held_since_ms(&logins)).is_none() {
+    // The state decides by schedule, so use the schedule of a secret that gets its credentials from this source.
+    let schedule = Schedule::Follow { from: from.to_owned(), every_ms: 0 };
+    let must_wait = is_taking_over(context) || context.replica.read(|state| state.held_since_ms(&schedule)).is_some();
+    if !must_wait {
         return Ok(());
     }
     Err(Failure::precondition(format!(
         "source {} does not change credentials yet, because this cluster's old managers may still be running and using \
          them; after the old managers are shut down, an administrator must run `wardroom swarm update \
          --old-cluster-gone`",
-        from.split(':').next().unwrap_or(from)
+        source_name(from)
     )))
 }
 
+/// Decrypts the current value of a secret. Returns `None` if the secret does not exist or has no current value.
+// RENAME: current_value
 pub(crate) fn current(context: &Context, id: &SecretId) -> Result<Option<SecretBytes>, Failure> {
-    let encrypted = context.replica.read(|state| {
+    let stored = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
         let version = secret.versions.get(&secret.current?)?;
         Some((version.id.clone(), version.encrypted.clone()?))
     });
-    let opened = encrypted.map(|(version, encrypted)| secret_values::open(context, id, &version, &encrypted));
-    opened.transpose()
+    let Some((version_id, encrypted)) = stored else { return Ok(None) };
+    secret_values::open(context, id, &version_id, &encrypted).map(Some)
 }
 
 pub(super) fn issues_certificates(state: &State, source: &str) -> bool {
-    let credentials = state.find_secret(&format!("{SOURCE}{source}"));
-    credentials.is_ok_and(|credentials| credentials.labels.get(KIND_LABEL).is_some_and(|kind| kind == "certificate"))
+    let Ok(definition) = state.find_secret(&format!("{SOURCE}{source}")) else { return false };
+    definition.labels.get(KIND_LABEL).is_some_and(|kind| kind == "certificate")
 }
 
-/// Renews the logins of all sources. A login could expire before the next value is read, or while no secret follows its
-/// source. Returns after which time the first one has to be renewed again.
-pub(crate) async fn renew_logins(context: &Context) -> Option<Duration> {
+/// Renews the credentials of all sources, which could otherwise expire between two reads. Returns how long to wait
+/// until the first of them has to be renewed again.
+pub(crate) async fn renew_all_credentials(context: &Context) -> Option<Duration> {
     let sources: Vec<String> = context.replica.read(|state| {
         let names = state.secrets_by_name(SOURCE, "").filter_map(|secret| secret.name.strip_prefix(SOURCE));
         names.map(str::to_owned).collect()
     });
-    let statuses = &context.tables.sources;
-    statuses.keep(&sources);
-    let renewed = join_all(sources.iter().map(|source| async move {
-        let renewed = async { SourcePath::of(context, source)?.ask(context, SourceOperation::Renew).await };
-        match renewed.await {
-            Ok(answer) => {
-                statuses.note_login(source, answer.credentials_expire_at_ms, String::new());
-                answer.renew_after
-            }
-            Err(error) => {
-                statuses.note_login(source, 0, error.to_string());
-                Some(RENEWAL_RETRY)
-            }
-        }
-    }));
-    renewed.await.into_iter().flatten().min()
+    context.tables.sources.keep(&sources);
+
+    let renewal_waits = join_all(sources.iter().map(|source| renew_credentials(context, source))).await;
+    renewal_waits.into_iter().flatten().min()
 }
 
-/// The path at which the source creates logins for this secret, if it does.
+/// Renews the credentials of one source, and records the result in this manager's status. Returns how long to wait
+/// until the next renewal, or `None` if the credentials need none.
+async fn renew_credentials(context: &Context, source: &str) -> Option<Duration> {
+    let result = match SourcePath::of(context, source) {
+        Ok(source_path) => source_path.ask(context, SourceOperation::Renew).await,
+        Err(failure) => Err(failure),
+    };
+    match result {
+        Ok(reply) => {
+            context.tables.sources.note_login(source, reply.credentials_expire_at_ms, String::new());
+            reply.renew_after
+        }
+        Err(error) => {
+            context.tables.sources.note_login(source, 0, error.to_string());
+            Some(RENEWAL_RETRY)
+        }
+    }
+}
+
+/// The secret's `SOURCE:PATH`, if that source issues a new value for each rotation: a database account or a
+/// certificate. Such a source is not polled, so the interval of the schedule is 0.
+// RENAME: issuing_path
 pub(crate) fn logins(secret: &Secret) -> Option<&str> {
     match secret.schedule.as_deref() {
         Some(Schedule::Follow { from, every_ms: 0 }) => Some(from),
@@ -148,21 +175,22 @@ pub(crate) fn logins(secret: &Secret) -> Option<&str> {
     }
 }
 
-/// The same, unless the source issues certificates.
+/// The secret's `SOURCE:ROLE`, if its values are accounts that a database issues.
+// RENAME: database_path
 pub(crate) fn database_of<'a>(state: &State, secret: &'a Secret) -> Option<&'a str> {
-    logins(secret).filter(|from| !issues_certificates(state, from.split(':').next().unwrap_or(from)))
+    let from = logins(secret)?;
+    if issues_certificates(state, source_name(from)) { None } else { Some(from) }
 }
 
-/// Sets how often the source is asked. A source that generates values is asked when the current one is old enough, so
-/// its interval is 0.
+/// Sets the default polling interval in a schedule that follows a source and has none. For a source that issues values,
+/// sets the interval to 0, because the secret's age decides when the next value is requested.
 pub(crate) fn set_polling_interval(context: &Context, schedule: &mut Schedule) -> Result<(), Failure> {
-    if let Schedule::Follow { from, every_ms } = schedule {
-        let makes = context.hooks.makes(&SourcePath::of(context, from)?.definition);
-        *every_ms = match *every_ms {
-            _ if makes => 0,
-            0 => EVERY_MS,
-            given => given,
-        };
+    let Schedule::Follow { from, every_ms } = schedule else { return Ok(()) };
+    let issues_values = context.hooks.makes(&SourcePath::of(context, from)?.definition);
+    if issues_values {
+        *every_ms = 0;
+    } else if *every_ms == 0 {
+        *every_ms = DEFAULT_POLL_INTERVAL_MS;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
-//! Gets new values for the secrets that are due, and proposes their rotations. The leader generates a value, runs a
-//! hook on its machine or asks a source. It encrypts and proposes the value like an operator's. It also withdraws the
-//! old credentials that nothing uses any more.
+//! Runs the leader's loop that rotates the secrets that are due, and withdraws old credentials that nothing uses.
+//!
+//! To get a new value, the leader generates it, runs a hook on its own machine, or requests it from a source. It then
+//! encrypts the value and proposes the rotation, as it does for an operator's value.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,7 +15,7 @@ use wardroom_state::event::ObjectKey;
 use wardroom_state::model::credential::{CredentialKey, Use};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::RotationCause;
-use wardroom_state::model::secret::{Schedule, Secret, Version, VersionState};
+use wardroom_state::model::secret::{Schedule, Secret, VersionState};
 use wardroom_state::refusal::Refusal;
 use wardroom_state::{State, validate};
 
@@ -25,257 +26,299 @@ use crate::replica::{Changes, next_change};
 use crate::secret_values;
 use crate::sources::due_secrets::{LastRequests, due_at};
 use crate::sources::identities::{self, NewValue};
-use crate::sources::withdrawals::{self, Next};
+use crate::sources::withdrawals::{self, NextStep};
 use crate::sources::{accounts, requests};
 use crate::wire::error::Failure;
 use crate::wire::hours::{Hours, HoursError};
 use crate::wire::value_origin::ValueOrigin;
-use crate::worklist::{Scope, Timetable};
+use crate::worklist::{Scope, Timetable, earliest, wait_until};
 
-/// Most requests to one hook or source at a time. Each hook and source has its own limit, so one that hangs does not
-/// block the others.
-const CONCURRENT_MAX: usize = 4;
-/// Pause after a proposal that was not confirmed.
-const PAUSE: Duration = Duration::from_millis(500);
-/// Shortest pause between two rounds in which sources may renew their logins.
+/// The maximum number of concurrent jobs for one hook or source. Each has its own limit, so that one that hangs does
+/// not block the others.
+const JOBS_PER_PROVIDER_MAX: usize = 4;
+/// How long to start no new jobs after a proposal was not confirmed.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The shortest and the longest wait between two renewals of the sources' credentials.
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Runs while this manager leads. A running hook is killed when the lead is lost.
+/// Runs while this manager leads. The caller drops the future when it stops leading, which kills any running hook.
 pub(crate) async fn lead(context: Context) {
     tokio::select! {
         biased;
-        () = get_values(&context) => {}
-        () = renew_logins(&context) => {}
+        () = run_jobs(&context) => {}
+        () = keep_renewing_credentials(&context) => {}
     }
 }
 
-/// Renews the logins of sources until the caller drops the future.
-async fn renew_logins(context: &Context) {
+/// Renews the credentials of all sources whenever one is due, until the caller drops the future.
+async fn keep_renewing_credentials(context: &Context) {
     let mut applied = context.replica.subscribe();
-    let is_source = |key: &ObjectKey| match key {
-        ObjectKey::Secret(id) => context.replica.read(|state| {
-            let secret = state.secrets().get(id);
-            secret.is_some_and(|secret| secret.name.starts_with(validate::SOURCE))
-        }),
-        _ => false,
-    };
     loop {
-        let due = requests::renew_logins(context).await;
-        let pause = due.unwrap_or(RENEWAL_PAUSE_MAX).clamp(RENEWAL_PAUSE_MIN, RENEWAL_PAUSE_MAX);
-        // The login of a new source may have to be renewed sooner.
-        let _ = tokio::time::timeout(pause, next_change(&mut applied, |applied| applied.touches(is_source))).await;
+        let next_renewal = requests::renew_all_credentials(context).await;
+        let pause = next_renewal.unwrap_or(RENEWAL_PAUSE_MAX).clamp(RENEWAL_PAUSE_MIN, RENEWAL_PAUSE_MAX);
+        // A change to a source ends the pause, because its new credentials may have to be renewed sooner.
+        let source_changed = next_change(&mut applied, |applied| applied.touches(|key| is_source(context, key)));
+        let _ = tokio::time::timeout(pause, source_changed).await;
     }
 }
 
-/// Work for one secret. Each secret has only one at a time, so that an account is not disabled while the next one is
-/// issued.
-enum Work {
-    Make(SecretId),
+/// Whether `key` refers to a secret that stores the definition of a source.
+fn is_source(context: &Context, key: &ObjectKey) -> bool {
+    let ObjectKey::Secret(id) = key else { return false };
+    context
+        .replica
+        .read(|state| state.secrets().get(id).is_some_and(|secret| secret.name.starts_with(validate::SOURCE)))
+}
+
+/// One piece of work for a secret. Each secret has only one job at a time, so that an account is never disabled while
+/// the next one is being issued.
+enum Job {
+    /// Gets a new value, and proposes its rotation.
+    Rotate(SecretId),
+    /// Records which credentials the secret's stored versions are.
     Track(SecretId),
-    Wait(CredentialKey, Vec<Use>),
+    /// Records what still uses an old credential.
+    RecordUses(CredentialKey, Vec<Use>),
+    /// Withdraws an old credential that nothing uses.
     Withdraw(CredentialKey),
 }
 
-impl Work {
+impl Job {
     fn secret(&self) -> &SecretId {
         match self {
-            Self::Make(secret) | Self::Track(secret) => secret,
-            Self::Wait(key, _) | Self::Withdraw(key) => &key.secret,
+            Self::Rotate(secret) | Self::Track(secret) => secret,
+            Self::RecordUses(key, _) | Self::Withdraw(key) => &key.secret,
         }
     }
 
-    /// Returns `false` if a proposal has to be repeated.
+    /// Does the job. Returns `false` if its result could not be recorded, so that it has to be repeated.
     async fn run(&self, context: &Context) -> bool {
         match self {
-            Self::Make(secret) => make(context, secret).await,
+            Self::Rotate(secret) => rotate(context, secret).await,
             Self::Track(secret) => {
                 let commands = identities::track_stored(context, secret);
-                commands.is_empty() || context.proposer.propose_as_system(Command::All(commands)).await.is_ok()
+                if commands.is_empty() {
+                    return true;
+                }
+                context.proposer.propose_as_system(Command::All(commands)).await.is_ok()
             }
-            Self::Wait(key, uses) => {
+            Self::RecordUses(key, uses) => {
                 withdrawals::record(context, CredentialChange::Wait { key: key.clone(), uses: uses.clone() }).await
             }
             Self::Withdraw(key) => withdrawals::withdraw(context, key).await,
         }
     }
 
-    /// The source or the hook that does the work. Empty for the leader's own.
+    /// The name of the source or hook that the job calls, by which concurrent jobs are limited. The name is empty if
+    /// the leader does the job alone.
     fn provider(&self, state: &State) -> String {
-        let secret = match self {
-            Self::Make(secret) => state.secrets().get(secret),
-            Self::Withdraw(key) => return withdrawals::provider(state, key),
-            Self::Track(_) | Self::Wait(..) => None,
-        };
-        match secret.and_then(|secret| secret.schedule.as_deref()) {
-            Some(Schedule::Follow { from, .. }) => from.split(':').next().unwrap_or_default().to_lowercase(),
-            Some(Schedule::Hook(name)) => format!("hook {name}"),
-            Some(Schedule::Generate(_)) | None => String::new(),
+        match self {
+            Self::Rotate(id) => match state.secrets().get(id).and_then(|secret| secret.schedule.as_deref()) {
+                Some(Schedule::Follow { from, .. }) => requests::source_name(from).to_lowercase(),
+                Some(Schedule::Hook(name)) => format!("hook {name}"),
+                Some(Schedule::Generate(_)) | None => String::new(),
+            },
+            Self::Withdraw(key) => withdrawals::provider(state, key),
+            Self::Track(_) | Self::RecordUses(..) => String::new(),
         }
     }
 }
 
-/// When there is work for each secret with a schedule or a credential.
+/// Tracks which secrets need a job, and when.
 #[derive(Default)]
-struct DueWork {
-    values: Timetable<SecretId>,
-    /// The secrets whose stored values have to be identified.
+struct Scheduler {
+    /// When each secret is due for a new value.
+    rotation_times: Timetable<SecretId>,
+    /// The secrets with stored versions that have no credential record yet.
     untracked: BTreeSet<SecretId>,
-    /// The secrets with old credentials. They are few, and almost any change may end their wait.
-    withdrawing: BTreeSet<SecretId>,
-    requests: LastRequests,
+    /// The secrets with old credentials. Every round examines all of them, because they are few, and almost any change
+    /// may end their wait.
+    with_old_credentials: BTreeSet<SecretId>,
+    last_requests: LastRequests,
 }
 
-impl DueWork {
-    /// Computes the times of the secrets that the changes may concern.
+impl Scheduler {
+    /// Recomputes what is due for the secrets that `changes` may affect.
     fn update(&mut self, state: &State, changes: &Changes, now_ms: i64) {
         if changes.everything {
-            self.values = Timetable::default();
+            self.rotation_times = Timetable::default();
         }
         let mut scope = Scope::default();
         scope.add(state, changes);
-        // The scope of a new leader has only the secrets that reconciling concerns.
         if changes.touches(|key| matches!(key, ObjectKey::Cluster)) {
+            // The cluster's time may have been set back. A request in the future would delay the next one until then.
+            for requested_at_ms in self.last_requests.values_mut() {
+                *requested_at_ms = now_ms.min(*requested_at_ms);
+            }
+            // A new leader also has to find the credentials of secrets without a schedule, which `Scope` omits.
             scope.secrets.extend(state.retire_hooks().keys().cloned());
-            scope.secrets.extend(state.credentials().filter(|(_, it)| it.is_open()).map(|(key, _)| key.secret.clone()));
+            let open_credentials = state.credentials().filter(|(_, credential)| credential.is_open());
+            scope.secrets.extend(open_credentials.map(|(key, _)| key.secret.clone()));
         }
+
         for id in &scope.secrets {
             let secret = state.secrets().get(id);
-            self.values.set(id, secret.and_then(|secret| due_at(state, secret, &self.requests, now_ms)));
-            if secret.is_some_and(|secret| identities::lacks_records(state, secret)) {
+            let due_at_ms = secret.and_then(|secret| due_at(state, secret, &self.last_requests, now_ms));
+            self.rotation_times.set(id, due_at_ms);
+            if secret.is_some_and(|secret| identities::has_untracked_versions(state, secret)) {
                 self.untracked.insert(id.clone());
             }
             if state.old_credentials(id).next().is_some() {
-                self.withdrawing.insert(id.clone());
+                self.with_old_credentials.insert(id.clone());
             }
         }
-        self.withdrawing.retain(|id| state.old_credentials(id).next().is_some());
+        self.with_old_credentials.retain(|id| state.old_credentials(id).next().is_some());
     }
 
-    fn round(&self, state: &State, now_ms: i64) -> Round {
-        let mut work: Vec<Work> = self.untracked.iter().cloned().map(Work::Track).collect();
-        let mut times = Vec::from_iter(self.values.next_ms(now_ms));
-        for id in &self.withdrawing {
-            match withdrawals::next(state, id, now_ms) {
-                Next::Wait(key, uses) => work.push(Work::Wait(key, uses)),
-                Next::Withdraw(key) => work.push(Work::Withdraw(key)),
-                Next::Idle(again_at_ms) => times.extend(again_at_ms),
+    /// Lists the jobs that are due at `now_ms`, and finds out when the next one will be.
+    fn plan_round(&self, state: &State, now_ms: i64) -> Round {
+        let mut jobs: Vec<Job> = self.untracked.iter().cloned().map(Job::Track).collect();
+        let mut wake_at_ms = self.rotation_times.next_after_ms(now_ms);
+        for id in &self.with_old_credentials {
+            match withdrawals::next_step(state, id, now_ms) {
+                NextStep::RecordUses(key, uses) => jobs.push(Job::RecordUses(key, uses)),
+                NextStep::Withdraw(key) => jobs.push(Job::Withdraw(key)),
+                NextStep::Idle(until_ms) => wake_at_ms = earliest(wake_at_ms, until_ms),
             }
         }
-        let due = self.values.due(now_ms).filter(|id| !withdrawals::is_imminent(state, id));
-        work.extend(due.cloned().map(Work::Make));
-        let work = work.into_iter().map(|work| (work.provider(state), work)).collect();
-        Round { work, again_at_ms: times.into_iter().min(), now_ms }
+        for id in self.rotation_times.due(now_ms) {
+            if !withdrawals::is_imminent(state, id) {
+                jobs.push(Job::Rotate(id.clone()));
+            }
+        }
+
+        let jobs = jobs.into_iter().map(|job| (job.provider(state), job)).collect();
+        Round { jobs, wake_at_ms, now_ms }
+    }
+
+    /// Remembers that the job has started, so that the next round does not plan it again.
+    fn note_started(&mut self, job: &Job, now_ms: i64) {
+        match job {
+            Job::Rotate(secret) => {
+                self.last_requests.insert(secret.clone(), now_ms);
+            }
+            Job::Track(secret) => {
+                self.untracked.remove(secret);
+            }
+            Job::RecordUses(..) | Job::Withdraw(_) => {}
+        }
     }
 }
 
-/// The work that is due in one state.
+/// The jobs that are due in one state.
 struct Round {
-    /// Each with the source or hook that does it.
-    work: Vec<(String, Work)>,
-    /// When more work is due.
-    again_at_ms: Option<i64>,
+    /// Each job, after the name of its provider.
+    jobs: Vec<(String, Job)>,
+    /// When the next job is due.
+    wake_at_ms: Option<i64>,
     now_ms: i64,
 }
 
-/// Returns only if the replica is gone; the caller drops the future when the term ends.
-async fn get_values(context: &Context) {
+/// Starts each job when it is due, and runs the jobs concurrently. Returns only if the replica is gone.
+async fn run_jobs(context: &Context) {
     let mut applied = context.replica.subscribe();
     let mut corrections = context.time.corrections();
-    let mut due = DueWork::default();
+    let mut scheduler = Scheduler::default();
     let mut changes = Changes::everything();
-    // The earliest time for the next attempt after a proposal has failed.
+    // After a job could not record its result, no job starts before this time.
     let mut resume_at = Instant::now();
-    let mut in_flight = FuturesUnordered::new();
-    // The hook or source that works for each secret now.
-    let mut busy: BTreeMap<SecretId, String> = BTreeMap::new();
+    let mut running_jobs = FuturesUnordered::new();
+    // The provider of each secret's running job.
+    let mut busy_secrets: BTreeMap<SecretId, String> = BTreeMap::new();
+
     loop {
         if requests::is_taking_over(context) {
+            // Start nothing until the state records the takeover, and then examine everything.
             if !Changes::default().next(&mut applied).await {
                 return;
             }
             changes = Changes::everything();
             continue;
         }
+
         let now = Instant::now();
-        let Round { work, again_at_ms, now_ms } = context.replica.read(|state| {
+        let Round { jobs, wake_at_ms, now_ms } = context.replica.read(|state| {
             let now_ms = context.time.now_ms(state);
-            if changes.touches(|key| matches!(key, ObjectKey::Cluster)) {
-                // The state's time may have been set back. A request in the future would delay the next one until then.
-                due.requests.values_mut().for_each(|asked_ms| *asked_ms = now_ms.min(*asked_ms));
-            }
-            due.update(state, &std::mem::take(&mut changes), now_ms);
-            due.round(state, now_ms)
+            scheduler.update(state, &std::mem::take(&mut changes), now_ms);
+            scheduler.plan_round(state, now_ms)
         });
-        for (provider, work) in work {
-            let has_room = busy.values().filter(|other| **other == provider).count() < CONCURRENT_MAX;
-            if resume_at > now || !has_room || busy.contains_key(work.secret()) {
+
+        let is_paused = resume_at > now;
+        for (provider, job) in jobs {
+            let jobs_at_provider = busy_secrets.values().filter(|other| **other == provider).count();
+            if is_paused || jobs_at_provider >= JOBS_PER_PROVIDER_MAX || busy_secrets.contains_key(job.secret()) {
                 continue;
             }
-            busy.insert(work.secret().clone(), provider);
-            match &work {
-                Work::Make(secret) => _ = due.requests.insert(secret.clone(), now_ms),
-                Work::Track(secret) => _ = due.untracked.remove(secret),
-                Work::Wait(..) | Work::Withdraw(_) => {}
-            }
-            in_flight.push(async move { (work.run(context).await, work) });
+            busy_secrets.insert(job.secret().clone(), provider);
+            scheduler.note_started(&job, now_ms);
+            running_jobs.push(async move { (job.run(context).await, job) });
         }
-        let next = again_at_ms.map(|at_ms| {
-            let wait_ms = u64::try_from(at_ms.saturating_sub(now_ms)).unwrap_or(0).max(1);
-            now + Duration::from_millis(wait_ms)
-        });
-        let again = if resume_at > now { Some(resume_at) } else { next };
+
+        let next_job_at = wake_at_ms.map(|at_ms| now + wait_until(at_ms, now_ms));
+        let wake_at = if is_paused { Some(resume_at) } else { next_job_at };
         tokio::select! {
             biased;
-            Some((is_done, work)) = in_flight.next() => {
-                busy.remove(work.secret());
-                // The time of its next work depends on this one, even if the state has not changed. But a value that
-                // is no credential would be identified again and again.
-                if !is_done || !matches!(work, Work::Track(_)) {
-                    changes.keys.insert(ObjectKey::Secret(work.secret().clone()));
+            Some((is_done, job)) = running_jobs.next() => {
+                busy_secrets.remove(job.secret());
+                // Examine the secret again even if the state has not changed, because its next job depends on this one.
+                // A finished `Track` job is the exception: it would repeat forever for a value that is no credential.
+                if !is_done || !matches!(job, Job::Track(_)) {
+                    changes.keys.insert(ObjectKey::Secret(job.secret().clone()));
                 }
                 if !is_done {
-                    resume_at = Instant::now() + PAUSE;
+                    resume_at = Instant::now() + RETRY_PAUSE;
                 }
             }
-            open = changes.next(&mut applied) => if !open { return },
+            is_open = changes.next(&mut applied) => if !is_open { return },
             Ok(()) = corrections.changed() => {}
-            () = tokio::time::sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
+            () = tokio::time::sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
         }
     }
 }
 
 /// Gets a new value and proposes its rotation, or records why that failed. Returns `false` if the proposal has to be
 /// repeated.
-async fn make(context: &Context, id: &SecretId) -> bool {
-    let found = context.replica.read(|state| {
-        let secret = state.secrets().get(id)?;
-        let now_ms = context.time.now_ms(state);
-        // Its hours may have ended while it waited for its turn.
-        let is_due = copies_source(secret) || due_at(state, secret, &LastRequests::new(), now_ms)? <= now_ms;
-        is_due.then(|| secret.clone())
-    });
-    let Some(secret) = found else { return true };
-    let reason = match new_value(context, &secret).await {
-        Ok(Some(new)) => {
+async fn rotate(context: &Context, id: &SecretId) -> bool {
+    let Some(secret) = context.replica.read(|state| secret_if_still_due(context, state, id)) else { return true };
+
+    let failure = match new_value(context, &secret).await {
+        Ok(Some(reply)) => {
             let cause = if copies_source(&secret) { RotationCause::Source } else { RotationCause::Age };
-            return propose(context, &secret, one_change(rotation(context, &secret, &new, cause))).await;
+            let command = combine_commands(rotation(context, &secret, &reply, cause));
+            return propose(context, &secret, command).await;
         }
+        // The source works and has no new value. An empty reason clears an earlier failure.
         Ok(None) => String::new(),
         Err(error) => error.to_string(),
     };
-    let recorded = secret.schedule_failure.as_deref().map_or("", |(_, reason)| reason);
-    if copies_source(&secret) && reason == recorded {
+
+    // A source is polled often, so the result of a poll is recorded only if it differs from the previous one.
+    let recorded_failure = match secret.schedule_failure.as_deref() {
+        Some((_, reason)) => reason.as_str(),
+        None => "",
+    };
+    if copies_source(&secret) && failure == recorded_failure {
         return true;
     }
-    if !reason.is_empty() {
-        tracing::warn!(secret = %secret.name, reason, "cannot start a scheduled rotation");
+
+    if !failure.is_empty() {
+        tracing::warn!(secret = %secret.name, reason = failure, "cannot start a scheduled rotation");
     }
-    let note = Command::NoteScheduleFailure { secret: secret.id.clone(), reason };
-    propose(context, &secret, note).await
+    let command = Command::NoteScheduleFailure { secret: secret.id.clone(), reason: failure };
+    propose(context, &secret, command).await
 }
 
-/// Whether the secret gets the value that its source has, and not one that is made for it.
+/// Returns a copy of the secret, unless it is no longer due. Its rotation hours may have ended while its job was
+/// waiting to start. A secret that copies a source has no such hours.
+fn secret_if_still_due(context: &Context, state: &State, id: &SecretId) -> Option<Secret> {
+    let secret = state.secrets().get(id)?;
+    let now_ms = context.time.now_ms(state);
+    let is_due = copies_source(secret) || due_at(state, secret, &LastRequests::new(), now_ms)? <= now_ms;
+    if is_due { Some(secret.clone()) } else { None }
+}
+
+/// Whether the secret copies a value that is stored at a source, as opposed to getting a newly created value.
 fn copies_source(secret: &Secret) -> bool {
     matches!(secret.schedule.as_deref(), Some(Schedule::Follow { every_ms: 1.., .. }))
 }
@@ -299,7 +342,7 @@ enum NewValueError {
     Placeholder { refusal: String },
     #[error("the new value is the same as the current value")]
     Unchanged,
-    /// The source still has the current value, and warns of a problem in its own words.
+    /// The source still has the current value, but has sent a warning.
     #[error("{remark}")]
     Warning { remark: String },
     #[error(
@@ -309,76 +352,101 @@ enum NewValueError {
     Withdrawn { version: String, secret: String },
 }
 
-/// Gets the next value, or `None` if the source still has the current one.
+/// Gets and validates the secret's next value. Returns `None` if the secret copies a source that still has the current
+/// value.
 async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SourceReply>, NewValueError> {
-    check_hours(context, secret)?;
-    let mut reply = SourceReply::default();
-    match secret.schedule.as_deref() {
-        Some(Schedule::Generate(length)) => {
-            reply.value = wardroom_keys::password(&*context.random, usize::try_from(*length).unwrap_or(usize::MAX));
-        }
-        Some(Schedule::Hook(name)) => {
-            let made = context.hooks.run(name, &secret.name).await;
-            reply.value = made.map_err(|source| NewValueError::Hook { name: name.clone(), source })?;
-        }
-        Some(Schedule::Follow { from, .. }) => {
-            let answer = accounts::next(context, from, Some(&secret.id), secret.max_age_ms).await;
-            reply = answer.map_err(NewValueError::Source)?;
-        }
-        None => return Err(NewValueError::NoSchedule),
-    }
+    check_rotation_hours(context, secret)?;
+    let reply = fetch_value(context, secret).await?;
+
     validate::secret_size(reply.value.len()).map_err(NewValueError::Size)?;
     secret_values::check_template(secret.template, &reply.value).map_err(NewValueError::Template)?;
-    let current = super::current(context, &secret.id).ok().flatten();
-    if let Some(refusal) =
-        current.and_then(|current| secret_values::placeholder_refusal(secret, &current, &reply.value))
+    if let Ok(Some(current_value)) = super::current(context, &secret.id)
+        && let Some(refusal) = secret_values::placeholder_refusal(secret, &current_value, &reply.value)
     {
         return Err(NewValueError::Placeholder { refusal });
     }
-    let root = context.keyring.master_key();
-    let fingerprint = root.fingerprint(&context.config.cluster_id, secret.id.as_str(), &reply.value);
-    let has_value = |version: &&Version| version.fingerprint == fingerprint;
-    if !copies_source(secret) {
-        let current = secret.current.and_then(|number| secret.versions.get(&number));
-        return match current.filter(has_value) {
-            Some(_) => Err(NewValueError::Unchanged),
-            None => Ok(Some(reply)),
-        };
+
+    let master_key = context.keyring.master_key();
+    let fingerprint = master_key.fingerprint(&context.config.cluster_id, secret.id.as_str(), &reply.value);
+    if copies_source(secret) {
+        return accept_polled_value(secret, reply, fingerprint);
     }
-    match secret.versions.values().rev().find(has_value) {
-        Some(same) if same.state == VersionState::Current && reply.remark.is_empty() => Ok(None),
-        // A new value comes first. A warning of the source is reported with the next answer.
-        Some(same) if same.state == VersionState::Current => Err(NewValueError::Warning { remark: reply.remark }),
-        // A value that has failed or was destroyed must not come back by itself, so the source has to change it.
-        Some(same) if same.state != VersionState::Superseded || secret.current < Some(same.number) => {
-            Err(NewValueError::Withdrawn { version: same.name.to_string(), secret: secret.name.to_string() })
+    let current_version = secret.current.and_then(|number| secret.versions.get(&number));
+    if current_version.is_some_and(|version| version.fingerprint == fingerprint) {
+        return Err(NewValueError::Unchanged);
+    }
+    Ok(Some(reply))
+}
+
+/// Generates a value, runs the hook or sends a request to the source, according to the secret's schedule.
+async fn fetch_value(context: &Context, secret: &Secret) -> Result<SourceReply, NewValueError> {
+    let value = match secret.schedule.as_deref() {
+        Some(Schedule::Generate(length)) => {
+            wardroom_keys::password(&*context.random, usize::try_from(*length).unwrap_or(usize::MAX))
         }
-        _ => Ok(Some(reply)),
+        Some(Schedule::Hook(name)) => {
+            let output = context.hooks.run(name, &secret.name).await;
+            output.map_err(|source| NewValueError::Hook { name: name.clone(), source })?
+        }
+        Some(Schedule::Follow { from, .. }) => {
+            let reply = accounts::next(context, from, Some(&secret.id), secret.max_age_ms).await;
+            return reply.map_err(NewValueError::Source);
+        }
+        None => return Err(NewValueError::NoSchedule),
+    };
+    Ok(SourceReply { value, ..SourceReply::default() })
+}
+
+/// Compares a value that was polled from a source with the secret's versions. Returns the reply if the secret should be
+/// rotated to it, and `None` if it is the current value.
+fn accept_polled_value(
+    secret: &Secret,
+    reply: SourceReply,
+    fingerprint: [u8; 32],
+) -> Result<Option<SourceReply>, NewValueError> {
+    let Some(same_version) = secret.versions.values().rfind(|version| version.fingerprint == fingerprint) else {
+        // A warning that comes with a new value does not delay the rotation. The next poll reports it.
+        return Ok(Some(reply));
+    };
+    if same_version.state == VersionState::Current {
+        return if reply.remark.is_empty() { Ok(None) } else { Err(NewValueError::Warning { remark: reply.remark }) };
     }
+
+    // A value that was rolled back, revoked or destroyed must not become current again without an operator.
+    let was_replaced_normally =
+        same_version.state == VersionState::Superseded && secret.current >= Some(same_version.number);
+    if !was_replaced_normally {
+        let version = same_version.name.to_string();
+        return Err(NewValueError::Withdrawn { version, secret: secret.name.to_string() });
+    }
+    Ok(Some(reply))
 }
 
-/// A leader that does not know the time zone cannot tell whether it may rotate now, which only an expiry outweighs.
-fn check_hours(context: &Context, secret: &Secret) -> Result<(), NewValueError> {
-    context
-        .replica
-        .read(|state| {
-            let is_urgent = state.renewal_urgent_ms(secret).is_some_and(|at_ms| at_ms <= context.time.now_ms(state));
-            match state.rotate_hours(&secret.id) {
-                Some(hours) if !is_urgent && !copies_source(secret) => Hours::parse(hours).map(drop),
-                _ => Ok(()),
-            }
-        })
-        .map_err(NewValueError::Hours)
+/// Fails if this leader cannot interpret the secret's rotation hours, for example because it does not know their time
+/// zone. A value that is about to expire is rotated regardless of the hours.
+fn check_rotation_hours(context: &Context, secret: &Secret) -> Result<(), NewValueError> {
+    context.replica.read(|state| {
+        let is_urgent = state.renewal_urgent_ms(secret).is_some_and(|at_ms| at_ms <= context.time.now_ms(state));
+        if is_urgent || copies_source(secret) {
+            return Ok(());
+        }
+        if let Some(hours) = state.rotate_hours(&secret.id) {
+            Hours::parse(hours).map_err(NewValueError::Hours)?;
+        }
+        Ok(())
+    })
 }
 
-/// A single command stays in its own format, which older managers understand.
-fn one_change(mut commands: Vec<Command>) -> Command {
+/// Combines the commands into one change. A single command is not wrapped, so that older managers understand it.
+fn combine_commands(mut commands: Vec<Command>) -> Command {
     if commands.len() == 1 { commands.remove(0) } else { Command::All(commands) }
 }
 
+/// Proposes the command, and records a refusal as the failure of the secret's schedule. Returns `false` if the proposal
+/// has to be repeated.
 async fn propose(context: &Context, secret: &Secret, command: Command) -> bool {
     match context.proposer.propose_as_system(command).await {
-        // `OutOfSequence`: the secret was changed meanwhile, and the next round uses its new state.
+        // `OutOfSequence` means that the secret has changed in the meantime. The next round uses its new state.
         Ok(_) | Err(ProposeError::Refused(Refusal::OutOfSequence)) => true,
         Err(ProposeError::Refused(refusal)) => {
             let note = Command::NoteScheduleFailure { secret: secret.id.clone(), reason: refusal.to_string() };
@@ -391,25 +459,31 @@ async fn propose(context: &Context, secret: &Secret, command: Command) -> bool {
     }
 }
 
-/// The commands that rotate the secret to a value from its schedule.
-pub(crate) fn rotation(context: &Context, secret: &Secret, new: &SourceReply, cause: RotationCause) -> Vec<Command> {
+/// Encrypts a value from the secret's schedule. Returns the commands that rotate the secret to it, track it as a
+/// credential, and record its expiry date.
+// RENAME: rotation_commands
+pub(crate) fn rotation(context: &Context, secret: &Secret, reply: &SourceReply, cause: RotationCause) -> Vec<Command> {
     let is_generated = matches!(secret.schedule.as_deref(), Some(Schedule::Generate(_)));
     let origin = if is_generated { ValueOrigin::Generated } else { ValueOrigin::Given };
-    let version = secret_values::encrypt(context, &secret.id, &new.value, origin);
-    let end =
-        secret_values::end_of(context, &secret.id, &version, &new.value, new.value_ends_at_ms).unwrap_or_default();
+    let version = secret_values::encrypt(context, &secret.id, &reply.value, origin);
+    let set_expiry =
+        secret_values::end_of(context, &secret.id, &version, &reply.value, reply.value_ends_at_ms).unwrap_or_default();
+
     let version_id = version.id.clone();
-    let rotation = Command::RotateSecret(RotateSecret {
+    let rotate_secret = Command::RotateSecret(RotateSecret {
         secret: secret.id.clone(),
         version,
         rotation: RotationId::new(context.new_id()),
         cause,
-        // An operator's change in between takes precedence.
+        // If an operator has changed the secret in the meantime, this rotation is refused.
         expected: Some(secret.version_index),
     });
-    let value = NewValue { secret: &secret.id, version: &version_id, bytes: &new.value };
-    let mut commands = identities::with_rotation(context, &value, rotation);
-    commands.extend(end);
+
+    let new_value = NewValue { secret: &secret.id, version: &version_id, bytes: &reply.value };
+    let mut commands = identities::with_rotation(context, &new_value, rotate_secret);
+    if let Some(command) = set_expiry {
+        commands.push(command);
+    }
     commands
 }
 
@@ -422,10 +496,10 @@ mod tests {
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
 
-    fn work_of_new_leader(cluster: &TestCluster) -> Vec<Work> {
-        let mut due = DueWork::default();
-        due.update(&cluster.state, &Changes::everything(), cluster.now_ms);
-        due.round(&cluster.state, cluster.now_ms).work.into_iter().map(|(_, work)| work).collect()
+    fn jobs_of_new_leader(cluster: &TestCluster) -> Vec<Job> {
+        let mut scheduler = Scheduler::default();
+        scheduler.update(&cluster.state, &Changes::everything(), cluster.now_ms);
+        scheduler.plan_round(&cluster.state, cluster.now_ms).jobs.into_iter().map(|(_, job)| job).collect()
     }
 
     #[test]
@@ -434,11 +508,11 @@ mod tests {
         let secret = SecretId::new("db");
         cluster.secret("db");
         cluster.apply(Command::Retire { secret: secret.clone(), change: RetireChange::SetHook(Some("drop".into())) });
-        assert!(matches!(work_of_new_leader(&cluster)[..], [Work::Track(_)]));
+        assert!(matches!(jobs_of_new_leader(&cluster)[..], [Job::Track(_)]));
 
         let (version, identity) = (VersionId::new("db-version-1"), Identity::Key([1; 32]));
         cluster.apply(Command::Credential(CredentialChange::Track { secret: secret.clone(), version, identity }));
         cluster.apply(Command::RevokeSecret { secret, version: None, expected: None });
-        assert!(matches!(work_of_new_leader(&cluster)[..], [Work::Withdraw(_)]));
+        assert!(matches!(jobs_of_new_leader(&cluster)[..], [Job::Withdraw(_)]));
     }
 }

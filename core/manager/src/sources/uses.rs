@@ -1,14 +1,16 @@
 //! Lists everything that may still use a version, so that a credential in use is never withdrawn.
 //!
-//! What is unknown counts as in use, and a restart of the program ends the doubt. Only an operator ends a use that the
-//! cluster cannot see end: by revoking the version, removing a node by force, or writing off a copy.
+//! If it is unknown whether a program has a value, the value counts as in use until that program restarts. If the
+//! cluster cannot observe the end of a use, only an operator can end it: by revoking the version, by removing a node by
+//! force, or by writing off a copy.
 
 use std::collections::BTreeSet;
 
+use crate::worklist::earliest;
 use wardroom_api::host_files::RESTART;
 use wardroom_api::{LostSwarmNode, RESTARTS_LABEL};
 use wardroom_state::State;
-use wardroom_state::model::credential::{CredentialKey, Kind, Program, Stage, Use};
+use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Program, Stage, Use};
 use wardroom_state::model::file_record::{FileRecord, FileRecordKey, Reading};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::node::NodeState;
@@ -23,43 +25,58 @@ const GRACE_MS: i64 = 1_000;
 /// How long a program that was not restarted may use its old account, in other processes or in a pool of connections.
 /// `MariaDB` ends idle connections after 8 hours, and the program then has to log in again.
 pub(crate) const CONNECTIONS_MS: i64 = 12 * 3_600_000;
-/// The most uses that are recorded for one credential.
-const RECORDED_MAX: usize = 5;
+/// The maximum number of uses that are recorded for one credential.
+const RECORDED_USES_MAX: usize = 5;
 
-/// Why the next step of a credential has to wait. Other versions with the same key or account count, too.
-pub(crate) fn of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> Vec<Use> {
+/// Lists the uses that keep a credential from being withdrawn. The credential may be withdrawn only if the list is
+/// empty. Uses of other versions with the same key or account count, too.
+pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> Vec<Use> {
     if state.outside_held_since_ms().is_some() {
         return vec![Use::OldCluster];
     }
     let (Some(secret), Some(credential)) = (state.secrets().get(&key.secret), state.credential(key)) else {
         return Vec::new();
     };
+
     let mut uses = BTreeSet::new();
+    // This loop includes the credential itself.
     for (other_key, other) in state.credentials_of(&key.secret) {
-        let is_waited_for = other.works() && !other.is_revoked && !other.is_running;
-        if is_waited_for && other.identity.overlaps(&credential.identity) {
-            uses.extend(of_version(state, secret, other_key.version, key.kind, now_ms));
+        if must_wait_for_users(other) && other.identity.overlaps(&credential.identity) {
+            uses.extend(uses_of_version(state, secret, other_key.version, key.kind, now_ms));
         }
     }
-    for version in unmanaged_with_value_of(state, secret, key) {
-        // A revoke waits only for versions that the operator has left, and can still revoke.
+    for version in unmanaged_versions_with_same_value(state, secret, key) {
+        // A revoked credential waits only for versions that still have their value, which the operator can revoke too.
         if !credential.is_revoked || version.encrypted.is_some() {
-            uses.extend(of_version(state, secret, version.number, key.kind, now_ms));
+            uses.extend(uses_of_version(state, secret, version.number, key.kind, now_ms));
         }
     }
+    most_important_uses(uses)
+}
+
+/// Whether the programs that use the credential have to be waited for. They do not if the credential no longer works,
+/// if an operator has revoked it, or if its withdrawal has already started.
+pub(super) fn must_wait_for_users(credential: &Credential) -> bool {
+    credential.works() && !credential.is_revoked && !credential.is_running
+}
+
+/// Selects the uses that are recorded and shown to operators. Uses that end by themselves within seconds come last.
+fn most_important_uses(uses: BTreeSet<Use>) -> Vec<Use> {
+    // `Use::Current` sorts first, and makes all other uses irrelevant.
     if let Some(current @ Use::Current { .. }) = uses.first() {
         return vec![current.clone()];
     }
     let mut uses = Vec::from_iter(uses);
     uses.sort_by_key(Use::is_passing);
-    uses.truncate(RECORDED_MAX);
+    uses.truncate(RECORDED_USES_MAX);
     uses
 }
 
-/// The versions with the same value that the hook does not get: those from before it was set, or that were written off.
-fn unmanaged_with_value_of<'a>(state: &State, secret: &'a Secret, key: &CredentialKey) -> Vec<&'a Version> {
-    let Some(own) = secret.versions.get(&key.version) else { return Vec::new() };
-    let value = state.value_identity(&secret.id, own);
+/// The versions that have the same value as the credential, but that wardroom will not withdraw: those that have no
+/// record, for example because they are older than the retire hook, and those that were written off.
+fn unmanaged_versions_with_same_value<'a>(state: &State, secret: &'a Secret, key: &CredentialKey) -> Vec<&'a Version> {
+    let Some(credential_version) = secret.versions.get(&key.version) else { return Vec::new() };
+    let value = state.value_identity(&secret.id, credential_version);
     let mut unmanaged = Vec::new();
     for version in secret.versions.values().filter(|version| state.value_identity(&secret.id, version) == value) {
         let credential = state.credential_of(&secret.id, version.number, key.kind);
@@ -70,41 +87,52 @@ fn unmanaged_with_value_of<'a>(state: &State, secret: &'a Secret, key: &Credenti
     unmanaged
 }
 
-pub(crate) fn of_version(state: &State, secret: &Secret, version: u32, kind: Kind, now_ms: i64) -> BTreeSet<Use> {
+/// Lists everything that may still use one version, including a rotation that could return to it.
+pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind: Kind, now_ms: i64) -> BTreeSet<Use> {
     if secret.current == Some(version) {
         return BTreeSet::from([Use::Current { version }]);
     }
     if state.running_rotation(&secret.id).is_some() {
         return BTreeSet::from([Use::Rotation]);
     }
+
     let mut uses = apart_from_rotations(state, &secret.id, version, kind, now_ms);
     if grace_ends_ms(state, &secret.id) > now_ms {
         uses.insert(Use::Rotation);
     }
-    // A new account was tested before its rotation began. Nobody has tested a new key.
-    let last = state.rotations_of(&secret.id).max_by_key(|rotation| rotation.to);
-    let has_failed = secret.current.is_none() || last.is_some_and(|rotation| rotation.phase == RotationPhase::Failed);
-    if kind == Kind::Key && has_failed {
+
+    // Without a successful rotation, the old key may be the only one that works. This does not apply to accounts,
+    // because a new account is tested before its rotation starts.
+    let last_rotation = state.rotations_of(&secret.id).max_by_key(|rotation| rotation.to);
+    let last_rotation_failed = last_rotation.is_some_and(|rotation| rotation.phase == RotationPhase::Failed);
+    if kind == Kind::Key && (secret.current.is_none() || last_rotation_failed) {
         uses.insert(Use::FailedRotation);
     }
     uses
 }
 
-/// When the first of these uses ends without a change of the state.
-pub(crate) fn first_end_ms(state: &State, id: &SecretId, uses: &[Use], now_ms: i64) -> Option<i64> {
-    let ends = uses.iter().filter_map(|reason| match reason {
-        Use::Connections { until_ms, .. } => Some(*until_ms),
-        _ => None,
-    });
-    ends.chain([grace_ends_ms(state, id)]).filter(|at_ms| *at_ms > now_ms).min()
+/// The next time at which one of the secret's `uses` ends merely because time passes.
+pub(crate) fn next_timeout_ms(state: &State, id: &SecretId, uses: &[Use], now_ms: i64) -> Option<i64> {
+    let grace_ends_ms = grace_ends_ms(state, id);
+    let mut timeout_ms = if grace_ends_ms > now_ms { Some(grace_ends_ms) } else { None };
+    for reason in uses {
+        if let Use::Connections { until_ms, .. } = *reason
+            && until_ms > now_ms
+        {
+            timeout_ms = earliest(timeout_ms, Some(until_ms));
+        }
+    }
+    timeout_ms
 }
 
+/// When the grace period after the secret's last rotation ends, or 0 if the secret has no rotations.
 fn grace_ends_ms(state: &State, id: &SecretId) -> i64 {
-    let ends = state.rotations_of(id).map(|rotation| rotation.finished_at_ms.saturating_add(GRACE_MS));
-    ends.max().unwrap_or(0)
+    let end_times = state.rotations_of(id).map(|rotation| rotation.finished_at_ms.saturating_add(GRACE_MS));
+    end_times.max().unwrap_or(0)
 }
 
-/// The services, tasks, programs and copies that have the version.
+/// Lists the services, tasks, programs and copies that may have the version. Rotations are not considered.
+// RENAME: holders_of_version
 pub(crate) fn apart_from_rotations(
     state: &State,
     id: &SecretId,
@@ -113,118 +141,163 @@ pub(crate) fn apart_from_rotations(
     now_ms: i64,
 ) -> BTreeSet<Use> {
     let mut uses = BTreeSet::new();
-    let pins = |spec: &ServiceSpec| spec.grants.iter().any(|it| it.secret == *id && it.pinned == Some(version));
     for service in state.services_with(id) {
-        if pins(&service.spec) {
+        if pins_version(&service.spec, id, version) {
             uses.insert(Use::Pin { service: service.spec.name.clone() });
-        } else if service.previous.as_ref().is_some_and(pins) {
+        } else if service.previous.as_ref().is_some_and(|previous| pins_version(previous, id, version)) {
             uses.insert(Use::PreviousPin { service: service.spec.name.clone() });
         }
     }
-    // A task without a node has no holdings yet.
+
+    // A task without a node has no file records yet, so the loop below would miss it.
     for task in state.tasks_without_node() {
         if task.files.iter().any(|file| file.secret == *id && file.version == version) {
             uses.insert(Use::Task { service: service_name(state, task) });
         }
     }
-    for (key, file_record) in state.file_records_of_version(id, version) {
-        match (state.unconfirmed_copy(key), state.tasks().get(&key.task)) {
-            (Some(copy), _) => uses.extend(of_copy(copy)),
-            (None, Some(task)) => uses.extend(of_file(&File { state, task, key, file_record }, kind, now_ms)),
-            (None, None) => {}
+
+    for (key, record) in state.file_records_of_version(id, version) {
+        if let Some(copy) = state.unconfirmed_copy(key) {
+            uses.extend(uses_of_unconfirmed_copy(copy));
+        } else if let Some(task) = state.tasks().get(&key.task)
+            && let Some(reason) = use_of_file(&TaskFile { state, task, key, record }, kind, now_ms)
+        {
+            uses.insert(reason);
         }
     }
     uses
 }
 
-fn of_copy(copy: &UnconfirmedCopy) -> Vec<Use> {
+fn pins_version(spec: &ServiceSpec, secret: &SecretId, version: u32) -> bool {
+    spec.grants.iter().any(|grant| grant.secret == *secret && grant.pinned == Some(version))
+}
+
+/// Lists what may use a copy whose erasure no worker will confirm. Removed nodes and lost runners do not count.
+fn uses_of_unconfirmed_copy(copy: &UnconfirmedCopy) -> Vec<Use> {
     match &copy.holder {
-        // The copies past the limit may be rendered files, too.
+        // `Others` stands for the copies that are too many to list, which may include rendered files.
         Holder::RenderedFiles { .. } | Holder::Others { .. } => vec![Use::RenderedFile { place: copy.place() }],
-        // A service without containers, such as a job, starts its next ones with the value in its spec.
+        // A Swarm service counts even if it has no containers, because it starts its next ones with the same value.
         Holder::Swarm(swarm) => {
             let services = swarm.services.iter().map(|service| Use::SwarmService { name: service.name.clone() });
-            let down = swarm.unreachable.iter().filter(|node| !LostSwarmNode::parse(node).is_removed);
-            let nodes = down.map(|hostname| Use::SwarmNode { hostname: hostname.clone() });
+            let down_nodes = swarm.unreachable.iter().filter(|node| !LostSwarmNode::parse(node).is_removed);
+            let nodes = down_nodes.map(|hostname| Use::SwarmNode { hostname: hostname.clone() });
             services.chain(nodes).collect()
         }
         Holder::RemovedNode | Holder::LostRunner { .. } => Vec::new(),
     }
 }
 
-/// One version in one file of a task, now or earlier.
-struct File<'a> {
+/// A file with one version of a secret that a task has, or had earlier.
+struct TaskFile<'a> {
     state: &'a State,
     task: &'a Task,
     key: &'a FileRecordKey,
-    file_record: &'a FileRecord,
+    record: &'a FileRecord,
 }
 
-fn of_file(file: &File<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
-    let File { state, task, key, file_record } = *file;
-    let reason = if file_record.is_live() {
+/// Returns how the file's value may still be in use: as the file itself, or in the memory of a program. If the file's
+/// node is down, that is reported instead, because the use cannot end until the node returns.
+fn use_of_file(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
+    let TaskFile { state, task, key, record } = *file;
+    let reason = if record.is_live() {
         Use::Task { service: service_name(state, task) }
     } else {
-        in_program(file, kind, now_ms)?
+        use_in_memory(file, kind, now_ms)?
     };
+
     match state.nodes().get(&key.node) {
         Some(node) if node.state == NodeState::Down => Some(Use::NodeDown { hostname: node.hostname.clone() }),
-        Some(_) => Some(reason),
-        None => file_record.is_live().then_some(reason),
+        // The programs of a removed node are not waited for.
+        None if !record.is_live() => None,
+        _ => Some(reason),
     }
 }
 
-/// Whether a program may have the value in its memory, although the file is gone.
-fn in_program(file: &File<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
-    let File { state, task, key, file_record } = *file;
+/// Returns how a program may still use the value of a file that has been erased, or `None` if no program can.
+fn use_in_memory(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
+    let TaskFile { state, task, key, .. } = *file;
     let spec = state.services().get(&task.service).map(|service| &service.spec);
-    if state.syncs_swarm(task) || spec.is_some_and(restarts_unit) {
+    if state.syncs_swarm(task) || spec.is_some_and(restarts_systemd_unit) {
         return None;
     }
-    let is_on_host = spec.is_some_and(|spec| spec.run.executor == Executor::Files && !spec.one_off);
-    // A new task runs its reload hook, by which an operator restarts the programs of the host. Without a hook, they
-    // outlive the task.
-    let outlives_task = is_on_host && spec.is_some_and(|spec| spec.run.reload.is_none());
+
+    // The host's programs are restarted by the reload hook, which each new task runs. Without a hook they outlive the
+    // task, so the reads of all tasks of the service on that node count.
+    let outlives_task = spec.is_some_and(|spec| serves_host_programs(spec) && spec.run.reload.is_none());
     let tasks: Vec<&Task> = if outlives_task {
         state.tasks_on(&key.node).filter(|other| other.service == task.service).collect()
     } else {
         vec![task]
     };
-    let running = tasks.iter().find(|task| may_run(state, task))?;
-    let service = service_name(state, task);
-    let program = Program { service, is_restartable: !outlives_task && spec.is_some_and(|spec| !spec.one_off) };
-    let last = last_read(state, &tasks, &key.target);
-    let reason = match state.reading(key) {
-        Some(Reading::Read(_)) if last.as_ref().is_some_and(|last| last.key == key) => Use::Read(program),
-        None if !last.as_ref().is_some_and(|last| last.came_after(key, file_record)) => Use::MaybeRead(program),
-        Some(Reading::Watched) if !is_on_host => return None,
-        _ if kind == Kind::Key || spec.is_some_and(|spec| spec.labels.contains_key(RESTARTS_LABEL)) => return None,
-        _ => {
-            let switched_ms = last.map_or(file_record.since_ms, |last| last.at_ms.max(file_record.since_ms));
-            let until_ms = switched_ms.saturating_add(CONNECTIONS_MS);
-            if until_ms <= now_ms {
-                return None;
-            }
-            Use::Connections { program, until_ms }
-        }
-    };
-    if running.is_live() { Some(reason) } else { Some(Use::Task { service: service_name(state, task) }) }
+    let running_task = tasks.iter().find(|task| may_be_running(state, task))?;
+
+    let is_restartable = !outlives_task && spec.is_some_and(|spec| !spec.one_off);
+    let program = Program { service: service_name(state, task), is_restartable };
+    let last_read = find_last_read(state, &tasks, &key.target);
+    let reason = use_by_running_program(file, program, last_read.as_ref(), kind, now_ms)?;
+
+    // If the task is already stopping, the use ends without anybody's help.
+    if running_task.is_live() { Some(reason) } else { Some(Use::Task { service: service_name(state, task) }) }
 }
 
-/// An orphaned task has not been seen to end. It runs on for as long as its node is cut off.
-fn may_run(state: &State, task: &Task) -> bool {
+/// Decides from the reported reads whether a running program may still use the value of an erased file. `last_read` is
+/// the program's most recent read of any version at the file's target.
+fn use_by_running_program(
+    file: &TaskFile<'_>,
+    program: Program,
+    last_read: Option<&LastRead<'_>>,
+    kind: Kind,
+    now_ms: i64,
+) -> Option<Use> {
+    let TaskFile { state, task, key, record } = *file;
+    let spec = state.services().get(&task.service).map(|service| &service.spec);
+    match state.reading(key) {
+        // The program has read this version, and no other version since.
+        Some(Reading::Read(_)) if last_read.is_some_and(|read| read.key == key) => return Some(Use::Read(program)),
+        // The worker does not know whether the program read this version, and no later read has replaced it.
+        None if !last_read.is_some_and(|read| read.supersedes(key, record)) => return Some(Use::MaybeRead(program)),
+        // The worker watched the file, and the task's own program never read it.
+        Some(Reading::Watched) if !spec.is_some_and(serves_host_programs) => return None,
+        _ => {}
+    }
+
+    // The program has switched to another version. Only an account can still be in use, by open connections, and only
+    // if the program was not restarted.
+    let restarts_on_change = spec.is_some_and(|spec| spec.labels.contains_key(RESTARTS_LABEL));
+    if kind == Kind::Key || restarts_on_change {
+        return None;
+    }
+    let switched_at_ms = match last_read {
+        Some(read) => read.at_ms.max(record.since_ms),
+        None => record.since_ms,
+    };
+    let until_ms = switched_at_ms.saturating_add(CONNECTIONS_MS);
+    if until_ms > now_ms { Some(Use::Connections { program, until_ms }) } else { None }
+}
+
+/// Whether the service only writes files, which are read by programs that the host starts.
+fn serves_host_programs(spec: &ServiceSpec) -> bool {
+    spec.run.executor == Executor::Files && !spec.one_off
+}
+
+/// Whether the task's program may still be running. Nobody has seen an orphaned task end, so it counts as running until
+/// its worker has confirmed that its files are erased.
+fn may_be_running(state: &State, task: &Task) -> bool {
     match task.status.state {
-        TaskState::Orphaned => state.file_records_of_task(&task.id).any(|(_, file_record)| file_record.is_live()),
+        TaskState::Orphaned => state.file_records_of_task(&task.id).any(|(_, record)| record.is_live()),
         other => !other.is_final(),
     }
 }
 
-/// Such a unit is stopped before a file is erased, so it keeps nothing that it has read before.
-fn restarts_unit(spec: &ServiceSpec) -> bool {
-    let Some(Reload::Command(words)) = &spec.run.reload else { return false };
-    words.split_last().is_some_and(|(_unit, command)| command == RESTART)
+/// Whether the service's reload hook restarts a systemd unit. Such a unit is stopped before a file is erased, so it
+/// keeps nothing that it has read before.
+fn restarts_systemd_unit(spec: &ServiceSpec) -> bool {
+    let Some(Reload::Command(args)) = &spec.run.reload else { return false };
+    args.split_last().is_some_and(|(_unit, command)| command == RESTART)
 }
 
+/// A program's read of a file. Reads are ordered by time, and then a file that still exists counts as read later.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct LastRead<'a> {
     at_ms: i64,
@@ -233,25 +306,28 @@ struct LastRead<'a> {
 }
 
 impl LastRead<'_> {
-    /// Whether this read has replaced whatever the program may have read from the erased file. The erasure is recorded
-    /// only when its receipt arrives, which can be after the program has read the next version.
-    fn came_after(&self, erased: &FileRecordKey, file_record: &FileRecord) -> bool {
-        let is_next = self.is_present && self.key.secret == erased.secret && self.key.version > erased.version;
-        is_next || self.at_ms >= file_record.since_ms
+    /// Whether this read has replaced whatever the program may have read from the erased file.
+    ///
+    /// Comparing the times is not enough: an erasure is recorded only when its receipt arrives, which can be after the
+    /// program has read the next version.
+    fn supersedes(&self, erased_key: &FileRecordKey, erased_record: &FileRecord) -> bool {
+        let is_newer_version = self.key.secret == erased_key.secret && self.key.version > erased_key.version;
+        (self.is_present && is_newer_version) || self.at_ms >= erased_record.since_ms
     }
 }
 
-fn last_read<'a>(state: &'a State, tasks: &[&Task], target: &str) -> Option<LastRead<'a>> {
+/// Finds the most recent read of any version of the file `target` by any of the tasks.
+fn find_last_read<'a>(state: &'a State, tasks: &[&Task], target: &str) -> Option<LastRead<'a>> {
     let file_records = tasks.iter().flat_map(|task| state.file_records_of_task(&task.id));
-    let reads = file_records.filter(|(key, _)| key.target == target).filter_map(|(key, file_record)| {
-        match state.reading(key)? {
-            Reading::Read(at_ms) => Some(LastRead { at_ms, is_present: file_record.is_live(), key }),
+    let reads =
+        file_records.filter(|(key, _)| key.target == target).filter_map(|(key, record)| match state.reading(key)? {
+            Reading::Read(at_ms) => Some(LastRead { at_ms, is_present: record.is_live(), key }),
             Reading::Watched => None,
-        }
-    });
+        });
     reads.max()
 }
 
+/// The name of the task's service. If the service was removed, the name is derived from the task's name.
 fn service_name(state: &State, task: &Task) -> String {
     match state.services().get(&task.service) {
         Some(service) => service.spec.name.clone(),

@@ -1,8 +1,9 @@
-//! Decides the next step of a secret's old credentials, and does it: disables an account and ends its sessions, or runs
-//! the retire hook. The waits after failures follow from the state, so a new leader continues them.
+//! Withdraws a secret's old credentials: disables an account and ends its sessions, or runs the retire hook for a key.
+//! The delay after a failed attempt is computed from the state, so a new leader keeps to it.
 
 use std::time::Duration;
 
+use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange, Statements, StepResult};
 use wardroom_state::model::credential::{Credential, CredentialKey, Identity, Kind, Use};
@@ -11,83 +12,99 @@ use wardroom_state::model::ids::SecretId;
 use crate::context::Context;
 use crate::hooks::{AccountStep, OldValue, SourceOperation};
 use crate::replica::next_change;
-use crate::sources::requests::SourcePath;
+use crate::sources::requests::{SourcePath, source_name};
 use crate::sources::{identities, uses};
 use crate::wire::error::Failure;
+use crate::worklist::earliest;
 use crate::{secret_values, wire};
 
-/// How long a call waits for a step. It has to answer before its client gives up.
+/// How long an operator's call waits for a withdrawal. The call has to answer before its client times out.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
+/// What the leader does next with the old credentials of one secret.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
-    /// Records why the credential waits, for clients.
-    Wait(CredentialKey, Vec<Use>),
+pub(super) enum NextStep {
+    /// Record what still uses the credential, so that clients can show why it is not withdrawn yet.
+    RecordUses(CredentialKey, Vec<Use>),
     Withdraw(CredentialKey),
-    /// Nothing to do until this time, or until the state changes.
+    /// Do nothing until the state changes, or until this time in Unix milliseconds.
     Idle(Option<i64>),
 }
 
-pub(super) fn next(state: &State, id: &SecretId, now_ms: i64) -> Next {
-    // A key that is not identified yet may be the same as any other.
+/// Examines the secret's old credentials, newest first, and returns the first step that is due.
+pub(super) fn next_step(state: &State, id: &SecretId, now_ms: i64) -> NextStep {
+    // Wait until all keys are tracked, because an untracked version could have the key that is about to be retired.
     if state.secrets().get(id).is_some_and(|secret| identities::untracked_keys(state, secret).next().is_some()) {
-        return Next::Idle(None);
+        return NextStep::Idle(None);
     }
-    let mut again_at_ms = Vec::new();
-    let mut newer: Vec<&Identity> = Vec::new();
+
+    let mut wake_at_ms = None;
+    let mut newer_identities: Vec<&Identity> = Vec::new();
     for (key, credential) in state.old_credentials(id).rev() {
-        // The step of the newer one closes this one, too.
-        if newer.iter().any(|identity| identity.covers(&credential.identity)) {
+        // If a newer version has the same key or accounts, its withdrawal closes this credential too.
+        if newer_identities.iter().any(|newer| newer.covers(&credential.identity)) {
             continue;
         }
-        newer.push(&credential.identity);
-        let uses = uses::of_credential(state, key, now_ms);
-        if !uses.is_empty() {
-            if uses != credential.uses {
-                return Next::Wait(key.clone(), uses);
+        newer_identities.push(&credential.identity);
+
+        let uses = uses::uses_of_credential(state, key, now_ms);
+        if uses.is_empty() {
+            match retry_at_ms(state, credential) {
+                Some(at_ms) if at_ms > now_ms => wake_at_ms = earliest(wake_at_ms, Some(at_ms)),
+                _ => return NextStep::Withdraw(key.clone()),
             }
-            again_at_ms.extend(uses::first_end_ms(state, id, &uses, now_ms));
-            continue;
-        }
-        match retry_at_ms(state, credential) {
-            Some(at_ms) if at_ms > now_ms && credential.uses.is_empty() => again_at_ms.push(at_ms),
-            _ => return Next::Withdraw(key.clone()),
+        } else if uses == credential.uses {
+            wake_at_ms = earliest(wake_at_ms, uses::next_timeout_ms(state, id, &uses, now_ms));
+        } else {
+            return NextStep::RecordUses(key.clone(), uses);
         }
     }
-    Next::Idle(again_at_ms.into_iter().min())
+    NextStep::Idle(wake_at_ms)
 }
 
+/// When the delay after an unused credential's failed withdrawal ends, or `None` if no delay applies.
 fn retry_at_ms(state: &State, credential: &Credential) -> Option<i64> {
-    // A failure is in the future once the state's time has been set back.
-    let has_failed = credential.failure.as_ref().is_some_and(|failure| failure.last_at_ms <= state.at_ms());
-    if has_failed && !credential.is_running { credential.retry_at_ms() } else { None }
+    let failure = credential.failure.as_ref()?;
+    let was_interrupted = credential.is_running;
+    let was_in_use_until_now = !credential.uses.is_empty();
+    let time_was_set_back = failure.last_at_ms > state.at_ms();
+    if was_interrupted || was_in_use_until_now || time_was_set_back { None } else { credential.retry_at_ms() }
 }
 
-/// Returns whether the change is recorded.
+/// Proposes a change to a credential record. Returns whether it was committed.
 pub(super) async fn record(context: &Context, change: CredentialChange) -> bool {
-    let recorded = context.proposer.propose_as_system(Command::Credential(change)).await;
-    recorded.inspect_err(|error| tracing::debug!(%error, "a step of a credential was not recorded")).is_ok()
+    match context.proposer.propose_as_system(Command::Credential(change)).await {
+        Ok(_) => true,
+        Err(error) => {
+            tracing::debug!(%error, "a step of a credential was not recorded");
+            false
+        }
+    }
 }
 
-/// Makes one attempt. Returns whether its result is recorded.
+/// Makes one attempt to withdraw the credential. The start of the attempt is committed before the other system is
+/// contacted, so that nothing begins to use the value in between. Returns `false` if the start or the result could not
+/// be recorded.
 pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
     if !record(context, CredentialChange::Begin { key: key.clone() }).await {
         return false;
     }
-    let found = context.replica.read(|state| {
+    let stored = context.replica.read(|state| {
         let credential = state.credential(key)?;
-        let mut same = state.credentials_of(&key.secret).map(|(_, other)| other);
-        let works = same.any(|other| other.works() && credential.identity.covers(&other.identity));
-        Some((credential.clone(), works))
+        Some((credential.clone(), still_works(state, &key.secret, &credential.identity)))
     });
-    let Some((credential, works)) = found else { return true };
+    let Some((credential, is_enabled)) = stored else { return true };
+
     let result = match credential.identity.source_path() {
-        Some(from) => close_accounts(context, from, &credential.identity.accounts(), works).await,
-        None => match retire(context, key, &credential).await {
+        Some(from) if is_enabled => close_accounts(context, from, &credential.identity.accounts()).await,
+        // An account is never disabled twice, because it may have been issued again since the first time.
+        Some(from) => end_sessions(context, from, &credential.identity.accounts()).await,
+        None => match run_retire_hook(context, key, &credential).await {
             Ok(()) => StepResult::Closed { sessions: 0 },
             Err(error) => StepResult::StillWorks { error, sql: Statements::new() },
         },
     };
+
     if let StepResult::StillWorks { error, .. } | StepResult::SessionsRemain { error, .. } = &result {
         tracing::warn!(
             secret = credential.secret_name,
@@ -99,99 +116,139 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
     record(context, CredentialChange::End { key: key.clone(), result }).await
 }
 
-async fn retire(context: &Context, key: &CredentialKey, credential: &Credential) -> Result<(), String> {
-    let found = context.replica.read(|state| {
+/// Whether any of the secret's credentials that `identity` covers is still accepted by the other system.
+fn still_works(state: &State, secret: &SecretId, identity: &Identity) -> bool {
+    state.credentials_of(secret).any(|(_, credential)| credential.works() && identity.covers(&credential.identity))
+}
+
+/// Decrypts the old key, and passes it to the secret's retire hook. The error is a message for operators.
+async fn run_retire_hook(context: &Context, key: &CredentialKey, credential: &Credential) -> Result<(), String> {
+    let hook_and_value = context.replica.read(|state| {
         let hook = state.retire_hooks().get(&key.secret)?.name.clone();
-        if let Some(kept) = &credential.kept {
-            return Some((hook, kept.version.clone(), kept.encrypted.clone()));
+        // The value of a revoked version exists only in its credential record.
+        if let Some(revoked_value) = &credential.kept {
+            return Some((hook, revoked_value.version.clone(), revoked_value.encrypted.clone()));
         }
         let version = state.version(&key.secret, key.version)?;
         Some((hook, version.id.clone(), version.encrypted.clone()?))
     });
-    let (hook, version_id, encrypted) =
-        found.ok_or("the value no longer exists; revoke it at the provider yourself")?;
+    let Some((hook, version_id, encrypted)) = hook_and_value else {
+        return Err("the value no longer exists; revoke it at the provider yourself".to_owned());
+    };
+
     let bytes =
         secret_values::open(context, &key.secret, &version_id, &encrypted).map_err(|error| error.to_string())?;
-    let value = OldValue { secret: &credential.secret_name, version: key.version, bytes: &bytes };
-    context.hooks.retire(&hook, value).await.map_err(|error| error.to_string())
+    let old_value = OldValue { secret: &credential.secret_name, version: key.version, bytes: &bytes };
+    context.hooks.retire(&hook, old_value).await.map_err(|error| error.to_string())
 }
 
-/// An account that was disabled before is not disabled again, because it may have been issued again since.
-pub(super) async fn close_accounts(context: &Context, from: &str, accounts: &[&str], disables: bool) -> StepResult {
-    if disables && let Err(failure) = for_each(context, from, accounts, AccountStep::Disable).await {
+/// Disables the accounts of the database role `from`, and then ends their sessions.
+pub(super) async fn close_accounts(context: &Context, from: &str, accounts: &[&str]) -> StepResult {
+    if let Err(failure) = run_account_step(context, from, accounts, AccountStep::Disable).await {
         return StepResult::StillWorks {
             error: failure.to_string(),
-            sql: sql(context, from, accounts, AccountStep::Disable),
+            sql: manual_statements(context, from, accounts, AccountStep::Disable),
         };
     }
-    match for_each(context, from, accounts, AccountStep::EndSessions).await {
+    end_sessions(context, from, accounts).await
+}
+
+/// Ends the open sessions of accounts that are already disabled.
+async fn end_sessions(context: &Context, from: &str, accounts: &[&str]) -> StepResult {
+    match run_account_step(context, from, accounts, AccountStep::EndSessions).await {
         Ok(sessions) => StepResult::Closed { sessions },
         Err(failure) => {
-            let sql = sql(context, from, accounts, AccountStep::EndSessions);
+            let sql = manual_statements(context, from, accounts, AccountStep::EndSessions);
             StepResult::SessionsRemain { error: failure.to_string(), sql }
         }
     }
 }
 
-/// Does the step for every account, even if it fails for one. Returns how many sessions have ended.
-async fn for_each(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Result<u32, Failure> {
+/// Runs the step for all accounts concurrently, even if it fails for one. Returns how many sessions were ended, or the
+/// first error.
+async fn run_account_step(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Result<u32, Failure> {
     let requests = accounts.iter().map(|account| async move {
         SourcePath::of(context, from)?.ask(context, SourceOperation::Withdraw(step, account)).await
     });
-    let replies = futures_util::future::join_all(requests).await;
-    replies.into_iter().map(|reply| Ok(reply?.sessions_ended)).sum()
+    let mut sessions_ended = 0;
+    for reply in futures_util::future::join_all(requests).await {
+        sessions_ended += reply?.sessions_ended;
+    }
+    Ok(sessions_ended)
 }
 
-fn sql(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Statements {
-    let Ok(place) = SourcePath::of(context, from) else { return Statements::new() };
+/// For each account, the SQL statement with which an admin can do the step by hand.
+fn manual_statements(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Statements {
+    let Ok(source) = SourcePath::of(context, from) else { return Statements::new() };
     accounts
         .iter()
-        .map(|account| ((*account).to_owned(), context.hooks.sql_for(&place.definition, step, account)))
+        .map(|account| ((*account).to_owned(), context.hooks.sql_for(&source.definition, step, account)))
         .collect()
 }
 
-/// Waits for a few seconds until `is_over`.
-pub(super) async fn until(context: &Context, is_over: impl Fn(&State) -> bool) {
+/// Waits until the state satisfies `condition`, but for at most [`CALL_TIMEOUT`]. The caller has to read the state
+/// afterwards to find out which of the two happened.
+pub(super) async fn wait_briefly_until(context: &Context, condition: impl Fn(&State) -> bool) {
     let mut applied = context.replica.subscribe();
-    let waiting = async { while !context.replica.read(&is_over) && next_change(&mut applied, |_| true).await {} };
-    // The caller looks at the state in either case.
+    let waiting = async {
+        while !context.replica.read(&condition) {
+            if !next_change(&mut applied, |_| true).await {
+                break;
+            }
+        }
+    };
     let _ = tokio::time::timeout(CALL_TIMEOUT, waiting).await;
 }
 
-/// Waits until the revoked credentials of a version, or of the whole secret, are closed. `done` says what has happened
-/// to the secret, for the error.
+/// Waits a few seconds until the revoked credentials of a version, or of the whole secret, are closed. If one remains
+/// open, fails with the reason and the next steps. `done` says what has happened to the secret, and begins that error.
 pub(crate) async fn await_closed(
     context: &Context,
     id: &SecretId,
     version: Option<u32>,
     done: &str,
 ) -> Result<(), Failure> {
-    let first_open = |state: &State| {
-        let mut open = state.old_credentials(id);
-        let (key, credential) = open.rfind(|(key, _)| version.is_none_or(|number| number == key.version))?;
-        Some(wire::credentials::credential(state, key, credential))
+    wait_briefly_until(context, |state| match newest_open_credential(state, id, version) {
+        // Waiting longer does not help if the withdrawal has failed or is blocked.
+        Some(credential) => credential.failure.is_some() || !credential.uses.is_empty(),
+        None => true,
+    })
+    .await;
+
+    let Some(credential) = context.replica.read(|state| newest_open_credential(state, id, version)) else {
+        return Ok(());
     };
-    until(context, |state| first_open(state).is_none_or(|open| open.failure.is_some() || !open.uses.is_empty())).await;
-    let Some(open) = context.replica.read(first_open) else { return Ok(()) };
-    let problem = wardroom_view::credentials::problem(&open);
-    let next = wardroom_view::credentials::next_steps(&open);
-    Err(Failure::precondition(format!("{done}, but {problem}; {next}")))
+    let problem = wardroom_view::credentials::problem(&credential);
+    let next_steps = wardroom_view::credentials::next_steps(&credential);
+    Err(Failure::precondition(format!("{done}, but {problem}; {next_steps}")))
 }
 
-/// Whether the secret's next value should wait a moment, because an old credential is about to be withdrawn. A role has
-/// only two accounts, and many providers allow only two keys.
+/// The secret's newest old credential that is not closed yet. If `version` is set, only that version counts.
+fn newest_open_credential(state: &State, id: &SecretId, version: Option<u32>) -> Option<v1::Credential> {
+    let (key, credential) =
+        state.old_credentials(id).rfind(|(key, _)| version.is_none_or(|number| number == key.version))?;
+    Some(wire::credentials::credential(state, key, credential))
+}
+
+/// Whether an old credential of the secret is about to be withdrawn. The next value should wait for that, because a
+/// database role has only two accounts, and many providers allow only two keys.
 pub(super) fn is_imminent(state: &State, id: &SecretId) -> bool {
     state.old_credentials(id).any(|(_, credential)| {
-        let is_free = credential.uses == [Use::Rotation] || credential.is_running;
-        credential.works() && credential.failure.is_none() && is_free
+        let only_waits_for_rotation = credential.uses == [Use::Rotation];
+        credential.works() && credential.failure.is_none() && (only_waits_for_rotation || credential.is_running)
     })
 }
 
-/// The source or the hook that withdraws the credential.
+/// The name of the source or hook that withdraws the credential. The name is empty if there is none.
 pub(super) fn provider(state: &State, key: &CredentialKey) -> String {
-    if key.kind == Kind::Key {
-        return state.retire_hooks().get(&key.secret).map(|hook| format!("hook {}", hook.name)).unwrap_or_default();
+    match key.kind {
+        Kind::Key => match state.retire_hooks().get(&key.secret) {
+            Some(hook) => format!("hook {}", hook.name),
+            None => String::new(),
+        },
+        Kind::Account => match state.credential(key).and_then(|credential| credential.identity.source_path()) {
+            Some(from) => source_name(from).to_lowercase(),
+            None => String::new(),
+        },
     }
-    let from = state.credential(key).and_then(|credential| credential.identity.source_path());
-    from.and_then(|from| from.split(':').next()).unwrap_or_default().to_lowercase()
 }

@@ -10,7 +10,7 @@ use wardroom_state::model::service::{Executor, Mode, OnChange, Reload};
 use wardroom_state::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 
 use super::uses::{self, CONNECTIONS_MS};
-use super::withdrawals::{self, Next};
+use super::withdrawals::{self, NextStep};
 use crate::reconcile::cluster_fixture::{Programs, TestCluster};
 
 /// A secret `db` whose values are keys or accounts, and a service `web` that has read it on two workers.
@@ -81,17 +81,17 @@ impl Site {
     }
 
     fn uses(&self, version: u32) -> Vec<Use> {
-        uses::of_credential(&self.cluster.state, &self.key(version), self.cluster.now_ms)
+        uses::uses_of_credential(&self.cluster.state, &self.key(version), self.cluster.now_ms)
     }
 
-    fn next(&self) -> Next {
-        withdrawals::next(&self.cluster.state, &db(), self.cluster.now_ms)
+    fn next(&self) -> NextStep {
+        withdrawals::next_step(&self.cluster.state, &db(), self.cluster.now_ms)
     }
 
     fn attempt(&mut self, version: u32, result: StepResult) {
-        assert_eq!(self.next(), Next::Withdraw(self.key(version)));
+        assert_eq!(self.next(), NextStep::Withdraw(self.key(version)));
         self.change(CredentialChange::Begin { key: self.key(version) });
-        assert_eq!(self.next(), Next::Withdraw(self.key(version)), "a new leader repeats the step at once");
+        assert_eq!(self.next(), NextStep::Withdraw(self.key(version)), "a new leader repeats the step at once");
         self.change(CredentialChange::End { key: self.key(version), result });
     }
 
@@ -120,11 +120,11 @@ const CLOSED: StepResult = StepResult::Closed { sessions: 0 };
 fn a_key_is_retired_once_the_programs_have_read_the_new_one() {
     let mut site = Site::new(Kind::Key, OnChange::Swap);
     site.rotate(2);
-    assert_eq!(site.next(), Next::Wait(site.key(1), vec![Use::Read(web())]));
+    assert_eq!(site.next(), NextStep::RecordUses(site.key(1), vec![Use::Read(web())]));
     site.cluster.programs = Programs::ReadAgain;
     site.settle();
     site.attempt(1, CLOSED);
-    assert_eq!(site.next(), Next::Idle(None));
+    assert_eq!(site.next(), NextStep::Idle(None));
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn the_same_key_in_another_version_is_retired_only_with_that() {
     assert_eq!(site.uses(1), [Use::Current { version: 2 }]);
     site.rotate(3);
     site.attempt(2, CLOSED);
-    assert_eq!((site.stage(1), site.next()), (Stage::Closed, Next::Idle(None)));
+    assert_eq!((site.stage(1), site.next()), (Stage::Closed, NextStep::Idle(None)));
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn a_cancelled_version_is_retried_with_growing_waits() {
         for doubled in (0..12).map(|failures| 5 << failures) {
             site.attempt(2, StepResult::StillWorks { error: "503".into(), sql: Statements::new() });
             let retry_ms = site.cluster.state.at_ms() + doubled.min(longest) * 1_000;
-            assert_eq!(site.next(), Next::Idle(Some(retry_ms)));
+            assert_eq!(site.next(), NextStep::Idle(Some(retry_ms)));
             site.cluster.now_ms = retry_ms;
         }
         site.attempt(2, StepResult::StillWorks { error: "503".into(), sql: Statements::new() });

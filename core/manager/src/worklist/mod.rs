@@ -1,7 +1,7 @@
-//! Tracks which objects a loop of the leader has to look at: those that a change concerns, and those that are due.
+//! Tracks which objects a loop of the leader has to examine: those that a change may affect, and those that are due.
 
 mod scope;
 mod timetable;
 
 pub(crate) use self::scope::Scope;
-pub(crate) use self::timetable::Timetable;
+pub(crate) use self::timetable::{Timetable, earliest, wait_until};

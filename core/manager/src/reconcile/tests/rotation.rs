@@ -184,7 +184,7 @@ fn a_replaced_task_is_watched_before_the_next_one_is_replaced() {
     assert_eq!(cluster.versions("db").iter().filter(|version| **version == 2).count(), 1);
     let waiting = cluster.roll_out();
     assert_eq!(waiting.commands, []);
-    assert_eq!(waiting.next_ms(), Some(cluster.now_ms + 1_000));
+    assert_eq!(waiting.earliest_wakeup_ms(), Some(cluster.now_ms + 1_000));
     cluster.wait_ms(1_000);
     cluster.settle();
     assert_eq!(cluster.versions("db"), [2, 2]);

@@ -14,7 +14,7 @@ use wardroom_state::model::unconfirmed_copy::{Closure, SwarmCopy, SwarmProgress,
 use wardroom_state::refusal::Refusal;
 
 use crate::reconcile::cluster_fixture::{TestCluster, node_id};
-use crate::reconcile::settled::is_well;
+use crate::reconcile::settled::is_healthy;
 use crate::sources::uses;
 use crate::wire::assigned_swarm_values;
 
@@ -140,7 +140,7 @@ fn a_blocked_rotation_holds_up_neither_another_one_nor_an_update() {
     assert_eq!((cluster.phase(&blocked), cluster.phase(&free)), (RotationPhase::Rolling, RotationPhase::Done));
     let message = &cluster.state.rotations()[&blocked].message;
     assert_eq!(message, "waits for an operator of the Docker Swarm: app has a paused deployment");
-    assert!(is_well(&cluster.state, &cluster.state.tasks()[&task]));
+    assert!(is_healthy(&cluster.state, &cluster.state.tasks()[&task]));
 
     cluster.report_with_message(&task, TaskState::Running, "in sync");
     cluster.rounds();
