@@ -2,7 +2,7 @@
 //! `runner.rs`.
 
 use super::audit::shorten;
-use super::node::{check_key, learn_root};
+use super::node::{backfill_root_key_id, check_key};
 use super::runner;
 use super::transaction::Transaction;
 use crate::model::ids::OperatorId;
@@ -11,7 +11,7 @@ use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
-pub(super) const VERSION_SHOWN: usize = 64;
+pub(super) const VERSION_LENGTH_MAX: usize = 64;
 
 pub(super) fn apply(transaction: &mut Transaction<'_>, node: &Node, token_digest: &[u8; 32]) -> Result<(), Refusal> {
     validate::hostname(&node.hostname)?;
@@ -90,16 +90,16 @@ pub(super) fn insert_joined(transaction: &mut Transaction<'_>, node: &Node, role
         message: "joined".into(),
         state_since_ms: now_ms,
         created_at_ms: now_ms,
-        version: shorten(&node.version, VERSION_SHOWN),
+        version: shorten(&node.version, VERSION_LENGTH_MAX),
         ..node.clone()
     };
     transaction.insert(node.id.clone(), joined);
-    learn_root(transaction, &node.certificate);
+    backfill_root_key_id(transaction, &node.certificate);
 }
 
 fn count_use(transaction: &mut Transaction<'_>, role: Role) -> String {
     let mut description = String::new();
-    transaction.edit_cluster_quietly(|cluster| {
+    transaction.edit_cluster_unversioned(|cluster| {
         let token = cluster.token_mut(role);
         token.uses = token.uses.saturating_add(1);
         if token.max_uses > 0 {
@@ -114,9 +114,9 @@ fn rejoin(transaction: &mut Transaction<'_>, node: &Node) {
         known.hostname.clone_from(&node.hostname);
         known.address.clone_from(&node.address);
         known.runs_tasks = node.runs_tasks;
-        known.version = shorten(&node.version, VERSION_SHOWN);
+        known.version = shorten(&node.version, VERSION_LENGTH_MAX);
         known.certificate = node.certificate.clone();
     });
-    learn_root(transaction, &node.certificate);
+    backfill_root_key_id(transaction, &node.certificate);
     transaction.audit("node.join", &node.hostname, "again, with the key it had");
 }

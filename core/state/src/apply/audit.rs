@@ -32,14 +32,14 @@ impl Transaction<'_> {
         detail: impl Into<String>,
     ) {
         self.make_room();
-        let length = self.state.facts.audit_length;
-        let head = self.state.facts.audit_head;
+        let length = self.state.base.audit_length;
+        let head = self.state.base.audit_head;
         self.on_undo(move |state| {
-            state.facts.audit.pop_back();
-            state.facts.audit_length = length;
-            state.facts.audit_head = head;
+            state.base.audit.pop_back();
+            state.base.audit_length = length;
+            state.base.audit_head = head;
         });
-        let facts = &mut self.state.facts;
+        let base = &mut self.state.base;
         let mut record = AuditRecord {
             sequence: length.saturating_add(1),
             index: self.index,
@@ -54,24 +54,24 @@ impl Transaction<'_> {
             hash: [0; 32],
         };
         record.hash = record.expected_hash();
-        facts.audit_head = record.hash;
-        facts.audit_length = record.sequence;
-        facts.audit.push_back(&record);
-        self.put(ObjectKey::Audit(record.sequence));
+        base.audit_head = record.hash;
+        base.audit_length = record.sequence;
+        base.audit.push_back(&record);
+        self.emit_change(ObjectKey::Audit(record.sequence));
     }
 
     /// Deletes the oldest record if the chain is full. It stays verifiable, because the next record contains the hash
     /// of the deleted one.
     fn make_room(&mut self) {
-        while self.state.facts.audit.len() >= AUDIT_KEPT {
-            let Some(deleted) = self.state.facts.audit.pop_front() else { return };
+        while self.state.base.audit.len() >= AUDIT_KEPT {
+            let Some(deleted) = self.state.base.audit.pop_front() else { return };
             let keeps_earlier = self.state.format() >= 5;
             let taken = keeps_earlier.then(|| self.state.format5.earlier_changes.take(&deleted)).flatten();
             self.on_undo(move |state| {
                 if let Some(taken) = taken {
                     state.format5.earlier_changes.give_back(taken);
                 }
-                state.facts.audit.push_front(&deleted);
+                state.base.audit.push_front(&deleted);
             });
         }
     }
@@ -116,7 +116,7 @@ pub(super) fn note_refusal(transaction: &mut Transaction<'_>, method: &str, reas
 /// Records an action that changes nothing else, such as reading a key.
 pub(super) fn note_access(transaction: &mut Transaction<'_>, action: &str, object: &str, detail: &str) {
     transaction.audit(&shorten(action, 64), shorten(object, 200), shorten(detail, 500));
-    transaction.alert_of_access(action, object, detail);
+    transaction.alert_if_sensitive_access(action, object, detail);
 }
 
 /// Limits the length of external text, so that callers cannot fill the state.
@@ -130,14 +130,14 @@ pub(super) fn shorten(text: &str, most: usize) -> String {
 }
 
 /// The duration in the largest exact unit: `90d`, `1h`, `10s`, `1500ms`.
-pub(super) fn duration(ms: u64) -> String {
+pub(super) fn format_duration(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
     let exact = units.iter().find(|(unit, _)| ms > 0 && ms.is_multiple_of(*unit));
     exact.map_or_else(|| format!("{ms}ms"), |(unit, name)| format!("{}{name}", ms / unit))
 }
 
 /// The change of a setting, as `heartbeat 5s -> 10s`. `None` if it stays as it is.
-pub(super) fn changed_setting<T: Copy + PartialEq>(
+pub(super) fn describe_setting_change<T: Copy + PartialEq>(
     name: &str,
     old: T,
     new: Option<T>,

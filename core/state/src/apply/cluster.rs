@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::audit::{changed_setting, counted, duration, shorten};
+use super::audit::{counted, describe_setting_change, format_duration, shorten};
 use super::check_unchanged;
 use super::transaction::Transaction;
 use crate::command::{RotateRoot, UpdateCluster};
@@ -30,8 +30,8 @@ pub(super) fn bootstrap(transaction: &mut Transaction<'_>, cluster: &Cluster, no
     if cluster.worker_token.is(&cluster.manager_token.digest) {
         return Err(Refusal::TokenInvalid);
     }
-    transaction.state.facts.cluster = Some(Cluster { version_index: transaction.index, ..cluster.clone() });
-    transaction.put(ObjectKey::Cluster);
+    transaction.state.base.cluster = Some(Cluster { version_index: transaction.index, ..cluster.clone() });
+    transaction.emit_change(ObjectKey::Cluster);
     for node in nodes {
         transaction.insert(node.id.clone(), node.clone());
     }
@@ -75,10 +75,17 @@ pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateCluster) -> 
     new.heartbeat_ms.map_or(Ok(()), validate::heartbeat)?;
     new.snapshot_every.map_or(Ok(()), validate::snapshot_every)?;
     let changes = [
-        changed_setting("certificate life", cluster.certificate_lifetime_ms, new.certificate_lifetime_ms, duration),
-        changed_setting("heartbeat", cluster.heartbeat_ms, new.heartbeat_ms, duration),
-        changed_setting("task history", cluster.task_history, new.task_history, |tasks| tasks.to_string()),
-        changed_setting("snapshot every", cluster.snapshot_every, new.snapshot_every, |entries| entries.to_string()),
+        describe_setting_change(
+            "certificate life",
+            cluster.certificate_lifetime_ms,
+            new.certificate_lifetime_ms,
+            format_duration,
+        ),
+        describe_setting_change("heartbeat", cluster.heartbeat_ms, new.heartbeat_ms, format_duration),
+        describe_setting_change("task history", cluster.task_history, new.task_history, |tasks| tasks.to_string()),
+        describe_setting_change("snapshot every", cluster.snapshot_every, new.snapshot_every, |entries| {
+            entries.to_string()
+        }),
     ];
     let details: Vec<String> = changes.into_iter().flatten().collect();
     if !details.is_empty() {
@@ -119,7 +126,7 @@ fn describe_lifetime(token: &JoinToken) -> String {
         return "does not expire".to_owned();
     }
     let life = token.expires_at_ms.saturating_sub(token.created_at_ms);
-    format!("expires in {}", duration(u64::try_from(life).unwrap_or(0)))
+    format!("expires in {}", format_duration(u64::try_from(life).unwrap_or(0)))
 }
 
 fn describe_uses(max_uses: u32) -> String {
@@ -168,16 +175,16 @@ pub(super) fn raise_format(transaction: &mut Transaction<'_>, format: u8) {
         };
         transaction.edit_part(|state| &mut state.format5, |part| *part = format5);
     }
-    transaction.edit_part(|state| &mut state.raised_by, |raised_by| *raised_by = format - OLDEST_FORMAT);
+    transaction.edit_part(|state| &mut state.format_offset, |format_offset| *format_offset = format - OLDEST_FORMAT);
     if before < 6 && format >= 6 {
-        transaction.put(ObjectKey::Monitoring);
-        transaction.put(ObjectKey::Teams);
+        transaction.emit_change(ObjectKey::Monitoring);
+        transaction.emit_change(ObjectKey::Teams);
     }
     if before < 6 {
-        super::unconfirmed_copy::open_earlier_lost(transaction);
+        super::unconfirmed_copy::backfill_removed_nodes(transaction);
     }
     if before < 7 {
-        super::suspect_machine::add_earlier(transaction);
+        super::suspect_machine::backfill(transaction);
     }
     if before < 7 && format >= 7 {
         super::operator::history::begin(transaction, transaction.state.audit_length() > 1);
@@ -192,7 +199,7 @@ pub(super) fn raise_format(transaction: &mut Transaction<'_>, format: u8) {
 }
 
 /// Lets changes outside the cluster wait, because another cluster may still make them.
-pub(super) fn hold_outside(transaction: &mut Transaction<'_>) {
+pub(super) fn suspend_external_changes(transaction: &mut Transaction<'_>) {
     if transaction.state.format() >= 5 {
         let now_ms = transaction.now_ms;
         transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, |held_ms| *held_ms = Some(now_ms));
@@ -291,7 +298,7 @@ pub(super) fn create_network(transaction: &mut Transaction<'_>, name: &str, sett
     }
     validate::new_network(name, settings, transaction.state.networks().len())?;
     let network = Network { name: name.to_owned(), settings: settings.to_vec(), created_at_ms: transaction.now_ms };
-    put_network(transaction, name, Some(network));
+    set_network(transaction, name, Some(network));
     transaction.audit("network.create", name, "");
     Ok(())
 }
@@ -307,12 +314,12 @@ pub(super) fn remove_network(transaction: &mut Transaction<'_>, name: &str) -> R
     if let Some(service) = transaction.state.services().values().find(uses) {
         return Err(Refusal::NetworkInUse { network: name.to_owned(), service: service.spec.name.clone() });
     }
-    put_network(transaction, name, None);
+    set_network(transaction, name, None);
     transaction.audit("network.rm", name, "");
     Ok(())
 }
 
-pub(super) fn put_network(transaction: &mut Transaction<'_>, name: &str, new: Option<Network>) {
+pub(super) fn set_network(transaction: &mut Transaction<'_>, name: &str, new: Option<Network>) {
     transaction.set_entry(NETWORKS, |state| &mut state.format5.networks, &name.to_owned(), new);
-    transaction.put(ObjectKey::Cluster);
+    transaction.emit_change(ObjectKey::Cluster);
 }

@@ -20,13 +20,13 @@ use crate::model::task::{SecretFile, TaskState};
 
 const UNCONFIRMED: &str = "node removed before it confirmed";
 
-pub(super) fn key_of(task: &TaskId, node: &NodeId, file: &SecretFile) -> FileRecordKey {
+pub(super) fn key_for_file(task: &TaskId, node: &NodeId, file: &SecretFile) -> FileRecordKey {
     FileRecordKey::new(&file.secret, file.version, node, task, &file.target)
 }
 
 impl FileRecord {
     /// Changes the state. A proof or an order from before does not count any more.
-    fn turn(&mut self, state: FileRecordState, message: &str) {
+    fn reset_to(&mut self, state: FileRecordState, message: &str) {
         *self = Self {
             state,
             since_ms: self.since_ms,
@@ -40,13 +40,15 @@ impl FileRecord {
 /// Assigns the files to the node, which has sent no receipt for them yet.
 pub(super) fn assign(transaction: &mut Transaction<'_>, task: &TaskId, node: &NodeId, files: &[SecretFile]) {
     for file in files {
-        let key = key_of(task, node, file);
-        unconfirmed_copy::open_rendered(transaction, &key);
+        let key = key_for_file(task, node, file);
+        unconfirmed_copy::open_for_rendered_files(transaction, &key);
         unconfirmed_copy::swarm::expect(transaction, &key);
         match transaction.state.file_records().get(&key) {
             // The bytes and the path are the same. A new owner or mode needs no new proof.
             Some(file_record) if file_record.is_live() && !file_record.erasure_pending => {}
-            Some(_) => transaction.edit_file_record(&key, |file_record| file_record.turn(FileRecordState::Pending, "")),
+            Some(_) => {
+                transaction.edit_file_record(&key, |file_record| file_record.reset_to(FileRecordState::Pending, ""))
+            }
             None => insert(transaction, key, FileRecordState::Pending),
         }
     }
@@ -80,16 +82,16 @@ pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &FileRecordK
         transaction.state.file_records_of_task(&key.task).any(|(other, _)| other.target == insertion.template);
     if has_value && has_template && !file_records.contains_key(key) {
         insert(transaction, key.clone(), FileRecordState::Pending);
-        follow_files(transaction, &key.task);
+        update_insertions(transaction, &key.task);
     }
 }
 
 /// After the files of a task have changed, orders the erasure of the inserted values that it no longer needs, and takes
 /// that order back for those that it needs again.
-pub(super) fn follow_files(transaction: &mut Transaction<'_>, task: &TaskId) {
+pub(super) fn update_insertions(transaction: &mut Transaction<'_>, task: &TaskId) {
     for key in transaction.file_record_keys_of(task).iter().filter(|key| key.insertion().is_some()) {
         if !is_needed(transaction, key) {
-            cut(transaction, key);
+            order_erasure(transaction, key);
         } else if transaction.state.file_records().get(key).is_some_and(|file_record| file_record.erasure_pending) {
             transaction.edit_file_record(key, |file_record| file_record.erasure_pending = false);
         }
@@ -98,7 +100,7 @@ pub(super) fn follow_files(transaction: &mut Transaction<'_>, task: &TaskId) {
 
 /// Orders the erasure of the file, which needs a receipt from now on. This includes failed writes, because a wrong file
 /// may exist. Returns whether the worker has to send the receipt.
-pub(super) fn cut(transaction: &mut Transaction<'_>, key: &FileRecordKey) -> bool {
+pub(super) fn order_erasure(transaction: &mut Transaction<'_>, key: &FileRecordKey) -> bool {
     let Some(file_record) = transaction.state.file_records().get(key) else {
         return false;
     };
@@ -106,7 +108,7 @@ pub(super) fn cut(transaction: &mut Transaction<'_>, key: &FileRecordKey) -> boo
     let erasure_pending = file_record.erasure_pending;
     if is_live && has_left(transaction, &key.node) {
         let detail = format!("target {}: its node has left with nothing", key.target);
-        erase(transaction, key, &detail);
+        mark_erased(transaction, key, &detail);
         return false;
     }
     if is_live && !erasure_pending {
@@ -122,36 +124,36 @@ fn has_left(transaction: &Transaction<'_>, node: &NodeId) -> bool {
 }
 
 /// Stops waiting for the receipts of a node that has left.
-pub(super) fn waive_receipts(transaction: &mut Transaction<'_>, node: &NodeId) {
+pub(super) fn waive_erasure_receipts(transaction: &mut Transaction<'_>, node: &NodeId) {
     let erasure_pending =
         transaction.state.file_records_on(node).filter(|(_, file_record)| file_record.erasure_pending);
     let erasure_pending: Vec<FileRecordKey> = erasure_pending.map(|(key, _)| key.clone()).collect();
     for key in erasure_pending {
-        cut(transaction, &key);
+        order_erasure(transaction, &key);
     }
 }
 
 /// Orders the erasure of all files of the task.
-pub(super) fn cut_task(transaction: &mut Transaction<'_>, task: &TaskId) {
+pub(super) fn order_erasure_of_task(transaction: &mut Transaction<'_>, task: &TaskId) {
     for key in transaction.file_record_keys_of(task) {
-        cut(transaction, &key);
+        order_erasure(transaction, &key);
     }
 }
 
 /// Records that the file is erased. `detail` says how this is known.
-pub(super) fn erase(transaction: &mut Transaction<'_>, key: &FileRecordKey, detail: &str) {
+pub(super) fn mark_erased(transaction: &mut Transaction<'_>, key: &FileRecordKey, detail: &str) {
     if !transaction.state.file_records().get(key).is_some_and(FileRecord::is_live) {
         return;
     }
-    transaction.edit_file_record(key, |file_record| file_record.turn(FileRecordState::Erased, ""));
+    transaction.edit_file_record(key, |file_record| file_record.reset_to(FileRecordState::Erased, ""));
     transaction.audit_receipt(ReceiptKind::Erasure, key, Outcome::Ok, detail);
     settled(transaction, key);
 }
 
 /// Marks the holding as unconfirmed: its node was removed, so it can never confirm the erasure.
 pub(super) fn mark_unconfirmed(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
-    unconfirmed_copy::open_lost(transaction, key);
-    transaction.edit_file_record(key, |file_record| file_record.turn(FileRecordState::Unconfirmed, UNCONFIRMED));
+    unconfirmed_copy::open_for_removed_node(transaction, key);
+    transaction.edit_file_record(key, |file_record| file_record.reset_to(FileRecordState::Unconfirmed, UNCONFIRMED));
     let detail = format!("target {}: {UNCONFIRMED}", key.target);
     transaction.audit_receipt(ReceiptKind::Erasure, key, Outcome::Failed, &detail);
     settled(transaction, key);
@@ -169,7 +171,7 @@ fn settled(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
 
 /// Marks the files of an ended task as erased that the worker never confirmed. Since format 5, a file that a worker
 /// failed to erase before is not among them, unless the task was rejected: such a task never had its files.
-pub(super) fn erase_unconfirmed(transaction: &mut Transaction<'_>, task: &TaskId, detail: &str) {
+pub(super) fn mark_undelivered_as_erased(transaction: &mut Transaction<'_>, task: &TaskId, detail: &str) {
     let had_files = transaction.state.tasks().get(task).is_some_and(|task| task.status.state != TaskState::Rejected);
     let counts_owed = had_files && transaction.state.format() >= 5;
     for key in transaction.file_record_keys_of(task) {
@@ -179,7 +181,7 @@ pub(super) fn erase_unconfirmed(transaction: &mut Transaction<'_>, task: &TaskId
             _ => false,
         });
         if is_gone {
-            erase(transaction, &key, detail);
+            mark_erased(transaction, &key, detail);
         }
     }
 }

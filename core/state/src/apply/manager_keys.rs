@@ -14,7 +14,7 @@ use super::transaction::Transaction;
 use crate::command::NewUnlockKey;
 use crate::model::ids::NodeId;
 use crate::model::keys::{
-    DekOrder, DekOrderReason, FINISHED_ORDERS_KEPT, KeyFacts, ManagerKeys, UNFINISHED_ORDERS_MAX, UnlockKeyRecord,
+    ClusterKeys, DekOrder, DekOrderReason, FINISHED_ORDERS_KEPT, ManagerKeys, UNFINISHED_ORDERS_MAX, UnlockKeyRecord,
 };
 use crate::refusal::Refusal;
 use crate::store::State;
@@ -57,9 +57,9 @@ fn rotate(transaction: &mut Transaction<'_>, name: String, new: &NewUnlockKey) -
     // Changes the cluster's `version_index`, so that plans made with the previous key are refused.
     transaction.edit_cluster(|_| ());
     // If autolock was turned on with a key that was never confirmed, the new key turns it on instead.
-    let turns_on =
-        transaction.state.keys().unlock_key.as_ref().is_some_and(|record| record.turns_on && !record.is_kept());
-    take(transaction, new, turns_on);
+    let enables_autolock =
+        transaction.state.keys().unlock_key.as_ref().is_some_and(|record| record.enables_autolock && !record.is_kept());
+    take(transaction, new, enables_autolock);
     let detail = format!("epoch {before} -> {}", new.epoch);
     transaction.audit("unlock-key.rotate", name, detail);
     Ok(())
@@ -76,15 +76,15 @@ pub(super) fn keep(transaction: &mut Transaction<'_>, epoch: u32) -> Result<(), 
     if !transaction.state.cluster().is_some_and(|cluster| cluster.autolock) {
         return Err(Refusal::AutolockOff);
     }
-    let reason = if record.turns_on { DekOrderReason::Autolock } else { DekOrderReason::UnlockKey };
-    check_room(transaction.state)?;
+    let reason = if record.enables_autolock { DekOrderReason::Autolock } else { DekOrderReason::UnlockKey };
+    check_dek_order_limit(transaction.state)?;
     let now_ms = transaction.now_ms;
     transaction.edit_keys(|keys| {
         if let Some(record) = &mut keys.unlock_key {
             record.kept_at_ms = now_ms;
         }
     });
-    let order = give(transaction, reason);
+    let order = order_new_deks(transaction, reason);
     transaction.audit("unlock-key.keep", UnlockEpoch(epoch).to_string(), format!("DEK order {order}"));
     Ok(())
 }
@@ -98,19 +98,19 @@ fn check_new_key(state: &State, new: &NewUnlockKey) -> Result<(), Refusal> {
         let epoch = new.epoch;
         return Err(Refusal::UnlockKeyEpoch { epoch, current });
     }
-    check_room(state)
+    check_dek_order_limit(state)
 }
 
 /// Keeps the earlier unlock key for managers that are down and still need it. The first key is on every disk, so it is
 /// not kept.
-fn take(transaction: &mut Transaction<'_>, new: &NewUnlockKey, turns_on: bool) {
+fn take(transaction: &mut Transaction<'_>, new: &NewUnlockKey, enables_autolock: bool) {
     let record = UnlockKeyRecord {
         epoch: new.epoch,
         check: new.check,
         encrypted: new.encrypted.clone(),
         since_ms: transaction.now_ms,
         by: transaction.actor.name.clone(),
-        turns_on,
+        enables_autolock,
         kept_at_ms: 0,
     };
     transaction.edit_keys(|keys| {
@@ -123,15 +123,15 @@ fn take(transaction: &mut Transaction<'_>, new: &NewUnlockKey, turns_on: bool) {
 
 /// Gives an order on an operator's request.
 pub(super) fn demand(transaction: &mut Transaction<'_>) -> Result<(), Refusal> {
-    check_room(transaction.state)?;
-    let order = give(transaction, DekOrderReason::Demand);
+    check_dek_order_limit(transaction.state)?;
+    let order = order_new_deks(transaction, DekOrderReason::Demand);
     let detail = format!("on demand, {}", pending(transaction.state, order));
     transaction.audit("dek.rotate", format!("order {order}"), detail);
     Ok(())
 }
 
 /// Limits the number of unfinished orders, so that the state does not grow while a manager stays away.
-pub(super) fn check_room(state: &State) -> Result<(), Refusal> {
+pub(super) fn check_dek_order_limit(state: &State) -> Result<(), Refusal> {
     let mut unfinished = state.keys().unfinished_orders();
     let oldest = unfinished.next();
     let orders = unfinished.count() + 1;
@@ -145,7 +145,7 @@ pub(super) fn check_room(state: &State) -> Result<(), Refusal> {
 }
 
 /// Gives an order and returns its number. The caller has checked the limit, and writes the audit record.
-pub(super) fn give(transaction: &mut Transaction<'_>, reason: DekOrderReason) -> u64 {
+pub(super) fn order_new_deks(transaction: &mut Transaction<'_>, reason: DekOrderReason) -> u64 {
     let number = transaction.state.keys().last_order.saturating_add(1);
     let order = DekOrder {
         number,
@@ -179,8 +179,8 @@ pub(super) fn record(transaction: &mut Transaction<'_>, id: &NodeId, keys: &Mana
     {
         return Ok(());
     }
-    transaction.edit_keys(|facts| {
-        for order in unfinished(facts) {
+    transaction.edit_keys(|cluster_keys| {
+        for order in unfinished(cluster_keys) {
             if order.number <= keys.order {
                 order.done.entry(id.clone()).or_insert(at_ms);
             } else {
@@ -188,15 +188,15 @@ pub(super) fn record(transaction: &mut Transaction<'_>, id: &NodeId, keys: &Mana
                 order.done.remove(id);
             }
         }
-        facts.managers.insert(id.clone(), keys);
+        cluster_keys.managers.insert(id.clone(), keys);
     });
-    forget_finished(transaction);
+    update_key_progress(transaction);
     Ok(())
 }
 
 /// Refuses a report about orders or unlock keys that do not exist.
 fn check(state: &State, id: &NodeId, keys: &ManagerKeys) -> Result<(), Refusal> {
-    let node = state.known(id)?;
+    let node = state.require(id)?;
     let hostname = || node.hostname.clone();
     if !node.is_in_raft() {
         return Err(Refusal::NotAManager { node: hostname() });
@@ -212,25 +212,25 @@ fn check(state: &State, id: &NodeId, keys: &ManagerKeys) -> Result<(), Refusal> 
     Ok(())
 }
 
-/// Deletes the keys of a node that keeps no log any more. The caller then calls [`forget_finished`], once all nodes are
+/// Deletes the keys of a node that keeps no log any more. The caller then calls [`update_key_progress`], once all nodes are
 /// changed.
 pub(super) fn forget(transaction: &mut Transaction<'_>, id: &NodeId) {
     if transaction.state.keys().managers.contains_key(id) {
-        transaction.edit_keys(|facts| {
-            facts.managers.remove(id);
-            for order in unfinished(facts) {
+        transaction.edit_keys(|cluster_keys| {
+            cluster_keys.managers.remove(id);
+            for order in unfinished(cluster_keys) {
                 order.done.remove(id);
             }
         });
     }
 }
 
-fn unfinished(facts: &mut KeyFacts) -> impl Iterator<Item = &mut DekOrder> {
-    facts.orders.iter_mut().filter(|order| !order.is_finished())
+fn unfinished(cluster_keys: &mut ClusterKeys) -> impl Iterator<Item = &mut DekOrder> {
+    cluster_keys.orders.iter_mut().filter(|order| !order.is_finished())
 }
 
 /// Finishes orders, and deletes old orders and unlock keys, after managers or their keys have changed.
-pub(super) fn forget_finished(transaction: &mut Transaction<'_>) {
+pub(super) fn update_key_progress(transaction: &mut Transaction<'_>) {
     finish_orders(transaction);
     forget_orders(transaction);
     forget_unlock_keys(transaction);
@@ -243,8 +243,8 @@ fn finish_orders(transaction: &mut Transaction<'_>) {
     for number in fulfilled {
         // 0 would mean that the order is not finished.
         let now_ms = transaction.now_ms.max(1);
-        transaction.edit_keys(|facts| {
-            if let Some(order) = unfinished(facts).find(|order| order.number == number) {
+        transaction.edit_keys(|cluster_keys| {
+            if let Some(order) = unfinished(cluster_keys).find(|order| order.number == number) {
                 order.finished_at_ms = now_ms;
             }
         });
@@ -265,8 +265,8 @@ fn forget_orders(transaction: &mut Transaction<'_>) {
     let finished = keys.orders.len() - keys.unfinished_orders().count();
     let mut surplus = finished.saturating_sub(FINISHED_ORDERS_KEPT);
     if surplus > 0 {
-        transaction.edit_keys(|facts| {
-            facts.orders.retain(|order| {
+        transaction.edit_keys(|cluster_keys| {
+            cluster_keys.orders.retain(|order| {
                 let is_dropped = order.is_finished() && surplus > 0;
                 surplus -= usize::from(is_dropped);
                 !is_dropped
@@ -284,6 +284,6 @@ fn forget_unlock_keys(transaction: &mut Transaction<'_>) {
         return;
     };
     if keys.earlier.first_key_value().is_some_and(|(epoch, _)| *epoch < oldest) {
-        transaction.edit_keys(|facts| facts.earlier = facts.earlier.split_off(&oldest));
+        transaction.edit_keys(|cluster_keys| cluster_keys.earlier = cluster_keys.earlier.split_off(&oldest));
     }
 }

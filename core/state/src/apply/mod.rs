@@ -54,9 +54,9 @@ impl State {
     }
 
     /// The object with that id, or a refusal that names it.
-    fn known<I: Id + fmt::Display>(&self, id: &I) -> Result<&I::Object, Refusal> {
+    fn require<I: Id + fmt::Display>(&self, id: &I) -> Result<&I::Object, Refusal> {
         let missing = || Refusal::NotFound { noun: I::NOUN, reference: id.to_string() };
-        I::all(&self.facts).get(id).ok_or_else(missing)
+        I::objects(&self.base).get(id).ok_or_else(missing)
     }
 }
 
@@ -154,23 +154,23 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::RaiseFormat { format } => cluster::raise_format(transaction, *format),
         Command::ReportWithReads { node, tasks, receipts, reads, inventory } => {
             report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
-            report::take_reads(transaction, node, reads);
+            report::apply_reads(transaction, node, reads);
         }
         Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms } => {
             report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
-            report::take_reads(transaction, node, reads);
-            unconfirmed_copy::swarm::take_reports(transaction, node, swarms);
+            report::apply_reads(transaction, node, reads);
+            unconfirmed_copy::swarm::apply_reports(transaction, node, swarms);
         }
         Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms, syncing } => {
             report::apply(transaction, node, tasks, receipts, *inventory, syncing)?;
-            report::take_reads(transaction, node, reads);
-            unconfirmed_copy::swarm::take_reports(transaction, node, swarms);
+            report::apply_reads(transaction, node, reads);
+            unconfirmed_copy::swarm::apply_reports(transaction, node, swarms);
         }
         Command::All(commands) => all(transaction, commands)?,
         Command::EraseOld { rotation } => transaction.set_erase_old(rotation, true),
         Command::SetNodeFacts { node, facts } => {
-            transaction.state.known(node)?;
-            transaction.set_node_facts(node, facts);
+            transaction.state.require(node)?;
+            transaction.set_node_info(node, facts);
         }
         Command::SetTimeBack => time::set_back(transaction),
         Command::CreateNetwork { name, settings } => cluster::create_network(transaction, name, settings)?,
@@ -181,7 +181,9 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::AllowRunners { allowed } => runner::allow(transaction, *allowed),
         Command::CloseCopies { copies, closure } => unconfirmed_copy::close(transaction, copies, closure),
         Command::SetIssuerCa { operator, pem } => runner::set_issuer_ca(transaction, operator, pem)?,
-        Command::SetValueEnd { secret, version, end } => version::set_end(transaction, secret, version, end.as_ref())?,
+        Command::SetValueEnd { secret, version, end } => {
+            version::set_expiry(transaction, secret, version, end.as_ref())?
+        }
         Command::Monitoring(change) => monitoring::apply(transaction, change)?,
         Command::Team(change) => operator::team::apply(transaction, change)?,
         Command::WriteOffMachines { nodes, values, reason } => {

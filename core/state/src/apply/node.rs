@@ -6,7 +6,7 @@ use std::fmt;
 
 use wardroom_records::audit::Event;
 
-use super::admit::{VERSION_SHOWN, check_raft_id};
+use super::admit::{VERSION_LENGTH_MAX, check_raft_id};
 use super::audit::{counted, shorten};
 use super::task::orphan;
 use super::transaction::Transaction;
@@ -24,7 +24,7 @@ pub(super) fn set_state(
     to: NodeState,
     message: &str,
 ) -> Result<(), Refusal> {
-    let node = transaction.state.known(id)?;
+    let node = transaction.state.require(id)?;
     let message = shorten(message, 500);
     let hostname = node.hostname.clone();
     let from = node.state;
@@ -44,7 +44,7 @@ pub(super) fn set_state(
         transaction.audit_event(&Event::NodeState { hostname: &hostname, from: &from, to: &to, reason: &message });
     }
     if transaction.state.nodes().get(id).is_some_and(Node::has_left) {
-        file_record::waive_receipts(transaction, id);
+        file_record::waive_erasure_receipts(transaction, id);
         suspect_machine::note_departure(transaction, id);
     }
     Ok(())
@@ -55,7 +55,7 @@ pub(super) fn set_availability(
     id: &NodeId,
     to: Availability,
 ) -> Result<(), Refusal> {
-    let from = transaction.state.known(id)?.availability;
+    let from = transaction.state.require(id)?.availability;
     if from != to {
         let detail = format!("{} -> {}", lowercase_name(from), lowercase_name(to));
         change(transaction, id, "node.availability", detail, |node| node.availability = to);
@@ -74,18 +74,18 @@ pub(super) fn set_certificate(
     id: &NodeId,
     certificate: &Certificate,
 ) -> Result<(), Refusal> {
-    transaction.state.known(id)?;
+    transaction.state.require(id)?;
     check_key(transaction.state, id, certificate)?;
-    take_certificate(transaction, id, certificate);
+    record_certificate(transaction, id, certificate);
     Ok(())
 }
 
 /// Records a certificate. The caller has checked the node and the key.
-pub(super) fn take_certificate(transaction: &mut Transaction<'_>, id: &NodeId, certificate: &Certificate) {
+pub(super) fn record_certificate(transaction: &mut Transaction<'_>, id: &NodeId, certificate: &Certificate) {
     let node = transaction.state.nodes().get(id);
     if node.is_some_and(|node| node.certificate != *certificate) {
         transaction.edit(id, |node| node.certificate = certificate.clone());
-        learn_root(transaction, certificate);
+        backfill_root_key_id(transaction, certificate);
         suspect_machine::note_certificate(transaction, id);
         let detail = format!("sha256 {}", shorten(&certificate.fingerprint, 64));
         transaction.audit("node.certificate", transaction.hostname(id), detail);
@@ -93,7 +93,7 @@ pub(super) fn take_certificate(transaction: &mut Transaction<'_>, id: &NodeId, c
 }
 
 /// In a cluster from before issuers were recorded, takes the root's key id from the first certificate that names it.
-pub(super) fn learn_root(transaction: &mut Transaction<'_>, certificate: &Certificate) {
+pub(super) fn backfill_root_key_id(transaction: &mut Transaction<'_>, certificate: &Certificate) {
     let unknown = transaction.state.cluster().is_some_and(|cluster| cluster.root_key_id.is_empty());
     if unknown && !certificate.issuer.is_empty() {
         transaction.edit_cluster(|cluster| cluster.root_key_id.clone_from(&certificate.issuer));
@@ -111,7 +111,7 @@ pub(super) fn check_key(state: &State, id: &NodeId, certificate: &Certificate) -
 }
 
 pub(super) fn set_address(transaction: &mut Transaction<'_>, id: &NodeId, address: &str) -> Result<(), Refusal> {
-    let node = transaction.state.known(id)?;
+    let node = transaction.state.require(id)?;
     validate::address(address)?;
     if node.address != address {
         let detail = format!("{} -> {address}", or_none(&node.address));
@@ -126,9 +126,9 @@ pub(super) fn describe(
     hostname: &str,
     version: &str,
 ) -> Result<(), Refusal> {
-    let node = transaction.state.known(id)?;
+    let node = transaction.state.require(id)?;
     validate::hostname(hostname)?;
-    let version = shorten(version, VERSION_SHOWN);
+    let version = shorten(version, VERSION_LENGTH_MAX);
     let mut details = Vec::new();
     if node.hostname != hostname {
         details.push(format!("hostname {} -> {hostname}", node.hostname));
@@ -150,7 +150,7 @@ pub(super) fn set_labels(
     id: &NodeId,
     labels: &BTreeMap<String, String>,
 ) -> Result<(), Refusal> {
-    let node = transaction.state.known(id)?;
+    let node = transaction.state.require(id)?;
     if node.labels != *labels {
         let detail = label_changes(&node.labels, labels);
         change(transaction, id, "node.labels", detail, |node| node.labels.clone_from(labels));
@@ -182,7 +182,7 @@ pub(super) fn set_desired_role(
     to: Role,
     raft_id: u64,
 ) -> Result<(), Refusal> {
-    let node = transaction.state.known(id)?;
+    let node = transaction.state.require(id)?;
     if node.desired_role == to {
         return Ok(());
     }
@@ -193,7 +193,7 @@ pub(super) fn set_desired_role(
 }
 
 fn promote(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) -> Result<(), Refusal> {
-    let node = transaction.state.known(id)?;
+    let node = transaction.state.require(id)?;
     let hostname = node.hostname.clone();
     if transaction.state.is_runner(id) {
         return Err(Refusal::NodeIsRunner { node: hostname });
@@ -213,7 +213,7 @@ fn promote(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) -> Resu
 /// Demotes a manager, or cancels a promotion that is not complete. Raft may count the node as a member already, so the
 /// node keeps its Raft id until [`set_role`] records that it has left.
 fn demote(transaction: &mut Transaction<'_>, id: &NodeId) -> Result<(), Refusal> {
-    let node = transaction.state.known(id)?;
+    let node = transaction.state.require(id)?;
     let is_manager = node.role == Role::Manager;
     // A node that is still being promoted does not count.
     let remains = |other: &Node| other.id != *id && (other.role, other.desired_role) == (Role::Manager, Role::Manager);
@@ -231,7 +231,7 @@ pub(super) fn set_role(
     to: Role,
     certificate: Option<&Certificate>,
 ) -> Result<(), Refusal> {
-    let node = transaction.state.known(id)?;
+    let node = transaction.state.require(id)?;
     let hostname = node.hostname.clone();
     let from = node.role;
     let desired = node.desired_role;
@@ -261,17 +261,17 @@ pub(super) fn set_role(
             transaction.retire_raft_id(raft_id);
             suspect_machine::add_former_manager(transaction, id);
             manager_keys::forget(transaction, id);
-            manager_keys::forget_finished(transaction);
+            manager_keys::update_key_progress(transaction);
         }
     }
     if let Some(certificate) = certificate {
-        take_certificate(transaction, id, certificate);
+        record_certificate(transaction, id, certificate);
     }
     Ok(())
 }
 
 pub(super) fn remove(transaction: &mut Transaction<'_>, id: &NodeId, force: bool) -> Result<(), Refusal> {
-    let node = transaction.state.known(id)?;
+    let node = transaction.state.require(id)?;
     let hostname = node.hostname.clone();
     let down = node.state == NodeState::Down;
     if node.is_in_raft() {
@@ -294,7 +294,7 @@ pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &No
     // The other managers may still run and have a quorum without the survivor, unless there was at most one. A new
     // manager comes from a backup, so the whole old cluster may still run.
     if others.len() > 1 || !transaction.state.nodes().contains_key(&survivor.id) {
-        cluster::hold_outside(transaction);
+        cluster::suspend_external_changes(transaction);
     }
     install_survivor(transaction, survivor);
     suspect_machine::add_workers(transaction, transaction.now_ms);
@@ -305,7 +305,7 @@ pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &No
     }
     let detail = format!("the only manager; {} removed", counted(others.len(), "other manager"));
     transaction.audit("cluster.force-new", &survivor.hostname, detail);
-    manager_keys::forget_finished(transaction);
+    manager_keys::update_key_progress(transaction);
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_records::audit::ReceiptKind;
 
 use super::audit::{Outcome, shorten};
-use super::file_record::{add_insertion, cut_task, erase, erase_unconfirmed, is_needed};
+use super::file_record::{add_insertion, is_needed, mark_erased, mark_undelivered_as_erased, order_erasure_of_task};
 use super::transaction::Transaction;
 use super::{suspect_machine, unconfirmed_copy, version};
 use crate::command::{ReadReceipt, Receipt, TaskReport};
@@ -26,25 +26,25 @@ pub(super) fn apply(
     inventory: bool,
     syncing: &BTreeMap<TaskId, Syncing>,
 ) -> Result<(), Refusal> {
-    transaction.state.known(node)?;
+    transaction.state.require(node)?;
     let (stuck, others): (Vec<&Receipt>, Vec<&Receipt>) =
         receipts.iter().partition(|receipt| may_be_failed_erasure(receipt, tasks));
     for receipt in others.iter().filter(|receipt| receipt.state == FileRecordState::Present) {
         add_insertion(transaction, &key_in(node, receipt));
     }
     for receipt in others {
-        take_receipt(transaction, node, receipt);
+        apply_receipt(transaction, node, receipt);
     }
     if inventory {
         apply_inventory(transaction, node, receipts);
     }
     for report in tasks {
-        take_status(transaction, node, report, syncing.get(&report.task));
+        apply_task_status(transaction, node, report, syncing.get(&report.task));
     }
     // Files that never arrived were marked as erased when their task ended. Other failed files still exist on the
     // worker.
     for receipt in stuck {
-        take_receipt(transaction, node, receipt);
+        apply_receipt(transaction, node, receipt);
     }
     let erased = receipts.iter().filter(|receipt| receipt.state == FileRecordState::Erased);
     let erased = erased.map(|receipt| key_in(node, receipt));
@@ -77,7 +77,7 @@ fn may_be_failed_erasure(receipt: &Receipt, tasks: &[TaskReport]) -> bool {
     receipt.state == FileRecordState::Failed && !tasks.iter().any(rejected)
 }
 
-fn take_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Receipt) {
+fn apply_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Receipt) {
     let key = key_in(node, receipt);
     if !transaction.state.file_records().contains_key(&key) || transaction.state.unconfirmed_copy(&key).is_some() {
         return;
@@ -89,7 +89,7 @@ fn take_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Rece
             note_unverified(transaction, &key, receipt.state)
         }
         FileRecordState::Erased if awaits_delivery(transaction, &key) => {}
-        FileRecordState::Erased => erase(transaction, &key, &describe_erasure(&key, &receipt.message)),
+        FileRecordState::Erased => mark_erased(transaction, &key, &describe_erasure(&key, &receipt.message)),
         FileRecordState::Failed => failed(transaction, &key, &shorten(&receipt.message, 500)),
         FileRecordState::Present if proves(transaction, &key, receipt) => present(transaction, &key),
         FileRecordState::Present => failed(transaction, &key, MISMATCH),
@@ -170,7 +170,7 @@ fn change(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRec
         message.clone_into(&mut file_record.message);
     });
     if transaction.state.file_records().get(key).is_some_and(|file_record| file_record.erasure_pending) {
-        version::reopen(transaction, &key.secret, key.version);
+        version::reopen_revocation(transaction, &key.secret, key.version);
     }
 }
 
@@ -189,7 +189,7 @@ fn erase_undelivered(transaction: &mut Transaction<'_>, now_there: &FileRecordKe
     });
     let keys: Vec<FileRecordKey> = unseen.map(|(key, _)| key.clone()).collect();
     for key in keys {
-        erase(transaction, &key, &format!("{}, replaced before it arrived", describe_target(&key)));
+        mark_erased(transaction, &key, &format!("{}, replaced before it arrived", describe_target(&key)));
     }
 }
 
@@ -218,7 +218,7 @@ fn apply_inventory(transaction: &mut Transaction<'_>, node: &NodeId, receipts: &
         if unseen && (claimed || transaction.state.format() >= 5) {
             continue;
         }
-        erase(transaction, &key, &format!("{}, not in the worker's inventory", describe_target(&key)));
+        mark_erased(transaction, &key, &format!("{}, not in the worker's inventory", describe_target(&key)));
         if claimed {
             // The task still needs the file, so it will be delivered again.
             transaction.edit_file_record(&key, |file_record| file_record.state = FileRecordState::Pending);
@@ -231,7 +231,7 @@ fn is_claimed(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
     key.insertion().is_none() && is_needed(transaction, key)
 }
 
-fn take_status(transaction: &mut Transaction<'_>, node: &NodeId, report: &TaskReport, syncing: Option<&Syncing>) {
+fn apply_task_status(transaction: &mut Transaction<'_>, node: &NodeId, report: &TaskReport, syncing: Option<&Syncing>) {
     let Some(task) = transaction.state.tasks().get(&report.task) else {
         return;
     };
@@ -274,8 +274,8 @@ fn is_change(task: &Task, state: TaskState) -> bool {
 
 /// Removes the files of an ended task. Delivered files must be erased; files that were never confirmed count as erased.
 fn ended(transaction: &mut Transaction<'_>, task: &TaskId) {
-    erase_unconfirmed(transaction, task, "the task ended without it");
-    cut_task(transaction, task);
+    mark_undelivered_as_erased(transaction, task, "the task ended without it");
+    order_erasure_of_task(transaction, task);
     unconfirmed_copy::swarm::forget_if_rejected(transaction, task);
 }
 
@@ -296,7 +296,7 @@ fn describe_target(key: &FileRecordKey) -> String {
 
 /// Records whether programs have read their files. Ignores files that the worker was not given. The first read of a
 /// version counts, until the program has read another version at the same target.
-pub(super) fn take_reads(transaction: &mut Transaction<'_>, node: &NodeId, reads: &[ReadReceipt]) {
+pub(super) fn apply_reads(transaction: &mut Transaction<'_>, node: &NodeId, reads: &[ReadReceipt]) {
     for read in reads {
         let key = FileRecordKey::new(&read.secret, read.version, node, &read.task, &read.target);
         let before = transaction.state.reading(&key);

@@ -23,7 +23,7 @@ pub(super) fn apply(
     version: Option<u32>,
     expected: Option<u64>,
 ) -> Result<(), Refusal> {
-    check_unchanged(transaction.state.known(id)?.version_index, expected)?;
+    check_unchanged(transaction.state.require(id)?.version_index, expected)?;
     match version {
         None => revoke_all(transaction, id),
         Some(number) => revoke_version(transaction, id, number),
@@ -37,19 +37,21 @@ pub(super) fn shred(
     version: Option<u32>,
     expected: Option<u64>,
 ) -> Result<(), Refusal> {
-    manager_keys::check_room(transaction.state)?;
+    manager_keys::check_dek_order_limit(transaction.state)?;
     match apply(transaction, id, version, expected) {
         // The value may be revoked already, but records from before can still be read.
         Ok(()) | Err(Refusal::AlreadyRevoked { .. } | Refusal::VersionAlreadyRevoked { .. }) => {}
         Err(refusal) => return Err(refusal),
     }
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
     let versions = version.map_or_else(|| secret.versions.keys().copied().collect(), |number| vec![number]);
     let description = version_list(&versions);
     credential::mark_shredded(transaction, id, &versions);
-    let order =
-        manager_keys::give(transaction, DekOrderReason::Shred { secret: id.clone(), name: name.clone(), versions });
+    let order = manager_keys::order_new_deks(
+        transaction,
+        DekOrderReason::Shred { secret: id.clone(), name: name.clone(), versions },
+    );
     let detail = format!("{description}: DEK order {order}, {}", manager_keys::pending(transaction.state, order));
     transaction.audit("secret.shred", name, detail);
     Ok(())
@@ -57,7 +59,7 @@ pub(super) fn shred(
 
 /// Revokes every version, and removes the grants too.
 fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
     let live = live_versions(secret);
     let services: Vec<ServiceId> = transaction.state.services_with(id).map(|service| service.id.clone()).collect();
@@ -79,14 +81,14 @@ fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
     let note = format!("every version, cut from {}, {erasure_pending}", counted(services.len(), "service"));
     transaction.audit_event(&Event::Revoked { versions: Versions::all(&name), note: &note });
     for number in live {
-        version::finish_revoked(transaction, id, number);
+        version::finish_revocation(transaction, id, number);
     }
     Ok(())
 }
 
 /// Revokes one version and keeps the grants. Without its current version, the secret has none until the next rotation.
 fn revoke_version(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
     if !secret.versions.contains_key(&number) {
         return Err(Refusal::VersionNotFound { secret: name, version: number });
@@ -100,7 +102,7 @@ fn revoke_version(transaction: &mut Transaction<'_>, id: &SecretId, number: u32)
     }
     let erasure_pending = withdraw(transaction, id, &[number], |version| version == number);
     transaction.audit_event(&Event::Revoked { versions: Versions::one(&name, number), note: &erasure_pending });
-    version::finish_revoked(transaction, id, number);
+    version::finish_revocation(transaction, id, number);
     Ok(())
 }
 
@@ -121,21 +123,21 @@ fn withdraw(
     let tasks: Vec<TaskId> = transaction.state.tasks_with(id).filter(has_one).map(|task| task.id.clone()).collect();
     for task in &tasks {
         transaction.edit(task, |task| task.files.retain(|file| file.secret != *id || !is_affected(file.version)));
-        file_record::follow_files(transaction, task);
+        file_record::update_insertions(transaction, task);
     }
     let keys = transaction.state.file_records_of_secret(id).map(|(key, _)| key).filter(|key| is_affected(key.version));
     let keys: Vec<FileRecordKey> = keys.cloned().collect();
     let mut owing = 0;
     for key in &keys {
-        owing += usize::from(file_record::cut(transaction, key));
+        owing += usize::from(file_record::order_erasure(transaction, key));
         unconfirmed_copy::swarm::revoke(transaction, key);
     }
-    retire::note_lost(transaction, id, |number| live.contains(&number), "revoked");
+    retire::audit_unretired_versions(transaction, id, |number| live.contains(&number), "revoked");
     credential::revoke(transaction, id, &is_affected);
     let now_ms = transaction.now_ms;
     transaction.edit(id, |secret| {
         for number in live {
-            secret.turn(*number, VersionState::Revoked, now_ms);
+            secret.set_version_state(*number, VersionState::Revoked, now_ms);
         }
         secret.current = secret.current.filter(|current| !live.contains(current));
     });

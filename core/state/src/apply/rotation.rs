@@ -6,9 +6,9 @@ use wardroom_records::audit::Event;
 
 use super::audit::{Outcome, shorten};
 use super::check_unchanged;
-use super::secret::{check_size, version_of};
+use super::secret::{build_version, check_size};
 use super::transaction::Transaction;
-use super::version::prune;
+use super::version::destroy_surplus_versions;
 use crate::command::RotateSecret;
 use crate::event::ObjectKey;
 use crate::model::ids::{RotationId, SecretId};
@@ -24,10 +24,10 @@ pub(super) const ROTATIONS_KEPT: usize = 10;
 /// Makes a new version current, and starts its rotation.
 pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) -> Result<(), Refusal> {
     let RotateSecret { secret: id, version: new, rotation, .. } = command;
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     check_unchanged(secret.version_index, command.expected)?;
     check_size(&secret.name, new)?;
-    transaction.state.check_is_not_withdrawn(secret, new.fingerprint)?;
+    transaction.state.check_value_not_withdrawn(secret, new.fingerprint)?;
     let (number, name) = transaction.state.next_version(secret)?;
     if secret.versions.values().any(|version| version.id == new.id) {
         return Err(Refusal::IdTaken { noun: Noun::Secret, id: new.id.to_string() });
@@ -43,18 +43,18 @@ pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) 
     // The newer rotation replaces a running one, so that a leaked value does not stay in use because a rollout is
     // stuck.
     end(transaction, id, RotationPhase::Failed, &format!("overtaken by the rotation to v{number}"));
-    let version = version_of(transaction, new, number, &name);
+    let version = build_version(transaction, new, number, &name);
     let now_ms = transaction.now_ms;
     transaction.edit(id, |secret| {
         if let Some(before) = secret.current {
-            secret.turn(before, VersionState::Superseded, now_ms);
+            secret.set_version_state(before, VersionState::Superseded, now_ms);
         }
         secret.versions.insert(version);
         secret.current = Some(number);
         secret.schedule_failure = None;
     });
     start(transaction, command, from, number);
-    prune(transaction, id);
+    destroy_surplus_versions(transaction, id);
     super::version::forget_oldest(transaction, id);
     transaction.audit_event(&Event::Rotated {
         secret: &secret_name,
@@ -127,7 +127,7 @@ pub(super) fn advance(
     progress: &[RotationProgress],
     message: &str,
 ) -> Result<(), Refusal> {
-    let before = transaction.state.known(id)?.clone();
+    let before = transaction.state.require(id)?.clone();
     check_step(transaction.state, &before, phase)?;
     let message = shorten(message, 500);
     if before.phase == phase && before.progress == progress && before.message == message {
@@ -149,7 +149,7 @@ pub(super) fn advance(
         }
         record(transaction, &before, phase, &message);
         if phase.is_final() {
-            prune(transaction, &before.secret);
+            destroy_surplus_versions(transaction, &before.secret);
             announce_next_rotation(transaction, &before.secret);
         }
     }
@@ -159,7 +159,7 @@ pub(super) fn advance(
 /// Clients see in the secret when it is due, which depends on how its last rotation has ended.
 fn announce_next_rotation(transaction: &mut Transaction<'_>, id: &SecretId) {
     if transaction.state.secrets().get(id).is_some_and(|secret| secret.schedule.is_some()) {
-        transaction.put(ObjectKey::Secret(id.clone()));
+        transaction.emit_change(ObjectKey::Secret(id.clone()));
     }
 }
 
@@ -198,9 +198,9 @@ fn check_previous_version(state: &State, rotation: &Rotation) -> Result<(), Refu
 fn return_to_previous_version(transaction: &mut Transaction<'_>, rotation: &Rotation) {
     let now_ms = transaction.now_ms;
     transaction.edit(&rotation.secret, |secret| {
-        secret.turn(rotation.to, VersionState::Failed, now_ms);
+        secret.set_version_state(rotation.to, VersionState::Failed, now_ms);
         if let Some(before) = rotation.from {
-            secret.turn(before, VersionState::Current, now_ms);
+            secret.set_version_state(before, VersionState::Current, now_ms);
         }
         secret.current = rotation.from;
     });
@@ -223,7 +223,7 @@ fn record(transaction: &mut Transaction<'_>, rotation: &Rotation, phase: Rotatio
 
 /// Pauses, resumes or cancels a rotation. Does nothing if the rotation has that state already.
 pub(super) fn steer(transaction: &mut Transaction<'_>, id: &RotationId, steer: RotationSteer) -> Result<(), Refusal> {
-    let before = transaction.state.known(id)?.clone();
+    let before = transaction.state.require(id)?.clone();
     let secret = transaction.state.secret_name(&before.secret).to_owned();
     if before.phase.is_final() {
         return Err(Refusal::RotationOver { rotation: id.to_string() });

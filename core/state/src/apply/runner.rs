@@ -2,7 +2,7 @@
 
 use super::admit::{check_ids, insert_joined};
 use super::cluster::audit_policy;
-use super::node::{check_key, take_certificate};
+use super::node::{check_key, record_certificate};
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::ids::{NodeId, OperatorId};
@@ -25,17 +25,17 @@ pub(super) fn set_issuer_ca(
     operator: &OperatorId,
     pem: &str,
 ) -> Result<(), Refusal> {
-    transaction.state.known(operator)?;
+    transaction.state.require(operator)?;
     if transaction.state.format() >= 6 {
         transaction.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, Some(pem.to_owned()));
-        transaction.put(ObjectKey::Operator(operator.clone()));
+        transaction.emit_change(ObjectKey::Operator(operator.clone()));
     }
     Ok(())
 }
 
 /// Admits a worker that runs only what its operator allows. A runner that got no answer asks again with its key.
 pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &OperatorId) -> Result<(), Refusal> {
-    let operator = transaction.state.known(operator)?;
+    let operator = transaction.state.require(operator)?;
     transaction.state.check_new_runner(operator, transaction.now_ms)?;
     let id = operator.id.clone();
     let name = operator.name.clone();
@@ -44,8 +44,8 @@ pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &O
     }
     check_key(transaction.state, &node.id, &node.certificate)?;
     if transaction.state.operator_of_runner(&node.id).is_some_and(|(operator, _)| operator.id == id) {
-        transaction.state.known(&node.id)?;
-        take_certificate(transaction, &node.id, &node.certificate);
+        transaction.state.require(&node.id)?;
+        record_certificate(transaction, &node.id, &node.certificate);
         return Ok(());
     }
     check_ids(transaction.state, node)?;
@@ -59,10 +59,10 @@ pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &O
 fn forget_removed(transaction: &mut Transaction<'_>) {
     let nodes = transaction.state.format5.runner_nodes.keys();
     let over: Vec<NodeId> =
-        nodes.filter(|id| transaction.state.is_forgotten(id, transaction.now_ms)).cloned().collect();
+        nodes.filter(|id| transaction.state.is_runner_record_expired(id, transaction.now_ms)).cloned().collect();
     for id in over {
         transaction.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &id, None);
-        transaction.set_entry(REMOVED, |state| &mut state.facts.removed, &id.to_string(), None);
+        transaction.set_entry(REMOVED, |state| &mut state.base.removed, &id.to_string(), None);
     }
 }
 
@@ -185,7 +185,7 @@ mod tests {
         let refused = script.play(admit(&runner("r5"), 9));
         assert!(refused.starts_with("Precondition: runner ci has started 4 programs within an hour"), "{refused}");
         assert!(script.state.subject_removed("r1"));
-        script.state.facts.at_ms += 3_600_000;
+        script.state.base.at_ms += 3_600_000;
         script.play(admit(&runner("r5"), 9));
         assert!(!script.state.subject_removed("r1") && !script.state.is_runner(&NodeId::new("r1")));
         assert!(script.state.is_runner(&NodeId::new("r2")), "it is still a node");

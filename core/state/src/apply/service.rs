@@ -51,13 +51,13 @@ pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &S
 /// Removes a service. Its placed tasks stay until their workers have erased the files. Unplaced tasks are removed at
 /// once.
 pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Result<(), Refusal> {
-    let name = transaction.state.known(id)?.spec.name.clone();
+    let name = transaction.state.require(id)?.spec.name.clone();
     let tasks: Vec<(TaskId, bool)> =
         transaction.state.tasks_of(id).map(|task| (task.id.clone(), task.node.is_some())).collect();
     for (task, placed) in &tasks {
         if *placed {
             transaction.edit(task, |task| task.desired = TaskState::Remove);
-            file_record::cut_task(transaction, task);
+            file_record::order_erasure_of_task(transaction, task);
         } else {
             transaction.remove_task(task);
         }
@@ -87,9 +87,9 @@ fn canonical(state: &State, spec: &ServiceSpec, before: &[Grant]) -> Result<Serv
 }
 
 fn check_live(state: &State, grant: &Grant) -> Result<(), Refusal> {
-    let secret = state.known(&grant.secret)?;
+    let secret = state.require(&grant.secret)?;
     if let Some(pinned) = grant.pinned.and_then(|number| secret.versions.get(&number)) {
-        state.check_is_not_withdrawn(secret, pinned.fingerprint)?;
+        state.check_value_not_withdrawn(secret, pinned.fingerprint)?;
     }
     if state.version_wanted(grant).is_some() {
         return Ok(());
@@ -197,7 +197,7 @@ pub(super) fn update<'a>(
 }
 
 fn checked(state: &State, id: &ServiceId, spec: &ServiceSpec, expected: Option<u64>) -> Result<ServiceSpec, Refusal> {
-    let service = state.known(id)?;
+    let service = state.require(id)?;
     check_unchanged(service.version_index, expected)?;
     if service.spec.name != spec.name {
         return Err(Refusal::RenameUnsupported);
@@ -257,7 +257,7 @@ fn put_spec(
         service.update_status = status;
     });
     mark_matching_tasks_current(transaction, id);
-    transaction.forget_runs(id);
+    transaction.remove_unused_run_specs(id);
 }
 
 /// Marks tasks as current if they run the same run spec in an earlier generation.
@@ -315,7 +315,7 @@ pub(super) fn roll_back(
     id: &ServiceId,
     expected: Option<u64>,
 ) -> Result<(), Refusal> {
-    let service = transaction.state.known(id)?;
+    let service = transaction.state.require(id)?;
     check_unchanged(service.version_index, expected)?;
     let spec = transaction.state.rollback_spec(service)?.clone();
     let name = spec.name.clone();
@@ -336,7 +336,7 @@ pub(super) fn advance(
     to: UpdateState,
     message: &str,
 ) -> Result<(), Refusal> {
-    let service = transaction.state.known(id)?;
+    let service = transaction.state.require(id)?;
     let name = service.spec.name.clone();
     let refusal = || Refusal::UpdateStep { service: name.clone() };
     let before = service.update_status.clone().ok_or_else(refusal)?;

@@ -36,7 +36,7 @@ pub(super) fn add_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
 }
 
 /// Adds the machines from before the cluster had format 7, as far as they are still known.
-pub(super) fn add_earlier(transaction: &mut Transaction<'_>) {
+pub(super) fn backfill(transaction: &mut Transaction<'_>) {
     let managers = transaction.state.removed().values().filter(|tombstone| tombstone.raft_id != 0);
     for manager in managers.cloned().collect::<Vec<_>>() {
         add(transaction, &NodeId::new(manager.id), manager.name, manager.removed_at_ms, Suspicion::FormerManager);
@@ -127,5 +127,5 @@ fn suspicion<'a>(transaction: &'a Transaction<'_>, id: &NodeId) -> Option<&'a Su
 
 pub(super) fn set(transaction: &mut Transaction<'_>, id: &NodeId, machine: Option<SuspectMachine>) {
     transaction.set_entry(SUSPECT_MACHINES, |state| &mut state.format7.suspect_machines, id, machine);
-    transaction.put(ObjectKey::Cluster);
+    transaction.emit_change(ObjectKey::Cluster);
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::audit::shorten;
-use super::file_record::{assign, cut, cut_task, follow_files, key_of};
+use super::file_record::{assign, key_for_file, order_erasure, order_erasure_of_task, update_insertions};
 use super::transaction::Transaction;
 use crate::command::{NewTask, TaskChange};
 use crate::model::ids::{NodeId, TaskId};
@@ -38,12 +38,12 @@ pub(super) fn create(transaction: &mut Transaction<'_>, tasks: &[NewTask]) -> Re
 }
 
 fn built(transaction: &Transaction<'_>, new: &NewTask) -> Result<Task, Refusal> {
-    let owner = transaction.state.known(&new.service)?;
+    let owner = transaction.state.require(&new.service)?;
     if new.generation != owner.generation {
         return Err(Refusal::GenerationGone { service: owner.spec.name.clone() });
     }
     if let Some(id) = &new.node {
-        transaction.state.known(id)?;
+        transaction.state.require(id)?;
     }
     let place = match (owner.spec.mode, new.slot, &new.node) {
         (Mode::Replicated(_), 1.., _) => new.slot.to_string(),
@@ -126,13 +126,13 @@ fn check(state: &State, changes: &[TaskChange]) -> Result<(), Refusal> {
         let task = state.tasks().get(id).filter(|_| !reaped_now.contains(id)).ok_or_else(unknown)?;
         match change {
             TaskChange::Place { node, .. } => {
-                state.known(node)?;
+                state.require(node)?;
                 if task.node.is_some() || !placed_now.insert(id) {
                     return Err(Refusal::TaskPlaced { task: task.name.clone() });
                 }
             }
             TaskChange::Files { files: wanted, .. } if task.is_live() => {
-                let owner = state.known(&task.service)?;
+                let owner = state.require(&task.service)?;
                 checked_files(state, owner, &task.files, wanted)?;
             }
             TaskChange::Reap { .. } => {
@@ -185,7 +185,7 @@ fn desire(transaction: &mut Transaction<'_>, id: &TaskId, desired: TaskState) {
         }
     });
     if desired.is_final() && !was_final {
-        cut_task(transaction, id);
+        order_erasure_of_task(transaction, id);
     }
 }
 
@@ -229,13 +229,13 @@ fn replace_files(transaction: &mut Transaction<'_>, id: &TaskId, files: &[Secret
     transaction.edit(id, |task| task.files.clone_from(&files));
     if let Some(node) = node {
         for file in &old {
-            let key = key_of(id, &node, file);
+            let key = key_for_file(id, &node, file);
             if !files.iter().any(|file| key.is_of(file)) {
-                cut(transaction, &key);
+                order_erasure(transaction, &key);
             }
         }
         assign(transaction, id, &node, &files);
-        follow_files(transaction, id);
+        update_insertions(transaction, id);
     }
 }
 
@@ -252,5 +252,5 @@ pub(super) fn orphan(transaction: &mut Transaction<'_>, id: &TaskId, message: &s
         task.status.message = shorten(message, 500);
         task.status.pid = 0;
     });
-    cut_task(transaction, id);
+    order_erasure_of_task(transaction, id);
 }

@@ -3,8 +3,8 @@
 //! Whatever waits or expires counts from a recorded time. A recorded time in the future would let nothing end until
 //! then, so it becomes the present. Audit records stay as they are, because their chain protects them.
 
-use super::audit::duration;
-use super::cluster::put_network;
+use super::audit::format_duration;
+use super::cluster::set_network;
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::file_record::{FileRecordKey, Reading};
@@ -54,7 +54,7 @@ pub(super) fn set_back(transaction: &mut Transaction<'_>) {
     transaction.edit_part(|state| &mut state.format5.runners_refused_since_ms, limit_since);
     let later = transaction.state.networks().values().filter(|network| network.created_at_ms > now_ms);
     for network in later.cloned().collect::<Vec<_>>() {
-        put_network(transaction, &network.name, Some(Network { created_at_ms: now_ms, ..network.clone() }));
+        set_network(transaction, &network.name, Some(Network { created_at_ms: now_ms, ..network.clone() }));
     }
     let later = transaction.state.suspect_machines().iter().filter(|(_, machine)| machine.since_ms > now_ms);
     for (id, mut machine) in later.map(|(id, machine)| (id.clone(), machine.clone())).collect::<Vec<_>>() {
@@ -68,8 +68,8 @@ pub(super) fn set_back(transaction: &mut Transaction<'_>) {
         monitoring.former_operators.iter_mut().for_each(|former| limit(&mut [&mut former.removed_at_ms]));
         monitoring.backup_schedule.iter_mut().for_each(|schedule| limit(&mut [&mut schedule.since_ms]));
     });
-    transaction.put(ObjectKey::Cluster);
-    let back = duration(ahead_ms - ahead_ms % 1_000);
+    transaction.emit_change(ObjectKey::Cluster);
+    let back = format_duration(ahead_ms - ahead_ms % 1_000);
     transaction.audit("cluster.time", transaction.cluster_name(), format!("{back} back, because a clock was wrong"));
 }
 
@@ -80,7 +80,7 @@ fn edit_changed<I: Id<Object: PartialEq>>(transaction: &mut Transaction<'_>, edi
         edit(&mut edited);
         edited != *object
     };
-    let changed = I::all(&transaction.state.facts).iter().filter(|(_, object)| is_changed(object));
+    let changed = I::objects(&transaction.state.base).iter().filter(|(_, object)| is_changed(object));
     for id in changed.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
         transaction.edit(&id, &edit);
     }

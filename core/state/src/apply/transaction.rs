@@ -11,11 +11,11 @@ use crate::event::{Event, ObjectKey};
 use crate::model::cluster::Cluster;
 use crate::model::file_record::{FileRecord, FileRecordKey, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, ServiceId, TaskId};
-use crate::model::keys::KeyFacts;
+use crate::model::keys::ClusterKeys;
 use crate::model::node::Tombstone;
 use crate::model::unconfirmed_copy::Syncing;
 use crate::store::State;
-use crate::store::indexes::{ERASE_OLD, Id, NODE_FACTS, READS, REMOVED, SYNCING, hash_part};
+use crate::store::indexes::{ERASE_OLD, Id, NODE_INFO, READS, REMOVED, SYNCING, hash_part};
 
 /// Restores what one change replaced.
 type Restore = Box<dyn FnOnce(&mut State)>;
@@ -37,7 +37,7 @@ impl<'a> Transaction<'a> {
     pub(super) fn new(state: &'a mut State, index: u64, proposal: &'a Proposal) -> Self {
         let now_ms = match proposal.command {
             Command::SetTimeBack => proposal.at_ms,
-            _ => proposal.at_ms.max(state.facts.at_ms),
+            _ => proposal.at_ms.max(state.base.at_ms),
         };
         Self { state, index, now_ms, actor: &proposal.actor, undo: None, changed: BTreeMap::new() }
     }
@@ -53,14 +53,14 @@ impl<'a> Transaction<'a> {
 
     pub(super) fn finish(self) -> Vec<Event> {
         if !self.changed.is_empty() {
-            self.state.facts.at_ms = self.now_ms;
+            self.state.base.at_ms = self.now_ms;
         }
         let event = |(key, put)| if put { Event::Put(key) } else { Event::Removed(key) };
         self.changed.into_iter().map(event).collect()
     }
 
     /// Names a changed object in the events.
-    pub(super) fn put(&mut self, key: ObjectKey) {
+    pub(super) fn emit_change(&mut self, key: ObjectKey) {
         self.changed.insert(key, true);
     }
 
@@ -82,7 +82,7 @@ impl<'a> Transaction<'a> {
     /// Records an object for undo before it is changed.
     fn remember<I: Id>(&mut self, id: &I) {
         if self.undo.is_some() {
-            let old = I::all(&self.state.facts).shared(id).cloned();
+            let old = I::objects(&self.state.base).shared(id).cloned();
             let id = id.clone();
             self.on_undo(move |state| drop(state.replace(&id, old)));
         }
@@ -92,7 +92,7 @@ impl<'a> Transaction<'a> {
         self.remember(&id);
         I::mark_changed(&mut object, self.index, self.now_ms);
         self.state.replace(&id, Some(Arc::new(object)));
-        self.put(id.key());
+        self.emit_change(id.key());
     }
 
     /// Changes an object, if it exists.
@@ -105,7 +105,7 @@ impl<'a> Transaction<'a> {
             I::mark_changed(object, index, now_ms);
         };
         if self.state.edit(id, edit) {
-            self.put(id.clone().key());
+            self.emit_change(id.clone().key());
         }
     }
 
@@ -120,7 +120,7 @@ impl<'a> Transaction<'a> {
 
     /// Removes a node for good. Its id is refused from now on, and its Raft id is never reused.
     pub(super) fn remove_node(&mut self, id: &NodeId) {
-        self.set_node_facts(id, &BTreeMap::new());
+        self.set_node_info(id, &BTreeMap::new());
         if let Some(node) = self.remove(id) {
             self.retire_raft_id(node.raft_id);
             self.add_tombstone(id.as_str(), node.hostname, node.raft_id);
@@ -129,9 +129,9 @@ impl<'a> Transaction<'a> {
 
     /// Marks a Raft id as used. The caller changes the node that had it.
     pub(super) fn retire_raft_id(&mut self, raft_id: u64) {
-        if raft_id != 0 && self.state.facts.retired_raft_ids.insert(raft_id) {
+        if raft_id != 0 && self.state.base.retired_raft_ids.insert(raft_id) {
             self.on_undo(move |state| {
-                state.facts.retired_raft_ids.remove(&raft_id);
+                state.base.retired_raft_ids.remove(&raft_id);
             });
         }
     }
@@ -144,21 +144,21 @@ impl<'a> Transaction<'a> {
 
     fn add_tombstone(&mut self, id: &str, name: String, raft_id: u64) {
         let tombstone = Tombstone { id: id.to_owned(), name, raft_id, removed_at_ms: self.now_ms };
-        self.set_entry(REMOVED, |state| &mut state.facts.removed, &id.to_owned(), Some(tombstone));
+        self.set_entry(REMOVED, |state| &mut state.base.removed, &id.to_owned(), Some(tombstone));
     }
 
     pub(super) fn edit_cluster(&mut self, edit: impl FnOnce(&mut Cluster)) {
         let index = self.index;
-        self.edit_cluster_quietly(|cluster| {
+        self.edit_cluster_unversioned(|cluster| {
             edit(cluster);
             cluster.version_index = index;
         });
     }
 
     /// Changes cluster data other than settings, so `version_index` stays the same.
-    pub(super) fn edit_cluster_quietly(&mut self, edit: impl FnOnce(&mut Cluster)) {
+    pub(super) fn edit_cluster_unversioned(&mut self, edit: impl FnOnce(&mut Cluster)) {
         self.edit_part(
-            |state| &mut state.facts.cluster,
+            |state| &mut state.base.cluster,
             |cluster| {
                 if let Some(cluster) = cluster {
                     edit(cluster);
@@ -168,8 +168,8 @@ impl<'a> Transaction<'a> {
     }
 
     /// Changes the record of the managers' keys. `version_index` stays the same because no setting changes.
-    pub(super) fn edit_keys(&mut self, edit: impl FnOnce(&mut KeyFacts)) {
-        self.edit_part(|state| &mut state.facts.keys, edit);
+    pub(super) fn edit_keys(&mut self, edit: impl FnOnce(&mut ClusterKeys)) {
+        self.edit_part(|state| &mut state.base.keys, edit);
     }
 
     /// Changes a part of the state that clients see in the cluster.
@@ -179,7 +179,7 @@ impl<'a> Transaction<'a> {
             self.on_undo(move |state| *part(state) = old);
         }
         edit(part(self.state));
-        self.put(ObjectKey::Cluster);
+        self.emit_change(ObjectKey::Cluster);
     }
 
     /// Replaces a part of the state that is one object for clients, if the new one differs.
@@ -201,7 +201,7 @@ impl<'a> Transaction<'a> {
         };
         let old = set(self.state, new);
         self.on_undo(move |state| drop(set(state, old)));
-        self.put(key);
+        self.emit_change(key);
     }
 
     /// Sets an entry of a map that has no index, or removes it with `None`. The caller records the event.
@@ -233,7 +233,7 @@ impl<'a> Transaction<'a> {
     pub(super) fn set_syncing(&mut self, task: &TaskId, syncing: Option<Syncing>) {
         if self.state.syncing(task) != syncing.as_ref() {
             self.set_entry(SYNCING, |state| &mut state.format8.syncing, task, syncing);
-            self.put(task.clone().key());
+            self.emit_change(task.clone().key());
         }
     }
 
@@ -244,13 +244,13 @@ impl<'a> Transaction<'a> {
             self.remove_file_record(&key);
         }
         if let Some(task) = self.remove(id) {
-            self.forget_runs(&task.service);
+            self.remove_unused_run_specs(&task.service);
         }
     }
 
     /// Deletes run specs that no task uses any more. Callers cannot see the difference, so `version_index` stays the
     /// same.
-    pub(super) fn forget_runs(&mut self, id: &ServiceId) {
+    pub(super) fn remove_unused_run_specs(&mut self, id: &ServiceId) {
         if self.state.services().get(id).is_none_or(|service| service.earlier.is_empty()) {
             return;
         }
@@ -274,7 +274,7 @@ impl<'a> Transaction<'a> {
     pub(super) fn set_reading(&mut self, key: &FileRecordKey, reading: Option<Reading>) {
         if self.state.has_format_4() && self.state.reading(key) != reading {
             self.set_entry(READS, |state| &mut state.format4.reads, key, reading);
-            self.put(ObjectKey::FileRecord(key.clone()));
+            self.emit_change(ObjectKey::FileRecord(key.clone()));
         }
     }
 
@@ -302,19 +302,19 @@ impl<'a> Transaction<'a> {
             if wanted { erase_old.insert(id) } else { erase_old.remove(&id) }
         };
         set(self.state, id.clone(), wanted);
-        self.put(ObjectKey::Rotation(id.clone()));
+        self.emit_change(ObjectKey::Rotation(id.clone()));
         let id = id.clone();
         self.on_undo(move |state| {
             set(state, id, !wanted);
         });
     }
 
-    pub(super) fn set_node_facts(&mut self, id: &NodeId, facts: &BTreeMap<String, String>) {
-        if self.state.has_format_4() && self.state.node_facts(id) != facts {
-            // Without an entry for empty facts, equal states have equal encodings.
-            let facts = Some(facts.clone()).filter(|facts| !facts.is_empty());
-            self.set_entry(NODE_FACTS, |state| &mut state.format4.facts, id, facts);
-            self.put(ObjectKey::Node(id.clone()));
+    pub(super) fn set_node_info(&mut self, id: &NodeId, info: &BTreeMap<String, String>) {
+        if self.state.has_format_4() && self.state.node_facts(id) != info {
+            // Without an entry for empty info, equal states have equal encodings.
+            let info = Some(info.clone()).filter(|info| !info.is_empty());
+            self.set_entry(NODE_INFO, |state| &mut state.format4.node_info, id, info);
+            self.emit_change(ObjectKey::Node(id.clone()));
         }
     }
 

@@ -16,14 +16,14 @@ use crate::model::service::ServiceSpec;
 use crate::model::task::Task;
 use crate::refusal::Refusal;
 use crate::store::State;
-use crate::store::indexes::{SAME_VALUES, VALUE_ENDS};
+use crate::store::indexes::{SAME_VALUES, VALUE_EXPIRIES};
 
 /// The most destroyed versions that a secret lists. They are kept to recognise a value that comes back.
 const DESTROYED_KEPT: usize = if cfg!(test) { 20 } else { 500 };
 
 impl Secret {
     /// Changes the state of a version, if it exists. Deletes the sealed value if the new state has none.
-    pub(super) fn turn(&mut self, number: u32, state: VersionState, now_ms: i64) {
+    pub(super) fn set_version_state(&mut self, number: u32, state: VersionState, now_ms: i64) {
         if let Some(version) = self.versions.get_mut(number) {
             if matches!(state, VersionState::Revoked | VersionState::Destroyed) {
                 version.encrypted = None;
@@ -35,13 +35,13 @@ impl Secret {
 }
 
 /// Sets when the value of a version ends, and forgets the ends of the values that are gone.
-pub(super) fn set_end(
+pub(super) fn set_expiry(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
     version: &VersionId,
     end: Option<&ValueEnd>,
 ) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
     let number = version.number;
     if transaction.state.format() < 6 || transaction.state.value_end(id, number) == end {
@@ -50,10 +50,15 @@ pub(super) fn set_end(
     // The record of a version that this entry has created says enough.
     let is_new = secret.version_index == transaction.index && version.created_at_ms == transaction.now_ms;
     let name = secret.name.to_string();
-    let mut ends = transaction.state.format6.value_ends.get(id).cloned().unwrap_or_default();
+    let mut ends = transaction.state.format6.value_expiries.get(id).cloned().unwrap_or_default();
     ends.retain(|kept, _| *kept != number && secret.versions.get(kept).is_some_and(|kept| kept.encrypted.is_some()));
     ends.extend(end.map(|end| (number, end.clone())));
-    transaction.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, (!ends.is_empty()).then_some(ends));
+    transaction.set_entry(
+        VALUE_EXPIRIES,
+        |state| &mut state.format6.value_expiries,
+        id,
+        (!ends.is_empty()).then_some(ends),
+    );
     transaction.edit(id, |_| {});
     if !is_new {
         let change = if end.is_some() { "a new end" } else { "no end" };
@@ -69,7 +74,7 @@ pub(super) fn note_same_value(
     version: &VersionId,
     fingerprint: [u8; 32],
 ) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
     let mut same = transaction.state.format8.same_values.get(id).cloned().unwrap_or_default();
     same.retain(|number, _| secret.versions.contains_key(number));
@@ -80,26 +85,26 @@ pub(super) fn note_same_value(
 }
 
 /// Forgets what is recorded about the values of a secret that is removed.
-pub(super) fn forget_values(transaction: &mut Transaction<'_>, id: &SecretId) {
+pub(super) fn forget_value_metadata(transaction: &mut Transaction<'_>, id: &SecretId) {
     transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
-    transaction.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, None);
+    transaction.set_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, None);
 }
 
 /// Destroys the version if it is no longer needed. Called after a receipt, or after a reference to the version is
 /// removed.
 pub(super) fn destroy_if_unneeded(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
     match transaction.state.version(secret, number).map(|version| version.state) {
-        Some(VersionState::Revoked) => finish_revoked(transaction, secret, number),
-        Some(VersionState::Superseded | VersionState::Failed) => prune(transaction, secret),
+        Some(VersionState::Revoked) => finish_revocation(transaction, secret, number),
+        Some(VersionState::Superseded | VersionState::Failed) => destroy_surplus_versions(transaction, secret),
         _ => {}
     }
 }
 
 /// Destroys a revoked version once every erasure is confirmed, and its retire hook no longer needs the value.
-pub(super) fn finish_revoked(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
+pub(super) fn finish_revocation(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
     let file_records = || transaction.state.file_records_of_version(secret, number);
     if file_records().any(|(_, file_record)| file_record.erasure_pending)
-        || transaction.state.keeps_revoked_value(secret, number)
+        || transaction.state.retains_revoked_value(secret, number)
     {
         return;
     }
@@ -112,16 +117,16 @@ pub(super) fn finish_revoked(transaction: &mut Transaction<'_>, secret: &SecretI
     destroy(transaction, secret, number, &why);
 }
 
-/// Reverts [`finish_revoked`], because an erasure is unconfirmed again.
-pub(super) fn reopen(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) {
+/// Reverts [`finish_revocation`], because an erasure is unconfirmed again.
+pub(super) fn reopen_revocation(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) {
     if transaction.state.version(id, number).is_some_and(|version| version.state == VersionState::Destroyed) {
         let now_ms = transaction.now_ms;
-        transaction.edit(id, |secret| secret.turn(number, VersionState::Revoked, now_ms));
+        transaction.edit(id, |secret| secret.set_version_state(number, VersionState::Revoked, now_ms));
     }
 }
 
 /// Destroys superseded and failed versions that exceed the number to keep, unless they are still needed.
-pub(super) fn prune(transaction: &mut Transaction<'_>, id: &SecretId) {
+pub(super) fn destroy_surplus_versions(transaction: &mut Transaction<'_>, id: &SecretId) {
     let Some(secret) = transaction.state.secrets().get(id) else {
         return;
     };
@@ -129,7 +134,7 @@ pub(super) fn prune(transaction: &mut Transaction<'_>, id: &SecretId) {
     let old = secret.versions.values().rev().filter(|version| version.is_old());
     for number in old.skip(keep).map(|version| version.number).collect::<Vec<u32>>() {
         if transaction.state.reason_to_keep(id, number).is_none() {
-            discard(transaction, id, number, &format!("older than the newest {keep} kept"));
+            destroy_with_file_records(transaction, id, number, &format!("older than the newest {keep} kept"));
         }
     }
 }
@@ -150,7 +155,7 @@ pub(super) fn forget_oldest(transaction: &mut Transaction<'_>, id: &SecretId) {
 
 fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
     let now_ms = transaction.now_ms;
-    transaction.edit(id, |secret| secret.turn(number, VersionState::Destroyed, now_ms));
+    transaction.edit(id, |secret| secret.set_version_state(number, VersionState::Destroyed, now_ms));
     let name = transaction.state.secret_name(id).to_owned();
     transaction.audit_event(&Event::Destroyed { versions: Versions::one(&name, number), note: why });
 }
@@ -158,7 +163,7 @@ fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, why: &
 impl State {
     /// Why the version's value is still needed; `None` if it can be destroyed.
     pub fn reason_to_keep(&self, id: &SecretId, number: u32) -> Option<String> {
-        if let Some(reason) = self.use_of(id, number) {
+        if let Some(reason) = self.reason_in_use(id, number) {
             return Some(reason);
         }
         if !self.awaits_withdrawal(id, number) {
@@ -171,7 +176,7 @@ impl State {
     }
 
     /// What uses the version, or may return to it.
-    pub(super) fn use_of(&self, id: &SecretId, number: u32) -> Option<String> {
+    pub(super) fn reason_in_use(&self, id: &SecretId, number: u32) -> Option<String> {
         if self.secrets().get(id).is_some_and(|secret| secret.current == Some(number)) {
             return Some("it is the current version".to_owned());
         }
@@ -226,7 +231,7 @@ impl State {
 /// Deletes the version's value, and the records of its erased files, so that they do not accumulate with every
 /// rotation. The audit chain still has them. A record stays if it was the last version that a running program has read,
 /// because the program still has that value in memory.
-pub(super) fn discard(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
+pub(super) fn destroy_with_file_records(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
     destroy(transaction, id, number, why);
     let file_records = transaction.state.file_records_of_version(id, number).map(|(key, _)| key);
     for key in file_records.filter(|key| !is_last_read(transaction.state, key)).cloned().collect::<Vec<_>>() {

@@ -2,7 +2,9 @@
 
 use crate::command::MonitoringChange;
 use crate::command::{Command, NewVersion, Proposal, TaskChange};
-use crate::encoding::{Damage, DecodeError, OLDEST_FORMAT, USUAL, check_end, check_format, damaged, encode};
+use crate::encoding::{
+    Damage, DecodeError, OLDEST_FORMAT, TYPICAL_ENCODED_SIZE, check_end, check_format, damaged, encode,
+};
 use crate::model::constraint::Constraint;
 use crate::model::monitoring::Delivery;
 use crate::model::rotation::RotationCause;
@@ -12,7 +14,7 @@ use crate::model::task::SecretFile;
 use crate::validate::{CONFIG, SECRET_SIZE_LIMIT, SOURCE, TEMPLATE};
 
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(USUAL);
+    let mut bytes = Vec::with_capacity(TYPICAL_ENCODED_SIZE);
     bytes.push(proposal.command.format());
     encode(proposal, bytes)
 }
@@ -87,12 +89,12 @@ impl Command {
 fn format_of(spec: &ServiceSpec) -> u8 {
     let needs_4 = spec.grants.iter().any(|grant| grant.on_change == OnChange::Auto)
         || matches!(spec.run.executor, Executor::ContainerWith(_))
-        || spec.constraints.iter().any(Constraint::is_on_a_fact)
+        || spec.constraints.iter().any(Constraint::is_on_node_info)
         || spec.run.hostname.contains(TEMPLATE)
         || spec.run.mounts.iter().any(|mount| mount.source.contains(TEMPLATE));
     if spec.run.executor.is_swarm() {
         7
-    } else if !spec.constraints.iter().all(Constraint::is_plain) {
+    } else if !spec.constraints.iter().all(Constraint::is_normalized) {
         5
     } else if needs_4 {
         4

@@ -49,7 +49,7 @@ pub enum Damage {
 }
 
 /// Most objects and proposals take no more bytes. A vector that has to grow copies what it has.
-pub(crate) const USUAL: usize = 1 << 10;
+pub(crate) const TYPICAL_ENCODED_SIZE: usize = 1 << 10;
 
 /// Appends the encoding to `bytes`.
 pub(crate) fn encode(value: &impl Serialize, bytes: Vec<u8>) -> Vec<u8> {

@@ -7,10 +7,10 @@ mod tests;
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
-use crate::model::audit::{AUDIT_KEPT, AuditRecord, EarlierChanges, hash_after};
+use crate::model::audit::{AUDIT_KEPT, AuditRecord, EarlierChanges, chain_hash};
 use crate::model::cluster::{Cluster, JoinToken};
 use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
-use crate::model::keys::{DekOrder, FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY, KeyFacts, UNFINISHED_ORDERS_MAX};
+use crate::model::keys::{ClusterKeys, DekOrder, FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY, UNFINISHED_ORDERS_MAX};
 use crate::model::node::{Node, Role};
 use crate::model::secret::{Secret, VersionState};
 use crate::model::service::{Service, ServiceSpec, UpdateState};
@@ -38,9 +38,9 @@ impl State {
             check_secret(self, secret, &mut broken);
         }
         check_names(self, &mut broken);
-        self.facts.services.values().for_each(|service| check_service(self, service, &mut broken));
-        self.facts.tasks.values().for_each(|task| check_task(self, task, &mut broken));
-        self.facts
+        self.base.services.values().for_each(|service| check_service(self, service, &mut broken));
+        self.base.tasks.values().for_each(|task| check_task(self, task, &mut broken));
+        self.base
             .file_records
             .iter()
             .for_each(|(key, file_record)| check_file_record(self, key, file_record, &mut broken));
@@ -56,7 +56,7 @@ impl State {
         check_audit(self, &mut broken);
         let misnamed = self.networks().iter().find(|(name, network)| **name != network.name);
         unless!(broken, misnamed.is_none(), "a network is stored under another name");
-        let indexes = Indexes { hash: self.indexes.hash.clone(), ..Indexes::of(&self.facts) };
+        let indexes = Indexes { hash: self.indexes.hash.clone(), ..Indexes::build(&self.base) };
         unless!(broken, self.indexes == indexes, "the indexes differ from the facts");
         broken
     }
@@ -76,7 +76,7 @@ fn check_secret(state: &State, secret: &Secret, broken: &mut Vec<String>) {
         // Without an unconfirmed erasure, nothing would ever mark a revoked version as destroyed.
         let mut file_records = state.file_records_of_version(&secret.id, number);
         let is_awaited = file_records.any(|(_, file_record)| file_record.erasure_pending)
-            || state.keeps_revoked_value(&secret.id, number);
+            || state.retains_revoked_value(&secret.id, number);
         let erasure_pending = version.state != VersionState::Revoked || is_awaited;
         unless!(broken, erasure_pending, "{name} v{number} is revoked but no erasure is unconfirmed");
     }
@@ -266,7 +266,7 @@ fn check_node<'a>(state: &State, node: &'a Node, seen: &mut Seen<'a>, broken: &m
     unless!(broken, is_worker || node.raft_id != 0, "node {name} should be a manager but has no Raft id");
     let is_only = node.raft_id == 0 || seen.raft_ids.insert(node.raft_id);
     unless!(broken, is_only, "two nodes have the Raft id {}", node.raft_id);
-    let is_new = !state.facts.retired_raft_ids.contains(&node.raft_id);
+    let is_new = !state.base.retired_raft_ids.contains(&node.raft_id);
     unless!(broken, is_new, "node {name} has a Raft id that was used before");
     let key = node.certificate.key_fingerprint.as_str();
     unless!(broken, key.is_empty() || seen.keys.insert(key), "node {name} has another node's key");
@@ -288,7 +288,7 @@ fn check_operators(state: &State, broken: &mut Vec<String>) {
 fn check_removed(state: &State, broken: &mut Vec<String>) {
     for (id, tombstone) in state.removed() {
         unless!(broken, *id == tombstone.id, "the removed {id} is stored under another id");
-        let retired = tombstone.raft_id == 0 || state.facts.retired_raft_ids.contains(&tombstone.raft_id);
+        let retired = tombstone.raft_id == 0 || state.base.retired_raft_ids.contains(&tombstone.raft_id);
         unless!(broken, retired, "the Raft id of the removed {id} could be reused");
     }
 }
@@ -326,7 +326,7 @@ fn check_keys(state: &State, broken: &mut Vec<String>) {
     }
 }
 
-fn check_unlock_keys(state: &State, keys: &KeyFacts, broken: &mut Vec<String>) {
+fn check_unlock_keys(state: &State, keys: &ClusterKeys, broken: &mut Vec<String>) {
     if let Some(record) = &keys.unlock_key {
         let made = record.epoch > FIRST_UNLOCK_KEY && !record.encrypted.is_empty();
         unless!(broken, made, "the unlock key of epoch {} was never made", record.epoch);
@@ -340,7 +340,7 @@ fn check_unlock_keys(state: &State, keys: &KeyFacts, broken: &mut Vec<String>) {
     }
 }
 
-fn check_orders(keys: &KeyFacts, broken: &mut Vec<String>) {
+fn check_orders(keys: &ClusterKeys, broken: &mut Vec<String>) {
     let numbers: Vec<u64> = keys.orders.iter().map(|order| order.number).collect();
     let ascend = numbers.windows(2).all(|pair| pair[0] < pair[1]);
     unless!(broken, ascend, "the orders are out of order");
@@ -352,7 +352,7 @@ fn check_orders(keys: &KeyFacts, broken: &mut Vec<String>) {
     unless!(broken, few, "{finished} finished and {unfinished} unfinished orders are too many");
 }
 
-fn check_unfinished(state: &State, keys: &KeyFacts, order: &DekOrder, broken: &mut Vec<String>) {
+fn check_unfinished(state: &State, keys: &ClusterKeys, order: &DekOrder, broken: &mut Vec<String>) {
     let number = order.number;
     let is_erasure_pending = !state.owing(number).is_empty();
     unless!(broken, is_erasure_pending, "every manager has fulfilled order {number}, but it is not finished");
@@ -383,6 +383,6 @@ impl EarlierChanges {
     /// Whether every record is complete and in its place.
     pub(crate) fn is_unbroken(&self) -> bool {
         let is_whole = self.records.iter().all(|record| record.hash == record.expected_hash());
-        is_whole && self.records.iter().fold(self.base, |before, record| hash_after(&before, &record)) == self.head
+        is_whole && self.records.iter().fold(self.base, |before, record| chain_hash(&before, &record)) == self.head
     }
 }

@@ -7,61 +7,61 @@ use crate::model::keys::ManagerKeys;
 use crate::model::node::{Certificate, Node, Role, Tombstone};
 use crate::model::operator::{Operator, OperatorRole};
 use crate::model::service::{RunSpec, UpdateStatus};
-use crate::store::Facts;
+use crate::store::BaseState;
 use crate::store::objects::Objects;
 use crate::testing::{Script, keep, lock, record, secret, service_id};
 
 /// Breaks one invariant, and expects a message about it.
-fn check(break_it: impl FnOnce(&mut Facts), expected: &str) {
-    let mut facts = Script::with_web(&["db"]).state.facts;
-    break_it(&mut facts);
-    let broken = State { indexes: Indexes::of(&facts), facts, ..State::default() }.check();
+fn check(break_it: impl FnOnce(&mut BaseState), expected: &str) {
+    let mut base = Script::with_web(&["db"]).state.base;
+    break_it(&mut base);
+    let broken = State { indexes: Indexes::build(&base), base, ..State::default() }.check();
     assert!(broken.iter().any(|line| line.contains(expected)), "{expected:?} is not in {broken:?}");
 }
 
-fn db(facts: &mut Facts) -> &mut Secret {
-    facts.secrets.get_mut(&secret("db")).unwrap()
+fn db(base: &mut BaseState) -> &mut Secret {
+    base.secrets.get_mut(&secret("db")).unwrap()
 }
 
-fn web(facts: &mut Facts) -> &mut Service {
-    facts.services.get_mut(&service_id("web")).unwrap()
+fn web(base: &mut BaseState) -> &mut Service {
+    base.services.get_mut(&service_id("web")).unwrap()
 }
 
-fn task(facts: &mut Facts) -> &mut Task {
-    facts.tasks.get_mut(&TaskId::new("t1")).unwrap()
+fn task(base: &mut BaseState) -> &mut Task {
+    base.tasks.get_mut(&TaskId::new("t1")).unwrap()
 }
 
 #[test]
 fn every_broken_invariant_is_reported() {
-    check(|facts| db(facts).current = Some(2), "has no version Some(2)");
-    check(|facts| db(facts).current = None, "v1 is Current");
+    check(|base| db(base).current = Some(2), "has no version Some(2)");
+    check(|base| db(base).current = None, "v1 is Current");
     check(
-        |facts| db(facts).versions.get_mut(1).unwrap().state = VersionState::Revoked,
+        |base| db(base).versions.get_mut(1).unwrap().state = VersionState::Revoked,
         "its sealed value does not match",
     );
-    check(|facts| db(facts).versions.get_mut(1).unwrap().state = VersionState::Revoked, "no erasure is unconfirmed");
-    check(|facts| db(facts).versions.get_mut(1).unwrap().encrypted = None, "its sealed value does not match");
-    check(|facts| facts.secrets = Objects::default(), "a grant to a missing secret");
+    check(|base| db(base).versions.get_mut(1).unwrap().state = VersionState::Revoked, "no erasure is unconfirmed");
+    check(|base| db(base).versions.get_mut(1).unwrap().encrypted = None, "its sealed value does not match");
+    check(|base| base.secrets = Objects::default(), "a grant to a missing secret");
     check(
-        |facts| {
-            let twin = Secret { id: SecretId::new("other"), name: "DB".into(), ..db(facts).clone() };
-            facts.secrets.insert(twin.id.clone(), twin);
+        |base| {
+            let twin = Secret { id: SecretId::new("other"), name: "DB".into(), ..db(base).clone() };
+            base.secrets.insert(twin.id.clone(), twin);
         },
         "two secrets are called db",
     );
-    check(|facts| facts.services = Objects::default(), "has no service");
-    check(|facts| task(facts).node = Some(NodeId::new("n9")), "missing node");
-    check(|facts| task(facts).files.clear(), "not needed by its task, but no erasure is ordered");
-    check(|facts| task(facts).files[0].version = 3, "missing version");
-    check(|facts| facts.file_records = Objects::default(), "has no holding");
-    check(|facts| facts.file_records.change_all(|file_record| file_record.verified = true), "proven, not there");
-    check(|facts| facts.tasks = Objects::default(), "the task is missing");
-    check(|facts| task(facts).generation = 2, "has no run spec of generation 2");
-    check(|facts| drop(web(facts).earlier.insert(0, RunSpec::default())), "generations without tasks: {0}");
-    check(|facts| drop(web(facts).earlier.insert(2, RunSpec::default())), "a later generation");
+    check(|base| base.services = Objects::default(), "has no service");
+    check(|base| task(base).node = Some(NodeId::new("n9")), "missing node");
+    check(|base| task(base).files.clear(), "not needed by its task, but no erasure is ordered");
+    check(|base| task(base).files[0].version = 3, "missing version");
+    check(|base| base.file_records = Objects::default(), "has no holding");
+    check(|base| base.file_records.change_all(|file_record| file_record.verified = true), "proven, not there");
+    check(|base| base.tasks = Objects::default(), "the task is missing");
+    check(|base| task(base).generation = 2, "has no run spec of generation 2");
+    check(|base| drop(web(base).earlier.insert(0, RunSpec::default())), "generations without tasks: {0}");
+    check(|base| drop(web(base).earlier.insert(2, RunSpec::default())), "a later generation");
     check(
-        |facts| {
-            web(facts).update_status = Some(UpdateStatus {
+        |base| {
+            web(base).update_status = Some(UpdateStatus {
                 state: UpdateState::Completed,
                 started_at_ms: 1,
                 completed_at_ms: 0,
@@ -71,15 +71,15 @@ fn every_broken_invariant_is_reported() {
         "over at the wrong time",
     );
     check(
-        |facts| {
-            let mut newest = facts.audit.pop_back().unwrap();
+        |base| {
+            let mut newest = base.audit.pop_back().unwrap();
             newest.detail.push('!');
-            facts.audit.push_back(&newest);
+            base.audit.push_back(&newest);
         },
         "the audit chain is broken at record",
     );
-    check(|facts| drop(facts.audit.pop_back()), "the audit's length");
-    check(|facts| drop(facts.audit.pop_front()), "audit records are kept instead of");
+    check(|base| drop(base.audit.pop_back()), "the audit's length");
+    check(|base| drop(base.audit.pop_front()), "audit records are kept instead of");
 }
 
 #[test]
@@ -89,68 +89,68 @@ fn indexes_are_compared_with_the_facts() {
     assert_eq!(state.check(), ["the indexes differ from the facts"]);
 }
 
-fn member<'a>(facts: &'a mut Facts, id: &str) -> &'a mut Node {
-    facts.nodes.get_mut(&NodeId::new(id)).unwrap()
+fn member<'a>(base: &'a mut BaseState, id: &str) -> &'a mut Node {
+    base.nodes.get_mut(&NodeId::new(id)).unwrap()
 }
 
-fn cluster(facts: &mut Facts) -> &mut Cluster {
-    facts.cluster.as_mut().unwrap()
+fn cluster(base: &mut BaseState) -> &mut Cluster {
+    base.cluster.as_mut().unwrap()
 }
 
 #[test]
 fn inconsistent_nodes_are_reported() {
-    check(|facts| member(facts, "n1").desired_role = Role::Manager, "has no Raft id");
-    check(|facts| member(facts, "m1").raft_id = 0, "has no Raft id");
+    check(|base| member(base, "n1").desired_role = Role::Manager, "has no Raft id");
+    check(|base| member(base, "m1").raft_id = 0, "has no Raft id");
     check(
-        |facts| {
-            let twin = Node { id: NodeId::new("m2"), ..member(facts, "m1").clone() };
-            facts.nodes.insert(twin.id.clone(), twin);
+        |base| {
+            let twin = Node { id: NodeId::new("m2"), ..member(base, "m1").clone() };
+            base.nodes.insert(twin.id.clone(), twin);
         },
         "two nodes have the Raft id 1",
     );
     check(
-        |facts| {
-            facts.retired_raft_ids.insert(1);
+        |base| {
+            base.retired_raft_ids.insert(1);
         },
         "a Raft id that was used before",
     );
     check(
-        |facts| {
+        |base| {
             for id in ["n1", "n2"] {
-                member(facts, id).certificate.key_fingerprint = "key".into();
+                member(base, id).certificate.key_fingerprint = "key".into();
             }
         },
         "has another node's key",
     );
-    check(|facts| member(facts, "m1").desired_role = Role::Worker, "no manager is left");
-    check(|facts| drop(facts.nodes.remove(&NodeId::new("n1"))), "on a missing node");
-    check(|facts| drop(facts.nodes.remove(&NodeId::new("n1"))), "cannot answer");
+    check(|base| member(base, "m1").desired_role = Role::Worker, "no manager is left");
+    check(|base| drop(base.nodes.remove(&NodeId::new("n1"))), "on a missing node");
+    check(|base| drop(base.nodes.remove(&NodeId::new("n1"))), "cannot answer");
     check(
-        |facts| facts.file_records.change_all(|file_record| file_record.state = FileRecordState::Unconfirmed),
+        |base| base.file_records.change_all(|file_record| file_record.state = FileRecordState::Unconfirmed),
         "unconfirmed, but its node still exists",
     );
 }
 
 #[test]
 fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
-    let add_tombstone = |facts: &mut Facts, filed: &str, id: &str, raft_id: u64| {
+    let add_tombstone = |base: &mut BaseState, filed: &str, id: &str, raft_id: u64| {
         let tombstone = Tombstone { id: id.into(), name: String::new(), raft_id, removed_at_ms: 0 };
-        facts.removed.insert(filed.into(), tombstone);
+        base.removed.insert(filed.into(), tombstone);
     };
-    check(|facts| add_tombstone(facts, "n1", "n1", 0), "node ember was removed but still exists");
-    check(|facts| add_tombstone(facts, "a", "b", 0), "the removed a is stored under another id");
-    check(|facts| add_tombstone(facts, "a", "a", 9), "could be reused");
-    check(|facts| cluster(facts).manager_token.digest = [1; 32], "for managers and workers are the same");
+    check(|base| add_tombstone(base, "n1", "n1", 0), "node ember was removed but still exists");
+    check(|base| add_tombstone(base, "a", "b", 0), "the removed a is stored under another id");
+    check(|base| add_tombstone(base, "a", "a", 9), "could be reused");
+    check(|base| cluster(base).manager_token.digest = [1; 32], "for managers and workers are the same");
     check(
-        |facts| {
-            let token = &mut cluster(facts).worker_token;
+        |base| {
+            let token = &mut cluster(base).worker_token;
             token.uses = 3;
             token.max_uses = 2;
         },
         "more often than allowed",
     );
     check(
-        |facts| {
+        |base| {
             let root = RetiringRoot {
                 certificate: String::new(),
                 fingerprint: "00".into(),
@@ -158,7 +158,7 @@ fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
                 cross_signed: String::new(),
                 since_ms: 0,
             };
-            cluster(facts).retiring.push(root);
+            cluster(base).retiring.push(root);
         },
         "the root 00 is listed twice",
     );
@@ -171,21 +171,21 @@ fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
         created_by: String::new(),
         version_index: 0,
     };
-    let add = |facts: &mut Facts, operator: Operator| {
-        facts.operators.insert(operator.id.clone(), operator);
+    let add = |base: &mut BaseState, operator: Operator| {
+        base.operators.insert(operator.id.clone(), operator);
     };
     check(
-        |facts| {
-            add(facts, operator("o1", "ada"));
-            add(facts, operator("o2", "ADA"));
+        |base| {
+            add(base, operator("o1", "ada"));
+            add(base, operator("o2", "ADA"));
         },
         "two operators are called ADA",
     );
-    check(|facts| add(facts, operator("n1", "ada")), "operator ada has a node's id");
+    check(|base| add(base, operator("n1", "ada")), "operator ada has a node's id");
     check(
-        |facts| {
-            add_tombstone(facts, "o1", "o1", 0);
-            add(facts, operator("o1", "ada"));
+        |base| {
+            add_tombstone(base, "o1", "o1", 0);
+            add(base, operator("o1", "ada"));
         },
         "operator ada was removed but still exists",
     );
@@ -193,62 +193,62 @@ fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
 
 /// Breaks an invariant of a cluster that is locked with the unlock key of epoch 3, and has finished order 1 but not
 /// order 2.
-fn check_keys(break_it: impl FnOnce(&mut Facts), expected: &str) {
+fn check_keys(break_it: impl FnOnce(&mut BaseState), expected: &str) {
     let mut script = Script::new();
     script.play(lock(2));
     script.play(keep(2));
     script.play(record("m1", 2, 1));
     script.play(lock(3));
     script.play(keep(3));
-    let mut facts = script.state.facts;
-    break_it(&mut facts);
-    let broken = State { indexes: Indexes::of(&facts), facts, ..State::default() }.check();
+    let mut base = script.state.base;
+    break_it(&mut base);
+    let broken = State { indexes: Indexes::build(&base), base, ..State::default() }.check();
     assert!(broken.iter().any(|line| line.contains(expected)), "{expected:?} is not in {broken:?}");
 }
 
 /// The keys that harbour reported.
-fn reported_keys(facts: &mut Facts) -> &mut ManagerKeys {
-    facts.keys.managers.get_mut(&NodeId::new("m1")).unwrap()
+fn reported_keys(base: &mut BaseState) -> &mut ManagerKeys {
+    base.keys.managers.get_mut(&NodeId::new("m1")).unwrap()
 }
 
 #[test]
 fn inconsistent_keys_are_reported() {
-    check_keys(|facts| facts.keys.unlock_key = None, "no unlock key is known");
+    check_keys(|base| base.keys.unlock_key = None, "no unlock key is known");
     check_keys(
-        |facts| facts.keys.unlock_key.as_mut().unwrap().encrypted = Vec::new().into(),
+        |base| base.keys.unlock_key.as_mut().unwrap().encrypted = Vec::new().into(),
         "the unlock key of epoch 3 was never made",
     );
     for epoch in [1, 3] {
         check_keys(
-            |facts| {
-                facts.keys.earlier.insert(epoch, vec![1].into());
+            |base| {
+                base.keys.earlier.insert(epoch, vec![1].into());
             },
             &format!("the unlock key of epoch {epoch} is not an earlier one"),
         );
     }
-    check_keys(|facts| reported_keys(facts).kek_epoch = 3, "no manager needs the unlock key of epoch 2 any more");
-    check_keys(|facts| reported_keys(facts).kek_epoch = 4, "unknown orders or unlock keys");
-    check_keys(|facts| reported_keys(facts).order = 9, "unknown orders or unlock keys");
-    check_keys(|facts| reported_keys(facts).order = 2, "every manager has fulfilled order 2, but it is not finished");
+    check_keys(|base| reported_keys(base).kek_epoch = 3, "no manager needs the unlock key of epoch 2 any more");
+    check_keys(|base| reported_keys(base).kek_epoch = 4, "unknown orders or unlock keys");
+    check_keys(|base| reported_keys(base).order = 9, "unknown orders or unlock keys");
+    check_keys(|base| reported_keys(base).order = 2, "every manager has fulfilled order 2, but it is not finished");
     check_keys(
-        |facts| {
-            let reported_keys = reported_keys(facts).clone();
-            facts.keys.managers.insert(NodeId::new("n1"), reported_keys);
+        |base| {
+            let reported_keys = reported_keys(base).clone();
+            base.keys.managers.insert(NodeId::new("n1"), reported_keys);
         },
         "keys of n1, which is not a manager",
     );
-    check_keys(|facts| facts.keys.orders.swap(0, 1), "the orders are out of order");
-    check_keys(|facts| facts.keys.last_order = 1, "can be given again");
+    check_keys(|base| base.keys.orders.swap(0, 1), "the orders are out of order");
+    check_keys(|base| base.keys.last_order = 1, "can be given again");
     check_keys(
-        |facts| {
-            facts.keys.orders[1].done.insert(NodeId::new("m1"), 1);
+        |base| {
+            base.keys.orders[1].done.insert(NodeId::new("m1"), 1);
         },
         "order 2 lists other managers",
     );
     check_keys(
-        |facts| {
-            let finished = facts.keys.orders[0].clone();
-            facts.keys.orders.extend(vec![finished; 16]);
+        |base| {
+            let finished = base.keys.orders[0].clone();
+            base.keys.orders.extend(vec![finished; 16]);
         },
         "17 finished and 1 unfinished orders are too many",
     );

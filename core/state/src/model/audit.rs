@@ -82,9 +82,9 @@ impl EarlierChanges {
         let head = self.head;
         let deleted = if self.records.len() >= AUDIT_KEPT { self.records.pop_front() } else { None };
         if let Some(deleted) = &deleted {
-            self.base = hash_after(&self.base, deleted);
+            self.base = chain_hash(&self.base, deleted);
         }
-        self.head = hash_after(&self.head, record);
+        self.head = chain_hash(&self.head, record);
         self.records.push_back(record);
         Some(Taken { base, head, deleted })
     }
@@ -101,7 +101,7 @@ impl EarlierChanges {
 }
 
 /// The hash of the earlier changes after this one: SHA-256 over the hash before it and the record's own.
-pub(crate) fn hash_after(before: &[u8; 32], record: &AuditRecord) -> [u8; 32] {
+pub(crate) fn chain_hash(before: &[u8; 32], record: &AuditRecord) -> [u8; 32] {
     Sha256::new().chain_update(b"earlier change 1").chain_update(before).chain_update(record.hash).finalize().into()
 }
 

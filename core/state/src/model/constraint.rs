@@ -32,13 +32,13 @@ pub struct Constraint {
 
 impl Constraint {
     /// Whether the constraint is on data that nodes report about themselves. Since format 4.
-    pub fn is_on_a_fact(&self) -> bool {
-        let key = self.plain_key();
+    pub fn is_on_node_info(&self) -> bool {
+        let key = self.normalized_key();
         FACTS.contains(&key.as_str()) || key.starts_with(ENGINE_LABEL)
     }
 
     /// The key without blanks, in lower case except for the name of a label.
-    pub(crate) fn plain_key(&self) -> String {
+    pub(crate) fn normalized_key(&self) -> String {
         let key = self.key.trim();
         let begins = |start: &&str| key.get(..start.len()).is_some_and(|text| text.eq_ignore_ascii_case(start));
         match [LABEL, ENGINE_LABEL].into_iter().find(begins) {
@@ -50,18 +50,18 @@ impl Constraint {
     /// The same condition in the only notation that earlier formats know.
     #[must_use]
     pub fn plain(&self) -> Self {
-        Self { key: self.plain_key(), equal: self.equal, value: self.value.trim().to_owned() }
+        Self { key: self.normalized_key(), equal: self.equal, value: self.value.trim().to_owned() }
     }
 
     /// Whether the constraint is in that notation.
-    pub fn is_plain(&self) -> bool {
+    pub fn is_normalized(&self) -> bool {
         *self == self.plain()
     }
 
     /// Whether the constraint allows only workers.
     pub fn is_for_workers(&self) -> bool {
         let role = if self.equal { "worker" } else { "manager" };
-        self.plain_key() == ROLE && self.value.trim().eq_ignore_ascii_case(role)
+        self.normalized_key() == ROLE && self.value.trim().eq_ignore_ascii_case(role)
     }
 
     /// Allows only workers.
@@ -70,14 +70,14 @@ impl Constraint {
     }
 
     /// Whether the node matches. A label or fact that the node does not have counts as empty.
-    pub fn matches(&self, node: &Node, facts: &BTreeMap<String, String>) -> bool {
-        let key = self.plain_key();
+    pub fn matches(&self, node: &Node, node_info: &BTreeMap<String, String>) -> bool {
+        let key = self.normalized_key();
         let actual = match key.as_str() {
             "node.id" => node.id.as_str(),
             "node.hostname" => node.hostname.as_str(),
             ROLE => node.role.as_str(),
-            key if self.is_on_a_fact() => {
-                let fact = facts.get(key.strip_prefix("node.").unwrap_or(key));
+            key if self.is_on_node_info() => {
+                let fact = node_info.get(key.strip_prefix("node.").unwrap_or(key));
                 fact.map_or("", String::as_str)
             }
             key => {
@@ -120,7 +120,7 @@ mod tests {
         ] {
             let constraint = Constraint::parse(text).unwrap();
             assert_eq!(constraint.to_string(), text);
-            assert_eq!((constraint.plain().to_string().as_str(), constraint.is_plain()), (plain, text == plain));
+            assert_eq!((constraint.plain().to_string().as_str(), constraint.is_normalized()), (plain, text == plain));
             assert_eq!(Constraint::parse(plain), Ok(constraint.plain()));
         }
     }
@@ -135,8 +135,8 @@ mod tests {
     fn each_architecture_has_two_names() {
         let node = node("n1", "ember", 0);
         let fits = |actual: &str, text: &str| {
-            let facts = [("platform.arch".to_owned(), actual.to_owned())].into();
-            Constraint::parse(text).unwrap().matches(&node, &facts)
+            let node_info = [("platform.arch".to_owned(), actual.to_owned())].into();
+            Constraint::parse(text).unwrap().matches(&node, &node_info)
         };
         for [docker, kernel] in ARCHITECTURES {
             for (actual, wanted) in [(docker, kernel), (kernel, docker), (docker, docker), (kernel, kernel)] {
@@ -185,9 +185,9 @@ mod tests {
     fn values_match_in_any_case_and_with_wildcards() {
         let mut ember = node("n1", "Ember-2", 0);
         ember.labels.insert("zone".into(), "EU-west-1".into());
-        let facts = [("platform.os", "linux"), ("engine.labels.disk", "ssd")];
-        let facts = facts.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let fits = |text: &str| Constraint::parse(text).unwrap().matches(&ember, &facts);
+        let node_info = [("platform.os", "linux"), ("engine.labels.disk", "ssd")];
+        let node_info = node_info.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let fits = |text: &str| Constraint::parse(text).unwrap().matches(&ember, &node_info);
         for text in [
             "node.id==N1",
             "node.hostname==ember-2",

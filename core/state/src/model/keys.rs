@@ -19,7 +19,7 @@ pub const UNFINISHED_ORDERS_MAX: usize = 256;
 
 /// The cluster's record of its managers' keys. `Default` is a cluster without autolock and without a rotation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyFacts {
+pub struct ClusterKeys {
     /// `None`: the first unlock key.
     pub unlock_key: Option<UnlockKeyRecord>,
     /// Confirmed unlock keys of earlier epochs that a manager's disk may still need. A key that was replaced before its
@@ -44,7 +44,7 @@ pub struct UnlockKeyRecord {
     /// The actor who created it.
     pub by: String,
     /// Whether autolock was turned on with this key.
-    pub turns_on: bool,
+    pub enables_autolock: bool,
     /// When an operator confirmed that they have the key; 0 before. Disks do not need the key until then, because a key
     /// that no operator has would lock every manager for good.
     pub kept_at_ms: i64,
@@ -156,7 +156,7 @@ pub struct ManagerKeys {
     pub at_ms: i64,
 }
 
-impl KeyFacts {
+impl ClusterKeys {
     /// Epoch of the current unlock key.
     pub fn unlock_epoch(&self) -> u32 {
         self.unlock_key.as_ref().map_or(FIRST_UNLOCK_KEY, |record| record.epoch)
@@ -201,11 +201,11 @@ mod tests {
             encrypted: encrypted.clone(),
             since_ms: 1,
             by: "admin:root".into(),
-            turns_on: true,
+            enables_autolock: true,
             kept_at_ms: 0,
         };
-        let facts = KeyFacts { unlock_key: Some(record), earlier: [(1, encrypted)].into(), ..KeyFacts::default() };
-        let text = format!("{facts:?}");
+        let keys = ClusterKeys { unlock_key: Some(record), earlier: [(1, encrypted)].into(), ..ClusterKeys::default() };
+        let text = format!("{keys:?}");
         assert!(text.contains("60 bytes") && !text.contains("77"), "{text}");
     }
 

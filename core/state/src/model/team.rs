@@ -45,12 +45,12 @@ impl Teams {
     /// Whether the socket's group makes that user an admin.
     pub fn is_group_admin(&self, user: &str) -> bool {
         // No operator can name a user without a name, who may well be one with a role.
-        let is_nameless = user.starts_with(NAMELESS) && self.limits_group();
+        let is_nameless = user.starts_with(NAMELESS) && self.restricts_group_admins();
         !self.refuses_group_admins && !self.unix_users.contains_key(user) && !is_nameless
     }
 
     /// Whether some users of the socket's group are no admins by it.
-    pub fn limits_group(&self) -> bool {
+    pub fn restricts_group_admins(&self) -> bool {
         self.refuses_group_admins || !self.unix_users.is_empty()
     }
 }

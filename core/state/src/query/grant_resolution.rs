@@ -23,7 +23,7 @@ impl State {
 
     /// The version that a grant refers to now, if its value exists.
     pub fn version_wanted(&self, grant: &Grant) -> Option<&Version> {
-        let secret = self.facts.secrets.get(&grant.secret)?;
+        let secret = self.base.secrets.get(&grant.secret)?;
         self.version_with_value(&grant.secret, grant.pinned.or(secret.current)?)
     }
 
@@ -35,7 +35,7 @@ impl State {
     /// Whether the rotation can be rolled back: the previous version still has its value, and no newer one is current.
     pub fn can_roll_back(&self, rotation: &Rotation) -> bool {
         let before = rotation.from.and_then(|from| self.version_with_value(&rotation.secret, from));
-        let secret = self.facts.secrets.get(&rotation.secret);
+        let secret = self.base.secrets.get(&rotation.secret);
         secret.is_some_and(|secret| secret.current == Some(rotation.to))
             && before.is_some_and(|before| before.state == VersionState::Superseded)
     }

@@ -1,14 +1,14 @@
 //! Finds the managers that still owe a change of their keys.
 
 use crate::model::ids::NodeId;
-use crate::model::keys::{FIRST_UNLOCK_KEY, KeyFacts, UnlockKeyRecord};
+use crate::model::keys::{ClusterKeys, FIRST_UNLOCK_KEY, UnlockKeyRecord};
 use crate::model::node::Node;
 use crate::store::State;
 
 impl State {
     /// The unlock key, the DEK orders, and the progress of each manager.
-    pub fn keys(&self) -> &KeyFacts {
-        &self.facts.keys
+    pub fn keys(&self) -> &ClusterKeys {
+        &self.base.keys
     }
 
     /// The managers that have not fulfilled the order, including those that are down or have never reported. Empty for
@@ -23,7 +23,7 @@ impl State {
     /// Whether managers' disks should need the unlock key. False until the first key after turning on autolock is
     /// confirmed.
     pub fn disks_need_unlock_key(&self) -> bool {
-        let waits = |record: &UnlockKeyRecord| record.turns_on && !record.is_kept();
+        let waits = |record: &UnlockKeyRecord| record.enables_autolock && !record.is_kept();
         let is_on = self.cluster().is_some_and(|cluster| cluster.autolock);
         is_on && !self.keys().unlock_key.as_ref().is_some_and(waits)
     }

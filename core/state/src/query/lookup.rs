@@ -39,7 +39,7 @@ impl<'a> Lookup<'a> {
     pub fn node(self, reference: &str) -> Result<&'a Node, Refusal> {
         self.find(reference, NodeId::new, |name| {
             // A runner may run on a machine that is a node already.
-            let nodes = self.state.facts.nodes.values().filter(|node| !self.state.is_runner(&node.id));
+            let nodes = self.state.base.nodes.values().filter(|node| !self.state.is_runner(&node.id));
             let named = nodes.filter(|node| node.hostname.to_lowercase() == name);
             let (gone, here): (Vec<&Node>, Vec<&Node>) = named.partition(|node| node.has_left());
             if here.is_empty() { gone } else { here }
@@ -53,7 +53,7 @@ impl<'a> Lookup<'a> {
     /// Finds a task. With several tasks of one name, a task that should run comes before ended ones.
     pub fn task(self, reference: &str) -> Result<&'a Task, Refusal> {
         self.find(reference, TaskId::new, |name| {
-            let named = self.state.facts.tasks.values().filter(|task| task.name.to_lowercase() == name);
+            let named = self.state.base.tasks.values().filter(|task| task.name.to_lowercase() == name);
             let (live, ended): (Vec<&Task>, Vec<&Task>) = named.partition(|task| task.is_live());
             if live.is_empty() { ended } else { live }
         })
@@ -69,7 +69,7 @@ impl<'a> Lookup<'a> {
         if reference.is_empty() {
             return Err(Refusal::ReferenceMissing { noun });
         }
-        let objects = I::all(&self.state.facts);
+        let objects = I::objects(&self.state.base);
         let start = id(reference.to_owned());
         if let Some(exact) = objects.get(&start) {
             return Ok(exact);
@@ -132,12 +132,12 @@ impl State {
 
     /// The secret's name, or its id if the secret is removed.
     pub fn secret_name<'a>(&'a self, id: &'a SecretId) -> &'a str {
-        self.facts.secrets.get(id).map_or(id.as_str(), |secret| &secret.name)
+        self.base.secrets.get(id).map_or(id.as_str(), |secret| &secret.name)
     }
 
     /// That version of the secret, if both exist.
     pub fn version(&self, secret: &SecretId, number: u32) -> Option<&Version> {
-        self.facts.secrets.get(secret)?.versions.get(&number)
+        self.base.secrets.get(secret)?.versions.get(&number)
     }
 
     /// The secrets whose lower-case names begin with `prefix` and come after `after`, sorted by these names.

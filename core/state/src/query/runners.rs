@@ -48,7 +48,8 @@ impl State {
     pub fn check_new_runner(&self, operator: &Operator, now_ms: i64) -> Result<&Runner, Refusal> {
         let runner = self.check_runner(operator, now_ms)?;
         let admitted = self.format5.runner_nodes.iter();
-        let admitted = admitted.filter(|(node, by)| **by == operator.id && !self.is_forgotten(node, now_ms));
+        let admitted =
+            admitted.filter(|(node, by)| **by == operator.id && !self.is_runner_record_expired(node, now_ms));
         if admitted.count() >= ADMITTED_MAX {
             return Err(Refusal::RunnersTooMany { name: operator.name.clone(), most: ADMITTED_MAX });
         }
@@ -56,7 +57,7 @@ impl State {
     }
 
     /// Whether the record of a runner can be deleted, because it was removed long ago.
-    pub(crate) fn is_forgotten(&self, node: &NodeId, now_ms: i64) -> bool {
+    pub(crate) fn is_runner_record_expired(&self, node: &NodeId, now_ms: i64) -> bool {
         let removed = self.removed().get(node.as_str());
         removed.is_some_and(|it| it.removed_at_ms.saturating_add(REMOVED_KEPT_MS) <= now_ms)
             && self.tasks_on(node).next().is_none()

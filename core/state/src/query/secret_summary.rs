@@ -30,7 +30,7 @@ pub struct SecretSummary<'a> {
 impl State {
     /// Selects the secrets for a client whose time is `now_ms`. The logins of sources do not count as secrets.
     pub fn secret_summary(&self, now_ms: i64) -> SecretSummary<'_> {
-        let secrets = &self.facts.secrets;
+        let secrets = &self.base.secrets;
         let indexes = &self.indexes;
         let logins: BTreeSet<&SecretId> = self.secrets_by_name(SOURCE, "").map(|credentials| &credentials.id).collect();
         let mut included: BTreeSet<&SecretId> =
@@ -70,8 +70,8 @@ impl State {
     /// The secrets whose current value ends soon, and the one that ends next after them. A value that its schedule
     /// replaces in time counts only once it has ended.
     fn ending_secrets(&self, now_ms: i64) -> impl Iterator<Item = &SecretId> {
-        let ends = self.format6.value_ends.iter().filter_map(|(id, ends)| {
-            let secret = self.facts.secrets.get(id)?;
+        let ends = self.format6.value_expiries.iter().filter_map(|(id, ends)| {
+            let secret = self.base.secrets.get(id)?;
             let version = secret.versions.get(&secret.current?)?;
             let at_ms = ends.get(&version.number)?.at_ms;
             let is_replaced = secret.schedule.as_deref().is_some_and(Schedule::needs_age)
@@ -87,14 +87,14 @@ impl State {
     fn secrets_with_problems(&self) -> impl Iterator<Item = &SecretId> {
         let rotations = self.running_rotations().chain(self.rotations_that_erase()).map(|rotation| &rotation.secret);
         let erasure_pending = self
-            .facts
+            .base
             .file_records
             .iter()
             .filter(|(_, file_record)| file_record.erasure_pending)
             .map(|(key, _)| &key.secret);
         let copied = self.unconfirmed_copies().map(|(key, _)| &key.secret);
         // A service has them only in its previous spec.
-        let dropped = self.facts.services.values().flat_map(|service| {
+        let dropped = self.base.services.values().flat_map(|service| {
             let previous = service.previous.iter().flat_map(|spec| &spec.grants).map(|grant| &grant.secret);
             previous.filter(|secret| !service.spec.grants.iter().any(|grant| grant.secret == **secret))
         });

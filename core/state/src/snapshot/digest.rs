@@ -4,9 +4,9 @@
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::encoding::{USUAL, encode};
+use crate::encoding::{TYPICAL_ENCODED_SIZE, encode};
 use crate::model::audit::EarlierChanges;
-use crate::store::{Facts, Format5, Format6, Format7, Format8, State};
+use crate::store::{BaseState, Format5, Format6, Format7, Format8, State};
 
 impl State {
     /// SHA-256 of the format and the content. Since format 5, the objects count by
@@ -19,7 +19,7 @@ impl State {
             return hash.finalize().into();
         }
         // All fields are listed, so that a new one cannot be forgotten here.
-        let Facts {
+        let BaseState {
             at_ms,
             cluster,
             nodes: _,
@@ -35,7 +35,7 @@ impl State {
             audit_length,
             audit_head,
             keys,
-        } = &self.facts;
+        } = &self.base;
         let Format5 {
             networks: _,
             operators_on_managers,
@@ -45,7 +45,7 @@ impl State {
             runner_nodes: _,
             runners_refused_since_ms,
         } = &self.format5;
-        let Format6 { unconfirmed_copies: _, issuer_cas: _, value_ends: _, monitoring: _, teams: _, refusals } =
+        let Format6 { unconfirmed_copies: _, issuer_cas: _, value_expiries: _, monitoring: _, teams: _, refusals } =
             &self.format6;
         let Format7 { suspect_machines: _, access: _, retire_hooks: _ } = &self.format7;
         let Format8 {
@@ -67,7 +67,7 @@ impl State {
 
 /// SHA-256 of the encoding.
 fn hash(value: &impl Serialize) -> [u8; 32] {
-    Sha256::digest(encode(value, Vec::with_capacity(USUAL))).into()
+    Sha256::digest(encode(value, Vec::with_capacity(TYPICAL_ENCODED_SIZE))).into()
 }
 
 #[cfg(test)]
@@ -81,7 +81,7 @@ mod tests {
     fn the_digest_of_an_earlier_format_is_the_hash_of_the_encoding_without_the_index() {
         let mut state = Script::of_format_3(&["db"]).state;
         let mut bytes = vec![3];
-        bytes.extend(postcard::to_allocvec(&state.facts).unwrap());
+        bytes.extend(postcard::to_allocvec(&state.base).unwrap());
         assert_eq!(state.digest(), <[u8; 32]>::from(Sha256::digest(&bytes)));
         let before = state.digest();
         state.pass_over(99);
@@ -102,16 +102,16 @@ mod tests {
         };
         assert_eq!(digest_with(&|_| {}), state.digest());
         let changes: [&dyn Fn(&mut State); 10] = [
-            &|state| state.facts.at_ms += 1,
-            &|state| state.facts.cluster.as_mut().unwrap().autolock = true,
-            &|state| state.facts.keys.last_order += 1,
-            &|state| state.facts.nodes.change_all(|object| object.raft_id += 1),
-            &|state| state.facts.secrets.change_all(|object| object.keep_ms += 1),
-            &|state| state.facts.file_records.change_all(|object| object.verified = true),
-            &|state| state.facts.audit_head[0] ^= 1,
+            &|state| state.base.at_ms += 1,
+            &|state| state.base.cluster.as_mut().unwrap().autolock = true,
+            &|state| state.base.keys.last_order += 1,
+            &|state| state.base.nodes.change_all(|object| object.raft_id += 1),
+            &|state| state.base.secrets.change_all(|object| object.keep_ms += 1),
+            &|state| state.base.file_records.change_all(|object| object.verified = true),
+            &|state| state.base.audit_head[0] ^= 1,
             &|state| state.format5.operators_on_managers = !state.format5.operators_on_managers,
             &|state| state.format5.runners_refused_since_ms = Some(1),
-            &|state| state.facts.services = Objects::default(),
+            &|state| state.base.services = Objects::default(),
         ];
         for (number, change) in changes.iter().enumerate() {
             assert_ne!(digest_with(change), state.digest(), "change {number}");

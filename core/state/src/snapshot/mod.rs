@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding::{Damage, DecodeError, OLDEST_FORMAT, check_end, check_format, damaged};
 use crate::snapshot::pieces::{PIECE, Reader, Writer};
-use crate::store::indexes::{Indexes, hash_of};
-use crate::store::{Facts, Format4, Format5, Format6, Format7, Format8, State};
+use crate::store::indexes::{Indexes, hash_all_entries};
+use crate::store::{BaseState, Format4, Format5, Format6, Format7, Format8, State};
 
 const WHAT: &str = "snapshot";
 
@@ -54,7 +54,7 @@ impl State {
 
     fn encode_content(&self, out: &mut Encoder<'_>) -> postcard::Result<()> {
         // All fields are listed, so that a new one cannot be forgotten here.
-        let Facts {
+        let BaseState {
             at_ms,
             cluster,
             nodes,
@@ -70,7 +70,7 @@ impl State {
             audit_length,
             audit_head,
             keys,
-        } = &self.facts;
+        } = &self.base;
         (at_ms, cluster, nodes, operators, removed, retired_raft_ids, secrets).serialize(&mut *out)?;
         (services, tasks, rotations, file_records, audit, audit_length, audit_head, keys).serialize(&mut *out)?;
         if self.format() >= 4 {
@@ -101,20 +101,20 @@ impl State {
         let format = u8::deserialize(&mut source).map_err(|_| DecodeError::Empty { what: WHAT })?;
         check_format(WHAT, format)?;
         let mut read = || -> postcard::Result<Self> {
-            let (index, facts) = <(u64, Facts)>::deserialize(&mut source)?;
+            let (index, base) = <(u64, BaseState)>::deserialize(&mut source)?;
             let format4 = if format >= 4 { Format4::deserialize(&mut source)? } else { Format4::default() };
             let format5 = if format >= 5 { Format5::deserialize(&mut source)? } else { Format5::default() };
             let format6 = if format >= 6 { Format6::deserialize(&mut source)? } else { Format6::default() };
             let format7 = if format >= 7 { Format7::deserialize(&mut source)? } else { Format7::default() };
             let format8 = if format >= 8 { Format8::deserialize(&mut source)? } else { Format8::default() };
-            let indexes = Indexes::of(&facts);
-            let raised_by = format - OLDEST_FORMAT;
-            Ok(Self { index, raised_by, facts, format4, format5, format6, format7, format8, indexes })
+            let indexes = Indexes::build(&base);
+            let format_offset = format - OLDEST_FORMAT;
+            Ok(Self { index, format_offset, base, format4, format5, format6, format7, format8, indexes })
         };
         let read = read().and_then(|state| Ok((state, source.finalize()?)));
         let (mut state, rest) = read.map_err(|error| damaged(WHAT, Damage::Malformed(error)))?;
         check_end(WHAT, rest)?;
-        state.indexes.hash = hash_of(&state);
+        state.indexes.hash = hash_all_entries(&state);
         Ok(state)
     }
 
@@ -122,8 +122,8 @@ impl State {
     pub fn snapshot(&self) -> StateSnapshot {
         StateSnapshot(Self {
             index: self.index,
-            raised_by: self.raised_by,
-            facts: self.facts.clone(),
+            format_offset: self.format_offset,
+            base: self.base.clone(),
             format4: self.format4.clone(),
             format5: self.format5.clone(),
             format6: self.format6.clone(),

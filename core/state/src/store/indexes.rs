@@ -20,7 +20,7 @@ use crate::refusal::Noun;
 use crate::store::names::Names;
 use crate::store::objects::Objects;
 use crate::store::set_hash::SetHash;
-use crate::store::{Facts, State};
+use crate::store::{BaseState, State};
 
 /// Several values for each key. A key without values is absent, so that equal content compares equal.
 pub(crate) type Groups<K, V> = BTreeMap<K, BTreeSet<V>>;
@@ -68,20 +68,20 @@ pub(crate) struct SecretIndexes {
 
 impl Indexes {
     /// All indexes but the hash.
-    pub(crate) fn of(facts: &Facts) -> Self {
+    pub(crate) fn build(base: &BaseState) -> Self {
         let mut indexes = Self::default();
-        indexes.add_all::<NodeId>(facts);
-        indexes.add_all::<OperatorId>(facts);
-        indexes.add_all::<SecretId>(facts);
-        indexes.add_all::<ServiceId>(facts);
-        indexes.add_all::<TaskId>(facts);
-        indexes.add_all::<RotationId>(facts);
-        indexes.add_all::<FileRecordKey>(facts);
+        indexes.add_all::<NodeId>(base);
+        indexes.add_all::<OperatorId>(base);
+        indexes.add_all::<SecretId>(base);
+        indexes.add_all::<ServiceId>(base);
+        indexes.add_all::<TaskId>(base);
+        indexes.add_all::<RotationId>(base);
+        indexes.add_all::<FileRecordKey>(base);
         indexes
     }
 
-    fn add_all<I: Id>(&mut self, facts: &Facts) {
-        for (id, object) in I::all(facts).iter_shared() {
+    fn add_all<I: Id>(&mut self, base: &BaseState) {
+        for (id, object) in I::objects(base).iter_shared() {
             id.index(object, self, true);
         }
     }
@@ -101,25 +101,25 @@ impl Indexes {
 }
 
 /// The hash of all objects and of the entries of other maps that grow.
-pub(crate) fn hash_of(state: &State) -> SetHash {
-    let State { facts, format4, format5, format6, format7, format8, .. } = state;
+pub(crate) fn hash_all_entries(state: &State) -> SetHash {
+    let State { base, format4, format5, format6, format7, format8, .. } = state;
     let mut hash = SetHash::default();
-    hash_all(&mut hash, NodeId::MAP, &facts.nodes);
-    hash_all(&mut hash, OperatorId::MAP, &facts.operators);
-    hash_all(&mut hash, SecretId::MAP, &facts.secrets);
-    hash_all(&mut hash, ServiceId::MAP, &facts.services);
-    hash_all(&mut hash, TaskId::MAP, &facts.tasks);
-    hash_all(&mut hash, RotationId::MAP, &facts.rotations);
-    hash_all(&mut hash, FileRecordKey::MAP, &facts.file_records);
-    hash_all(&mut hash, REMOVED, &facts.removed);
+    hash_all(&mut hash, NodeId::MAP, &base.nodes);
+    hash_all(&mut hash, OperatorId::MAP, &base.operators);
+    hash_all(&mut hash, SecretId::MAP, &base.secrets);
+    hash_all(&mut hash, ServiceId::MAP, &base.services);
+    hash_all(&mut hash, TaskId::MAP, &base.tasks);
+    hash_all(&mut hash, RotationId::MAP, &base.rotations);
+    hash_all(&mut hash, FileRecordKey::MAP, &base.file_records);
+    hash_all(&mut hash, REMOVED, &base.removed);
     hash_all(&mut hash, READS, &format4.reads);
-    hash_all(&mut hash, NODE_FACTS, &format4.facts);
+    hash_all(&mut hash, NODE_INFO, &format4.node_info);
     hash_all(&mut hash, NETWORKS, &format5.networks);
     hash_all(&mut hash, RUNNERS, &format5.runners);
     hash_all(&mut hash, RUNNER_NODES, &format5.runner_nodes);
     hash_all(&mut hash, UNCONFIRMED_COPIES, &format6.unconfirmed_copies);
     hash_all(&mut hash, ISSUER_CAS, &format6.issuer_cas);
-    hash_all(&mut hash, VALUE_ENDS, &format6.value_ends);
+    hash_all(&mut hash, VALUE_EXPIRIES, &format6.value_expiries);
     hash_part(&mut hash, MONITORING, &format6.monitoring, true);
     hash_part(&mut hash, TEAMS, &format6.teams, true);
     hash_all(&mut hash, SUSPECT_MACHINES, &format7.suspect_machines);
@@ -152,14 +152,14 @@ fn hash_all<K: Serialize, V: Serialize>(hash: &mut SetHash, map: &str, entries: 
 /// Names of the maps without an index in [`Indexes::hash`].
 pub(crate) const REMOVED: &str = "removed";
 pub(crate) const READS: &str = "reads";
-pub(crate) const NODE_FACTS: &str = "node_facts";
+pub(crate) const NODE_INFO: &str = "node_facts";
 pub(crate) const NETWORKS: &str = "networks";
 pub(crate) const RUNNERS: &str = "runners";
 pub(crate) const RUNNER_NODES: &str = "runner_nodes";
 pub(crate) const SUSPECT_MACHINES: &str = "suspect machines";
 pub(crate) const UNCONFIRMED_COPIES: &str = "open_copies";
 pub(crate) const ISSUER_CAS: &str = "issuer_cas";
-pub(crate) const VALUE_ENDS: &str = "value_ends";
+pub(crate) const VALUE_EXPIRIES: &str = "value_ends";
 pub(crate) const RETIRE_HOOKS: &str = "retire_hooks";
 pub(crate) const CREDENTIALS: &str = "credentials";
 pub(crate) const REMOVED_WITH_CREDENTIALS: &str = "removed_with_credentials";
@@ -209,8 +209,8 @@ pub(crate) trait Id: Ord + Clone + Serialize + 'static {
     /// The name of the map in [`Indexes::hash`].
     const MAP: &'static str;
 
-    fn all(facts: &Facts) -> &Objects<Self, Self::Object>;
-    fn all_mut(facts: &mut Facts) -> &mut Objects<Self, Self::Object>;
+    fn objects(base: &BaseState) -> &Objects<Self, Self::Object>;
+    fn objects_mut(base: &mut BaseState) -> &mut Objects<Self, Self::Object>;
     /// The object's name in events.
     fn key(self) -> ObjectKey;
     /// Records in the object that it was changed.
@@ -224,12 +224,12 @@ macro_rules! stored_in {
         const NOUN: Noun = Noun::$kind;
         const MAP: &'static str = stringify!($map);
 
-        fn all(facts: &Facts) -> &Objects<Self, Self::Object> {
-            &facts.$map
+        fn objects(base: &BaseState) -> &Objects<Self, Self::Object> {
+            &base.$map
         }
 
-        fn all_mut(facts: &mut Facts) -> &mut Objects<Self, Self::Object> {
-            &mut facts.$map
+        fn objects_mut(base: &mut BaseState) -> &mut Objects<Self, Self::Object> {
+            &mut base.$map
         }
 
         fn key(self) -> ObjectKey {
@@ -376,7 +376,7 @@ impl Id for FileRecordKey {
 impl State {
     /// Stores an object, or removes it with `None`. Returns the previous one.
     pub(crate) fn replace<I: Id>(&mut self, id: &I, new: Option<Arc<I::Object>>) -> Option<Arc<I::Object>> {
-        let objects = I::all_mut(&mut self.facts);
+        let objects = I::objects_mut(&mut self.base);
         let old = objects.remove(id);
         if let Some(old) = &old {
             self.indexes.set(id, old, false);
@@ -390,7 +390,7 @@ impl State {
 
     /// Changes an object. Returns whether it exists.
     pub(crate) fn edit<I: Id>(&mut self, id: &I, edit: impl FnOnce(&mut I::Object)) -> bool {
-        let Some(object) = I::all_mut(&mut self.facts).shared_mut(id) else {
+        let Some(object) = I::objects_mut(&mut self.base).shared_mut(id) else {
             return false;
         };
         // Its name no longer shares it then, so it need not be copied.

@@ -20,7 +20,7 @@ use crate::model::cluster::{Cluster, JoinToken};
 use crate::model::credential::{Credential, CredentialKey};
 use crate::model::file_record::{FileRecord, FileRecordKey, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
-use crate::model::keys::KeyFacts;
+use crate::model::keys::ClusterKeys;
 use crate::model::monitoring::Monitoring;
 use crate::model::network::Network;
 use crate::model::node::{Certificate, Node, Role, Tombstone};
@@ -41,8 +41,8 @@ pub struct State {
     /// Index of the last applied entry, even if it changed nothing. Not part of the digest.
     pub(crate) index: u64,
     /// By how much [`State::format`] is above the oldest one.
-    pub(crate) raised_by: u8,
-    pub(crate) facts: Facts,
+    pub(crate) format_offset: u8,
+    pub(crate) base: BaseState,
     pub(crate) format4: Format4,
     pub(crate) format5: Format5,
     pub(crate) format6: Format6,
@@ -53,7 +53,7 @@ pub struct State {
 
 /// The part of the state that format 3 encodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Facts {
+pub(crate) struct BaseState {
     /// The newest time of any proposal. Only [`crate::command::Command::SetTimeBack`] decreases it.
     pub(crate) at_ms: i64,
     pub(crate) cluster: Option<Cluster>,
@@ -74,7 +74,7 @@ pub(crate) struct Facts {
     pub(crate) audit_length: u64,
     /// Hash of the newest record.
     pub(crate) audit_head: [u8; 32],
-    pub(crate) keys: KeyFacts,
+    pub(crate) keys: ClusterKeys,
 }
 
 /// The part of the state that format 4 added. It keeps its default until every manager supports that format.
@@ -85,7 +85,7 @@ pub(crate) struct Format4 {
     /// Rotations that destroy the previous version once they are done.
     pub(crate) erase_old: BTreeSet<RotationId>,
     /// Data that nodes report about themselves, for constraints: `platform.os`, `engine.labels.disk`.
-    pub(crate) facts: BTreeMap<NodeId, BTreeMap<String, String>>,
+    pub(crate) node_info: BTreeMap<NodeId, BTreeMap<String, String>>,
 }
 
 /// The part of the state that format 5 added. It keeps its default until every manager supports that format.
@@ -114,7 +114,7 @@ pub(crate) struct Format6 {
     /// See [`crate::command::Command::SetIssuerCa`].
     pub(crate) issuer_cas: BTreeMap<OperatorId, String>,
     /// By the number of the version. Has no secret without an entry.
-    pub(crate) value_ends: BTreeMap<SecretId, BTreeMap<u32, ValueEnd>>,
+    pub(crate) value_expiries: BTreeMap<SecretId, BTreeMap<u32, ValueEnd>>,
     pub(crate) monitoring: Monitoring,
     /// The number of refused calls.
     pub(crate) refusals: u64,
@@ -154,7 +154,7 @@ impl State {
 
     /// The newest format of commands and states that every manager of the cluster supports.
     pub fn format(&self) -> u8 {
-        OLDEST_FORMAT + self.raised_by
+        OLDEST_FORMAT + self.format_offset
     }
 
     /// Whether every manager supports format 4, so that its commands may be used. Stays true with newer formats.
@@ -175,7 +175,7 @@ impl State {
     /// The node's `platform.os`, `platform.arch`, `engine.id` and `engine.labels.NAME`, as far as it has reported them.
     pub fn node_facts(&self, node: &NodeId) -> &BTreeMap<String, String> {
         static NOTHING: BTreeMap<String, String> = BTreeMap::new();
-        self.format4.facts.get(node).unwrap_or(&NOTHING)
+        self.format4.node_info.get(node).unwrap_or(&NOTHING)
     }
 
     /// Networks that users have created, by name.
@@ -190,7 +190,7 @@ impl State {
 
     /// When the value of a version stops working, if that is known.
     pub fn value_end(&self, secret: &SecretId, version: u32) -> Option<&ValueEnd> {
-        self.format6.value_ends.get(secret)?.get(&version)
+        self.format6.value_expiries.get(secret)?.get(&version)
     }
 
     pub fn monitoring(&self) -> &Monitoring {
@@ -237,50 +237,50 @@ impl State {
 
     /// The newest time of any change, in Unix milliseconds.
     pub fn at_ms(&self) -> i64 {
-        self.facts.at_ms
+        self.base.at_ms
     }
 
     /// `None` before Bootstrap.
     pub fn cluster(&self) -> Option<&Cluster> {
-        self.facts.cluster.as_ref()
+        self.base.cluster.as_ref()
     }
 
     pub fn nodes(&self) -> &Objects<NodeId, Node> {
-        &self.facts.nodes
+        &self.base.nodes
     }
 
     pub fn operators(&self) -> &Objects<OperatorId, Operator> {
-        &self.facts.operators
+        &self.base.operators
     }
 
     /// Removed nodes and operators, by id. They are kept forever.
     pub fn removed(&self) -> &BTreeMap<String, Tombstone> {
-        &self.facts.removed
+        &self.base.removed
     }
 
     pub fn secrets(&self) -> &Objects<SecretId, Secret> {
-        &self.facts.secrets
+        &self.base.secrets
     }
 
     pub fn services(&self) -> &Objects<ServiceId, Service> {
-        &self.facts.services
+        &self.base.services
     }
 
     pub fn tasks(&self) -> &Objects<TaskId, Task> {
-        &self.facts.tasks
+        &self.base.tasks
     }
 
     pub fn rotations(&self) -> &Objects<RotationId, Rotation> {
-        &self.facts.rotations
+        &self.base.rotations
     }
 
     pub fn file_records(&self) -> &Objects<FileRecordKey, FileRecord> {
-        &self.facts.file_records
+        &self.base.file_records
     }
 
     /// The newest records, oldest first; at most [`crate::model::audit::AUDIT_KEPT`].
     pub fn audit(&self) -> impl DoubleEndedIterator<Item = AuditRecord> + ExactSizeIterator {
-        self.facts.audit.iter()
+        self.base.audit.iter()
     }
 
     /// Changes by operators that are older than [`Self::audit`].
@@ -290,18 +290,18 @@ impl State {
 
     /// The audit record with that sequence, while it is among the newest.
     pub fn audit_record(&self, sequence: u64) -> Option<AuditRecord> {
-        let from_newest = usize::try_from(self.facts.audit_length.checked_sub(sequence)?).ok()?;
-        self.facts.audit.get(self.facts.audit.len().checked_sub(from_newest)?.checked_sub(1)?)
+        let from_newest = usize::try_from(self.base.audit_length.checked_sub(sequence)?).ok()?;
+        self.base.audit.get(self.base.audit.len().checked_sub(from_newest)?.checked_sub(1)?)
     }
 
     /// The number of audit records ever written, which is also the newest sequence.
     pub fn audit_length(&self) -> u64 {
-        self.facts.audit_length
+        self.base.audit_length
     }
 
     /// Hash of the newest record. Zeros before the first.
     pub fn audit_head(&self) -> [u8; 32] {
-        self.facts.audit_head
+        self.base.audit_head
     }
 
     pub fn tasks_of<'a>(&'a self, service: &ServiceId) -> impl Iterator<Item = &'a Task> + use<'a> {
@@ -314,7 +314,7 @@ impl State {
 
     /// The secrets whose next values are created by a schedule.
     pub fn scheduled_secrets(&self) -> impl Iterator<Item = &Secret> {
-        self.indexes.secrets.scheduled.iter().filter_map(|id| self.facts.secrets.get(id))
+        self.indexes.secrets.scheduled.iter().filter_map(|id| self.base.secrets.get(id))
     }
 
     /// The old versions of secrets with a retention time, and when it ends in Unix milliseconds, earliest first.
@@ -324,7 +324,7 @@ impl State {
 
     /// The rotations that destroy the previous version once they are done.
     pub fn rotations_that_erase(&self) -> impl Iterator<Item = &Rotation> {
-        self.format4.erase_old.iter().filter_map(|id| self.facts.rotations.get(id))
+        self.format4.erase_old.iter().filter_map(|id| self.base.rotations.get(id))
     }
 
     /// Tasks with a file of the secret, including ended ones.
@@ -347,7 +347,7 @@ impl State {
         groups: &'a Groups<K, I>,
         key: &K,
     ) -> impl Iterator<Item = &'a I::Object> + use<'a, K, I> {
-        groups.get(key).into_iter().flatten().filter_map(|id| I::all(&self.facts).get(id))
+        groups.get(key).into_iter().flatten().filter_map(|id| I::objects(&self.base).get(id))
     }
 
     /// The holdings of the secret, oldest version first.
@@ -372,7 +372,7 @@ impl State {
         task: &TaskId,
     ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> + use<'a> {
         let keys = self.indexes.file_records_by_task.get(task).into_iter().flatten();
-        keys.filter_map(|key| self.facts.file_records.get_key_value(key))
+        keys.filter_map(|key| self.base.file_records.get_key_value(key))
     }
 
     pub fn file_records_on<'a>(
@@ -391,16 +391,16 @@ impl State {
         let node = NodeId::new("");
         let task = TaskId::new("");
         let first = FileRecordKey { secret: secret.clone(), version, node, task, target: String::new() };
-        self.facts.file_records.starting_at(Bound::Included(&first))
+        self.base.file_records.starting_at(Bound::Included(&first))
     }
 
     pub fn running_rotations(&self) -> impl Iterator<Item = &Rotation> {
-        self.indexes.running_rotations.iter().filter_map(|id| self.facts.rotations.get(id))
+        self.indexes.running_rotations.iter().filter_map(|id| self.base.rotations.get(id))
     }
 
     /// Tasks that should run and have no node yet.
     pub fn tasks_without_node(&self) -> impl Iterator<Item = &Task> {
-        self.indexes.tasks_without_node.iter().filter_map(|id| self.facts.tasks.get(id))
+        self.indexes.tasks_without_node.iter().filter_map(|id| self.base.tasks.get(id))
     }
 
     /// The running rotation of the secret. There is never more than one.
@@ -412,18 +412,18 @@ impl State {
     pub fn subject_removed(&self, id: &str) -> bool {
         match id.strip_prefix(GROUP_ADMIN) {
             Some(user) => !self.teams().is_group_admin(user),
-            None => self.facts.removed.contains_key(id),
+            None => self.base.removed.contains_key(id),
         }
     }
 
     /// Nodes that are managers, are being promoted, or are still being demoted.
     pub fn managers(&self) -> impl Iterator<Item = &Node> {
-        self.indexes.managers.iter().filter_map(|id| self.facts.nodes.get(id))
+        self.indexes.managers.iter().filter_map(|id| self.base.nodes.get(id))
     }
 
     /// Whether a node has this Raft id, or had it before.
     pub fn raft_id_used(&self, raft_id: u64) -> bool {
-        self.facts.retired_raft_ids.contains(&raft_id) || self.facts.nodes.values().any(|node| node.raft_id == raft_id)
+        self.base.retired_raft_ids.contains(&raft_id) || self.base.nodes.values().any(|node| node.raft_id == raft_id)
     }
 
     /// The token with that digest and its role, even if it is expired or used up.
@@ -451,8 +451,8 @@ impl State {
             let is_issuer = issuer == key_id || (issuer.is_empty() && oldest == Some(key_id));
             is_issuer && certificate.not_after_ms > now_ms
         };
-        let nodes = self.facts.nodes.values().map(|node| (&node.certificate, &node.hostname));
-        let operators = self.facts.operators.values().map(|operator| (&operator.certificate, &operator.name));
+        let nodes = self.base.nodes.values().map(|node| (&node.certificate, &node.hostname));
+        let operators = self.base.operators.values().map(|operator| (&operator.certificate, &operator.name));
         let holders = nodes.chain(operators).filter(|(certificate, _)| is_from_it(certificate));
         holders.map(|(_, name)| name.clone()).collect()
     }

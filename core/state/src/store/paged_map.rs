@@ -11,7 +11,7 @@ use std::{fmt, slice};
 /// A page with more entries is split.
 const FULL: usize = 128;
 /// The number of entries in a new page. One that is nearly full would be split soon.
-const USUAL: usize = 64;
+const NEW_PAGE_ENTRIES: usize = 64;
 /// The entries that a page reserves memory for when it grows. A vector would double its memory.
 const SPARE: usize = 8;
 
@@ -140,8 +140,8 @@ impl<K: Ord + Clone, V> FromIterator<(K, V)> for PagedMap<K, V> {
         let mut map = Self::default();
         let mut entries = entries.into_iter();
         loop {
-            let mut page = Vec::with_capacity(USUAL);
-            page.extend(entries.by_ref().take(USUAL));
+            let mut page = Vec::with_capacity(NEW_PAGE_ENTRIES);
+            page.extend(entries.by_ref().take(NEW_PAGE_ENTRIES));
             let Some((first, _)) = page.first() else { return map };
             map.length += page.len();
             map.pages.insert(first.clone(), Arc::new(page));

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::encoding::{USUAL, encode};
+use crate::encoding::{TYPICAL_ENCODED_SIZE, encode};
 
 /// Each word has four numbers, which are added without a carry between them.
 const WORDS: usize = 256;
@@ -39,7 +39,7 @@ impl SetHash {
     /// Adds an object to the set, or removes it.
     pub(crate) fn set(&mut self, object: &impl Serialize, exists: bool) {
         let mut numbers = [[0; 8]; WORDS];
-        let encoded = encode(object, Vec::with_capacity(USUAL));
+        let encoded = encode(object, Vec::with_capacity(TYPICAL_ENCODED_SIZE));
         blake3::Hasher::new().update(&encoded).finalize_xof().fill(numbers.as_flattened_mut());
         for (word, number) in self.0.iter_mut().zip(numbers.map(u64::from_le_bytes)) {
             *word = if exists { plus(*word, number) } else { minus(*word, number) };

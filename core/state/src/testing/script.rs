@@ -20,7 +20,7 @@ pub(crate) struct Script {
 impl Script {
     pub(crate) fn new() -> Self {
         let mut script = Self::begin();
-        script.state.raised_by = 1;
+        script.state.format_offset = 1;
         script
     }
 

@@ -28,10 +28,10 @@ impl Constraint {
     pub fn check(&self) -> Result<(), Refusal> {
         let invalid =
             |problem: &str| Refusal::ConstraintInvalid { text: shown(&self.to_string()), problem: problem.into() };
-        let key = self.plain_key();
+        let key = self.normalized_key();
         let value = self.value.trim();
         let label = key.strip_prefix(LABEL).or(key.strip_prefix(ENGINE_LABEL));
-        let is_known = matches!(key.as_str(), "node.id" | "node.hostname" | ROLE) || self.is_on_a_fact();
+        let is_known = matches!(key.as_str(), "node.id" | "node.hostname" | ROLE) || self.is_on_node_info();
         if !is_known && label.is_none() {
             return Err(invalid("its key is unknown"));
         }

@@ -2,7 +2,7 @@
 
 use wardroom_records::audit::{Event, Outcome};
 
-use crate::apply::audit::{duration, shorten};
+use crate::apply::audit::{format_duration, shorten};
 use crate::apply::transaction::Transaction;
 use crate::command::FindingChanges;
 use crate::model::monitoring::{Delivery, Destination, Message, MessageKind, Monitoring, Mute, Receiver, Severity};
@@ -31,7 +31,7 @@ impl Monitoring {
         Message { number: self.last_message, ..message }
     }
 
-    fn tell_all(&mut self, message: Message) {
+    fn notify_receivers(&mut self, message: Message) {
         let message = self.numbered(message);
         self.receivers.values_mut().for_each(|receiver| receiver.add(message.clone()));
     }
@@ -55,11 +55,11 @@ impl Transaction<'_> {
             text: format!("{} (by {}{place})", shorten(what, 400), actor.name),
             command: "wardroom audit ls".to_owned(),
         };
-        self.edit_monitoring(|monitoring| monitoring.tell_all(message));
+        self.edit_monitoring(|monitoring| monitoring.notify_receivers(message));
     }
 
     /// Tells the receivers of an access that reveals values or keys, and of wrong unlock keys.
-    pub(in crate::apply) fn alert_of_access(&mut self, action: &str, object: &str, detail: &str) {
+    pub(in crate::apply) fn alert_if_sensitive_access(&mut self, action: &str, object: &str, detail: &str) {
         match action {
             "unlock-key.read" => self.alert("unlock-key-read", "the unlock key was read"),
             "backup.read" => self.alert("backup-read", &format!("a backup was read, encrypted {detail}")),
@@ -79,7 +79,7 @@ pub(super) fn record_findings(transaction: &mut Transaction<'_>, changes: &Findi
     transaction.edit_monitoring(|monitoring| {
         monitoring.findings.retain(|name, _| !changes.ended.contains(name));
         monitoring.findings.extend(changes.open.iter().map(|finding| (finding.name.clone(), finding.clone())));
-        changes.messages.iter().for_each(|message| monitoring.tell_all(message.clone()));
+        changes.messages.iter().for_each(|message| monitoring.notify_receivers(message.clone()));
     });
 }
 
@@ -94,7 +94,7 @@ pub(super) fn mute(transaction: &mut Transaction<'_>, name: &str, reason: &str, 
     }
     transaction.edit_monitoring(|monitoring| monitoring.mutes = mutes);
     let minutes = u64::try_from(until_ms.saturating_sub(now_ms)).unwrap_or(0).div_ceil(60_000);
-    let detail = format!("for {}: {reason}", duration(minutes.saturating_mul(60_000)));
+    let detail = format!("for {}: {reason}", format_duration(minutes.saturating_mul(60_000)));
     transaction.audit("alert.mute", name, &detail);
     transaction.alert(CHANGED, &format!("{name} was muted {detail}"));
     Ok(())

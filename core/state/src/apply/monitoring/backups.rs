@@ -2,7 +2,7 @@
 
 use wardroom_records::audit::Event;
 
-use crate::apply::audit::{Outcome, counted, duration, shorten};
+use crate::apply::audit::{Outcome, counted, format_duration, shorten};
 use crate::apply::transaction::Transaction;
 use crate::model::monitoring::{Backup, BackupFile, BackupSchedule, Monitoring};
 use crate::refusal::{Noun, Refusal};
@@ -23,7 +23,7 @@ pub(super) fn schedule(transaction: &mut Transaction<'_>, new: Option<&BackupSch
         || "off".to_owned(),
         |BackupSchedule { every_ms, recipients, folder, keep, .. }| {
             let recipients = counted(recipients.len(), "recipient");
-            format!("every {} into {folder}, for {recipients}, {keep} kept", duration(*every_ms))
+            format!("every {} into {folder}, for {recipients}, {keep} kept", format_duration(*every_ms))
         },
     );
     transaction.edit_monitoring(|monitoring| monitoring.backup_schedule = new);

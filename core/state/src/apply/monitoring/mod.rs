@@ -4,7 +4,7 @@
 mod alerts;
 mod backups;
 
-use super::audit::duration;
+use super::audit::format_duration;
 use super::transaction::Transaction;
 use crate::command::MonitoringChange;
 use crate::event::ObjectKey;
@@ -52,7 +52,7 @@ impl Transaction<'_> {
 fn configure(transaction: &mut Transaction<'_>, new: &MonitoringSettings) {
     let or_any = |text: &str| if text.is_empty() { "any".to_owned() } else { text.to_owned() };
     let details = [
-        new.delay_ms.map(|delay_ms| format!("delay {}", duration(delay_ms))),
+        new.delay_ms.map(|delay_ms| format!("delay {}", format_duration(delay_ms))),
         new.hours.as_ref().map(|hours| format!("hours {}", or_any(hours))),
         new.networks.as_ref().map(|networks| format!("networks {}", or_any(&networks.join(" ")))),
     ];

@@ -23,7 +23,7 @@ pub(in crate::apply) fn begin(transaction: &mut Transaction<'_>, is_upgrade: boo
     for (subject, created_at_ms) in subjects(transaction.state) {
         compare(transaction, &subject, created_at_ms);
     }
-    transaction.put(ObjectKey::Teams);
+    transaction.emit_change(ObjectKey::Teams);
 }
 
 /// Records how a command has changed access.
@@ -132,13 +132,13 @@ fn set_open(transaction: &mut Transaction<'_>, subject: &Subject, periods: Vec<P
     let periods = Some(periods).filter(|periods| !periods.is_empty());
     if transaction.state.access_history().open.get(subject) != periods.as_ref() {
         transaction.set_entry(OPEN_ACCESS, |state| &mut state.format7.access.open, subject, periods);
-        transaction.put(ObjectKey::Teams);
+        transaction.emit_change(ObjectKey::Teams);
     }
 }
 
 fn set_ended(transaction: &mut Transaction<'_>, number: u64, period: Option<Period>) {
     transaction.set_entry(ENDED_ACCESS, |state| &mut state.format7.access.ended, &number, period);
-    transaction.put(ObjectKey::Teams);
+    transaction.emit_change(ObjectKey::Teams);
 }
 
 fn set_complete_since(transaction: &mut Transaction<'_>, since_ms: i64) {

@@ -5,8 +5,8 @@ pub(super) mod team;
 
 use wardroom_records::audit::Event;
 
-use super::audit::duration;
-use super::node::learn_root;
+use super::audit::format_duration;
+use super::node::backfill_root_key_id;
 use super::runner;
 use super::transaction::Transaction;
 use crate::model::ids::{NodeId, OperatorId};
@@ -43,14 +43,14 @@ pub(super) fn add(
     let new =
         Operator { created_at_ms: transaction.now_ms, created_by: transaction.actor.name.clone(), ..operator.clone() };
     transaction.insert(operator.id.clone(), new);
-    learn_root(transaction, &operator.certificate);
+    backfill_root_key_id(transaction, &operator.certificate);
     let mut note = String::new();
     if let Some(runner) = runner {
         runner::put(transaction, &operator.id, Some(runner.clone()));
         let left_ms = u64::try_from(runner.ends_at_ms.saturating_sub(transaction.now_ms)).unwrap_or(0);
         let limit = match &runner.identity {
             Some(identity) => format!("with an identity of {}", identity.issuer),
-            None => format!("ends in {}", duration(left_ms)),
+            None => format!("ends in {}", format_duration(left_ms)),
         };
         note = format!("for {}, {limit}", runner.secrets.join(" "));
     }
@@ -64,7 +64,7 @@ pub(super) fn add(
 }
 
 pub(super) fn remove(transaction: &mut Transaction<'_>, id: &OperatorId, why: &str) -> Result<(), Refusal> {
-    let operator = transaction.state.known(id)?;
+    let operator = transaction.state.require(id)?;
     let name = operator.name.clone();
     let role = operator.role;
     runner::put(transaction, id, None);

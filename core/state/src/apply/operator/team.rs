@@ -38,11 +38,11 @@ impl Transaction<'_> {
     }
 
     /// The owner of a service decides what members see of it, and which nodes run it.
-    fn put_services(&mut self) {
+    fn emit_all_services_and_tasks(&mut self) {
         let services = self.state.services().keys().cloned().map(ObjectKey::Service);
         let tasks = self.state.tasks().keys().cloned().map(ObjectKey::Task);
         for key in services.chain(tasks).collect::<Vec<_>>() {
-            self.put(key);
+            self.emit_change(key);
         }
     }
 }
@@ -68,7 +68,7 @@ fn update(transaction: &mut Transaction<'_>, name: &str, add: &[String], remove:
         kept.remove(kept.iter().position(|known| known.eq_ignore_ascii_case(pattern)).ok_or_else(missing)?);
     }
     set_patterns(transaction, name, kept, add)?;
-    transaction.put_services();
+    transaction.emit_all_services_and_tasks();
     let changes = remove.iter().map(|pattern| format!("-{pattern}")).chain(add.iter().map(|it| format!("+{it}")));
     transaction.audit("team.update", name, changes.collect::<Vec<_>>().join(" "));
     Ok(())
@@ -117,7 +117,7 @@ fn remove(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> 
 }
 
 fn set_team(transaction: &mut Transaction<'_>, id: &OperatorId, team: Option<&str>) -> Result<(), Refusal> {
-    let operator = transaction.state.known(id)?.clone();
+    let operator = transaction.state.require(id)?.clone();
     if let Some(team) = team {
         patterns_of(transaction.state, team)?;
         if operator.role == OperatorRole::Admin {
@@ -131,8 +131,8 @@ fn set_team(transaction: &mut Transaction<'_>, id: &OperatorId, team: Option<&st
         Some(team) => _ = teams.members.insert(id.clone(), team.to_owned()),
         None => _ = teams.members.remove(id),
     });
-    transaction.put(ObjectKey::Operator(id.clone()));
-    transaction.put_services();
+    transaction.emit_change(ObjectKey::Operator(id.clone()));
+    transaction.emit_all_services_and_tasks();
     transaction.audit(
         "operator.update",
         operator.name,
@@ -143,20 +143,20 @@ fn set_team(transaction: &mut Transaction<'_>, id: &OperatorId, team: Option<&st
 
 fn set_unix_user(transaction: &mut Transaction<'_>, id: &OperatorId, user: &str) -> Result<(), Refusal> {
     validate::unix_user(user)?;
-    let name = transaction.state.known(id)?.name.clone();
+    let name = transaction.state.require(id)?.name.clone();
     if let Some(other) =
         transaction.state.teams().unix_users.get(user).and_then(|id| transaction.state.operators().get(id))
     {
         return Err(Refusal::UnixUserTaken { user: user.to_owned(), operator: other.name.clone() });
     }
     transaction.edit_teams(|teams| _ = teams.unix_users.insert(user.to_owned(), id.clone()));
-    transaction.put(ObjectKey::Operator(id.clone()));
+    transaction.emit_change(ObjectKey::Operator(id.clone()));
     transaction.audit("operator.update", name, format!("Unix user {user}"));
     Ok(())
 }
 
 fn set_role(transaction: &mut Transaction<'_>, id: &OperatorId, role: OperatorRole) -> Result<(), Refusal> {
-    let operator = transaction.state.known(id)?.clone();
+    let operator = transaction.state.require(id)?.clone();
     if operator.role == role {
         return Ok(());
     }

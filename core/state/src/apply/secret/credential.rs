@@ -7,7 +7,7 @@ use wardroom_records::audit::Event;
 
 use crate::apply::audit::{Outcome, counted, shorten};
 use crate::apply::transaction::Transaction;
-use crate::apply::version::{self, discard};
+use crate::apply::version::{self, destroy_with_file_records};
 use crate::apply::{manager_keys, revoke};
 use crate::command::{CredentialChange, Statements, StepResult};
 use crate::event::ObjectKey;
@@ -45,7 +45,7 @@ fn track(
     version: &VersionId,
     identity: &Identity,
 ) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
     let key = CredentialKey { secret: id.clone(), version: version.number, kind: identity.kind() };
     let has_no_hook = key.kind == Kind::Key && !transaction.state.retire_hooks().contains_key(id);
@@ -107,7 +107,7 @@ fn begin(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), R
         let is_waited_for = credential.works() && !credential.is_revoked && !credential.is_running;
         is_waited_for
             && identity.overlaps(&credential.identity)
-            && transaction.state.use_of(&key.secret, other.version).is_some()
+            && transaction.state.reason_in_use(&key.secret, other.version).is_some()
     };
     if transaction.state.outside_held_since_ms().is_some()
         || !keys_where(transaction, &key.secret, is_needed).is_empty()
@@ -235,12 +235,12 @@ fn release_value(transaction: &mut Transaction<'_>, key: &CredentialKey) {
     let Some(credential) = transaction.state.credential(key).cloned() else { return };
     let Some(kept) = credential.kept else { return };
     edit(transaction, key, |credential| credential.kept = None);
-    version::finish_revoked(transaction, &key.secret, key.version);
+    version::finish_revocation(transaction, &key.secret, key.version);
     if kept.is_shredded {
         let name = credential.secret_name;
         let reason =
             DekOrderReason::Shred { secret: key.secret.clone(), name: name.clone(), versions: vec![key.version] };
-        let order = manager_keys::give(transaction, reason);
+        let order = manager_keys::order_new_deks(transaction, reason);
         let erasure_pending = manager_keys::pending(transaction.state, order);
         transaction.audit("secret.shred", name, format!("v{}: DEK order {order}, {erasure_pending}", key.version));
     }
@@ -254,14 +254,14 @@ fn destroy_version(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Re
         return Ok(());
     }
     // A worker may have reported the file again meanwhile.
-    if transaction.state.use_of(secret, *version).is_some() {
+    if transaction.state.reason_in_use(secret, *version).is_some() {
         return revoke::apply(transaction, secret, Some(*version), None);
     }
     let why = match kind {
         Kind::Account => "its database account is disabled",
         Kind::Key => "retired at its provider",
     };
-    discard(transaction, secret, *version, why);
+    destroy_with_file_records(transaction, secret, *version, why);
     Ok(())
 }
 
@@ -310,7 +310,7 @@ fn write_off(transaction: &mut Transaction<'_>, key: &CredentialKey, reason: &st
         credential.uses.clear();
         credential.failure = None;
     });
-    version::prune(transaction, &key.secret);
+    version::destroy_surplus_versions(transaction, &key.secret);
 }
 
 /// Stops waiting for the programs that use these versions. Called while the versions still have their values.
@@ -364,7 +364,7 @@ pub(super) fn check_keys_are_retired(transaction: &Transaction<'_>, id: &SecretI
 }
 
 /// Keeps the records of a removed secret that still have a step to do.
-pub(super) fn keep_open_ones(transaction: &mut Transaction<'_>, id: &SecretId) {
+pub(super) fn keep_only_open(transaction: &mut Transaction<'_>, id: &SecretId) {
     for key in keys_where(transaction, id, |_, _| true) {
         let credential = transaction.state.credential(&key).cloned();
         store(transaction, &key, credential);
@@ -405,7 +405,7 @@ fn store(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Opt
     let id = &key.secret;
     if transaction.state.secrets().contains_key(id) {
         transaction.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential);
-        return transaction.put(ObjectKey::Secret(id.clone()));
+        return transaction.emit_change(ObjectKey::Secret(id.clone()));
     }
     transaction.set_entry(
         CREDENTIALS,
@@ -416,5 +416,5 @@ fn store(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Opt
     let removed_ms = transaction.state.format8.removed_with_credentials.get(id).copied().unwrap_or(transaction.now_ms);
     let entry = transaction.state.credentials_of(id).next().map(|_| removed_ms);
     transaction.set_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.format8.removed_with_credentials, id, entry);
-    transaction.put(ObjectKey::Cluster);
+    transaction.emit_change(ObjectKey::Cluster);
 }

@@ -6,9 +6,9 @@ pub(super) mod retire;
 
 use std::collections::BTreeSet;
 
-use super::audit::{Outcome, changed_setting, counted, duration, shorten};
+use super::audit::{Outcome, counted, describe_setting_change, format_duration, shorten};
 use super::transaction::Transaction;
-use super::version::{discard, forget_values, prune};
+use super::version::{destroy_surplus_versions, destroy_with_file_records, forget_value_metadata};
 use super::{check_unchanged, file_record};
 use crate::command::{CreateSecret, NewVersion, UpdateRetention, UpdateSecret};
 use crate::model::credential::{Kind, is_same_role};
@@ -37,7 +37,7 @@ pub(super) fn create(transaction: &mut Transaction<'_>, new: &CreateSecret) -> R
         return Err(Refusal::NameTaken { noun: Noun::Secret, name: name.clone() });
     }
     let mut versions = Versions::default();
-    versions.insert(version_of(transaction, &new.version, 1, name));
+    versions.insert(build_version(transaction, &new.version, 1, name));
     let secret = Secret {
         id: id.clone(),
         name: name.as_str().into(),
@@ -64,7 +64,7 @@ pub(super) fn check_size(name: &str, version: &NewVersion) -> Result<(), Refusal
     validate::value_size(name, usize::try_from(version.size).unwrap_or(usize::MAX))
 }
 
-pub(super) fn version_of(transaction: &Transaction<'_>, new: &NewVersion, number: u32, name: &str) -> Version {
+pub(super) fn build_version(transaction: &Transaction<'_>, new: &NewVersion, number: u32, name: &str) -> Version {
     Version {
         id: new.id.clone(),
         number,
@@ -84,30 +84,30 @@ pub(super) fn version_of(transaction: &Transaction<'_>, new: &NewVersion, number
 /// task still runs with such a spec. Services whose update is over lose their previous spec if it has the secret, so
 /// that a later rollback is refused as a whole. Also refused while a key has not been retired by its hook.
 pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
     let versions = secret.versions.len();
     if let Some(refusal) = in_use(transaction.state, secret).or_else(|| in_swarm(transaction.state, secret)) {
         return Err(refusal);
     }
-    retire::remove_with_secret(transaction, id)?;
+    retire::remove_hook_with_secret(transaction, id)?;
     let lost = drop_previous_specs(transaction, id);
     let tasks: Vec<TaskId> = transaction.state.tasks_with(id).map(|task| task.id.clone()).collect();
     for task in tasks {
         transaction.edit(&task, |task| task.files.retain(|file| file.secret != *id));
-        file_record::follow_files(transaction, &task);
+        file_record::update_insertions(transaction, &task);
     }
     let rotations: Vec<_> = transaction.state.rotations_of(id).map(|rotation| rotation.id.clone()).collect();
     for rotation in rotations {
         transaction.remove_rotation(&rotation);
     }
     let owing = keep_unconfirmed_file_records(transaction, id, &name);
-    forget_values(transaction, id);
+    forget_value_metadata(transaction, id);
     transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
     credential::include_other_account(transaction, id);
     credential::revoke(transaction, id, |_| true);
     transaction.remove(id);
-    credential::keep_open_ones(transaction, id);
+    credential::keep_only_open(transaction, id);
     let erasure_pending =
         if owing == 0 { String::new() } else { format!(", {} owed", counted(owing, "erasure receipt")) };
     transaction.audit("secret.remove", name, format!("{}{erasure_pending}{lost}", counted(versions, "version")));
@@ -162,7 +162,7 @@ fn keep_unconfirmed_file_records(transaction: &mut Transaction<'_>, id: &SecretI
     let keys: Vec<_> = transaction.state.file_records_of_secret(id).map(|(key, _)| key.clone()).collect();
     let mut owing = 0;
     for key in keys {
-        if file_record::cut(transaction, &key) {
+        if file_record::order_erasure(transaction, &key) {
             owing += 1;
             transaction.edit_file_record(&key, |file_record| file_record.note_removed_secret(name));
         } else {
@@ -173,17 +173,17 @@ fn keep_unconfirmed_file_records(transaction: &mut Transaction<'_>, id: &SecretI
 }
 
 pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateSecret) -> Result<(), Refusal> {
-    let secret = transaction.state.known(&new.secret)?;
+    let secret = transaction.state.require(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
     new.lease_ms.map_or(Ok(()), validate::lease)?;
     // The text of a record is hashed, and earlier formats do not have this part.
     let sensitive = new.labels.as_ref().filter(|_| transaction.state.format() >= 8).map(is_sensitive);
     let details = [
         new.labels.as_ref().filter(|labels| **labels != secret.labels).map(|_| "new labels".to_owned()),
-        changed_setting("sensitive", is_sensitive(&secret.labels), sensitive, |is| is.to_string()),
-        changed_setting("max age", secret.max_age_ms, new.max_age_ms, time_or_none),
-        changed_setting("versions kept", secret.keep_versions, new.keep_versions, |count| count.to_string()),
-        changed_setting("lease", secret.lease_ms, new.lease_ms, time_or_none),
+        describe_setting_change("sensitive", is_sensitive(&secret.labels), sensitive, |is| is.to_string()),
+        describe_setting_change("max age", secret.max_age_ms, new.max_age_ms, time_or_none),
+        describe_setting_change("versions kept", secret.keep_versions, new.keep_versions, |count| count.to_string()),
+        describe_setting_change("lease", secret.lease_ms, new.lease_ms, time_or_none),
     ];
     let is_changed = record(transaction, &new.secret, details, |secret| {
         if let Some(labels) = &new.labels {
@@ -194,13 +194,13 @@ pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateSecret) -> R
         secret.lease_ms = new.lease_ms.unwrap_or(secret.lease_ms);
     });
     if is_changed {
-        prune(transaction, &new.secret);
+        destroy_surplus_versions(transaction, &new.secret);
     }
     Ok(())
 }
 
 pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRetention) -> Result<(), Refusal> {
-    let secret = transaction.state.known(&new.secret)?;
+    let secret = transaction.state.require(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
     if let Some(Some(schedule)) = &new.schedule {
         check_schedule(schedule, secret.max_age_ms)?;
@@ -213,10 +213,10 @@ pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRe
             key.kind == Kind::Account && stays_valid.contains(&Some(key.version))
         });
     }
-    let secret = transaction.state.known(&new.secret)?;
+    let secret = transaction.state.require(&new.secret)?;
     let origin = schedule.map(|schedule| schedule.as_ref().map_or_else(|| "nobody".to_owned(), describe_schedule));
     let details = [
-        changed_setting("old versions kept for", secret.keep_ms, new.keep_ms, time_or_none),
+        describe_setting_change("old versions kept for", secret.keep_ms, new.keep_ms, time_or_none),
         origin.map(|origin| format!("next value by {origin}")),
     ];
     record(transaction, &new.secret, details, |secret| {
@@ -243,7 +243,7 @@ pub(super) fn set_rotate_hours(
     id: &SecretId,
     hours: Option<&str>,
 ) -> Result<(), Refusal> {
-    transaction.state.known(id)?;
+    transaction.state.require(id)?;
     if transaction.state.rotate_hours(id) != hours {
         transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, hours.map(str::to_owned));
         record(transaction, id, [Some(format!("rotation hours {}", shorten(hours.unwrap_or("any"), 200)))], |_| {});
@@ -267,7 +267,7 @@ fn record<const N: usize>(
 }
 
 fn time_or_none(ms: u64) -> String {
-    if ms == 0 { "none".to_owned() } else { duration(ms) }
+    if ms == 0 { "none".to_owned() } else { format_duration(ms) }
 }
 
 /// A scheduled value is created at the maximum age, so the schedule needs one.
@@ -284,14 +284,14 @@ fn describe_schedule(schedule: &Schedule) -> String {
         Schedule::Generate(length) => format!("a generator of {length} characters"),
         Schedule::Hook(name) => format!("hook {name}"),
         Schedule::Follow { from, every_ms: 0 } => format!("new ones from {from}"),
-        Schedule::Follow { from, every_ms } => format!("{from}, asked every {}", duration(*every_ms)),
+        Schedule::Follow { from, every_ms } => format!("{from}, asked every {}", format_duration(*every_ms)),
     }
 }
 
 /// Records why a scheduled rotation failed. An empty reason clears the last failure. Does nothing for a secret without
 /// a schedule.
 pub(super) fn note_failure(transaction: &mut Transaction<'_>, id: &SecretId, reason: &str) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let Some(schedule) = secret.schedule.as_deref() else {
         return Ok(());
     };
@@ -316,7 +316,7 @@ pub(super) fn destroy(
     versions: &[u32],
     why: &str,
 ) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     for number in versions {
         check_spare(transaction.state, secret, *number)?;
     }
@@ -324,7 +324,7 @@ pub(super) fn destroy(
     for number in versions {
         // A version may be listed twice.
         if transaction.state.version(id, *number).is_some_and(|version| version.encrypted.is_some()) {
-            discard(transaction, id, *number, &why);
+            destroy_with_file_records(transaction, id, *number, &why);
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use super::credential;
 use crate::apply::audit::{Outcome, shorten};
 use crate::apply::revoke;
 use crate::apply::transaction::Transaction;
-use crate::apply::version::{discard, prune};
+use crate::apply::version::{destroy_surplus_versions, destroy_with_file_records};
 use crate::command::RetireChange;
 use crate::event::ObjectKey;
 use crate::model::credential::{Credential, Kind};
@@ -68,7 +68,8 @@ impl State {
         let is_settled = last.is_some_and(|it| matches!(it.phase, RotationPhase::Done | RotationPhase::RolledBack));
         let is_unused = |version: &Version| {
             let mut file_records = self.file_records_of_version(id, version.number);
-            self.use_of(id, version.number).is_none() && !file_records.any(|(key, _)| self.may_be_in_program(key))
+            self.reason_in_use(id, version.number).is_none()
+                && !file_records.any(|(key, _)| self.may_be_in_program(key))
         };
         is_settled && secret.current.is_some() && with_value_of(secret, number).all(is_unused)
     }
@@ -97,7 +98,7 @@ impl State {
     }
 
     /// Refuses a value that no longer works, or that is being retired.
-    pub(in crate::apply) fn check_is_not_withdrawn(
+    pub(in crate::apply) fn check_value_not_withdrawn(
         &self,
         secret: &Secret,
         fingerprint: [u8; 32],
@@ -118,7 +119,7 @@ pub(in crate::apply) fn apply(
     id: &SecretId,
     change: &RetireChange,
 ) -> Result<(), Refusal> {
-    transaction.state.known(id)?;
+    transaction.state.require(id)?;
     match change {
         RetireChange::SetHook(Some(name)) => set_hook(transaction, id, name),
         RetireChange::SetHook(None) => remove_hook(transaction, id),
@@ -138,7 +139,7 @@ pub(in crate::apply) fn apply(
 
 fn set_hook(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> Result<(), Refusal> {
     validate::hook(name)?;
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let mut hook = transaction.state.retire_hooks().get(id).cloned().unwrap_or_else(|| {
         let rotation = transaction.state.running_rotation(id);
         let is_rotating = |number: &u32| rotation.is_some_and(|it| it.from == Some(*number) || it.to == *number);
@@ -156,7 +157,7 @@ fn set_hook(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> Res
 }
 
 fn remove_hook(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
     // In a restored cluster the run is that of the old one, and would not end here.
     if let Some(version) = running_version(transaction.state, secret)
@@ -165,11 +166,11 @@ fn remove_hook(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), R
         return Err(Refusal::BeingRetired { secret: name, version });
     }
     let current = secret.current;
-    note_lost(transaction, id, |number| Some(number) != current, "given up");
+    audit_unretired_versions(transaction, id, |number| Some(number) != current, "given up");
     credential::give_up_keys(transaction, id);
     if store(transaction, id, None) {
         transaction.audit("secret.update", name, "no retire hook");
-        prune(transaction, id);
+        destroy_surplus_versions(transaction, id);
     }
     Ok(())
 }
@@ -184,7 +185,7 @@ fn running_version(state: &State, secret: &Secret) -> Option<u32> {
 }
 
 fn end(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&str>) -> Result<(), Refusal> {
-    let secret = transaction.state.known(id)?;
+    let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
     let same: Vec<u32> = with_value_of(secret, number).filter(|it| it.is_old()).map(|it| it.number).collect();
     let mut hook = transaction.state.retire_hooks().get(id).cloned().ok_or(Refusal::OutOfSequence)?;
@@ -208,10 +209,10 @@ fn end(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, error: Opt
             continue;
         }
         // A worker may have reported the file again meanwhile.
-        if transaction.state.use_of(id, number).is_some() {
+        if transaction.state.reason_in_use(id, number).is_some() {
             revoke::apply(transaction, id, Some(number), None)?;
         } else {
-            discard(transaction, id, number, "retired at its provider");
+            destroy_with_file_records(transaction, id, number, "retired at its provider");
         }
     }
     hook.exempt.retain(|number| is_old(transaction.state, *number));
@@ -221,18 +222,18 @@ fn end(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, error: Opt
 }
 
 /// Refuses to remove a secret with old values that are not retired.
-pub(super) fn remove_with_secret(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+pub(super) fn remove_hook_with_secret(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     credential::check_keys_are_retired(transaction, id)?;
     if let Some(version) = transaction.state.unretired(id).pop_first() {
         return Err(Refusal::NotRetired { secret: transaction.state.secret_name(id).to_owned(), version });
     }
-    note_lost(transaction, id, |_| true, "removed");
+    audit_unretired_versions(transaction, id, |_| true, "removed");
     store(transaction, id, None);
     Ok(())
 }
 
 /// Records that the hook will not get these versions, if they are current or wait for it.
-pub(in crate::apply) fn note_lost(
+pub(in crate::apply) fn audit_unretired_versions(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
     is_lost: impl Fn(u32) -> bool,
@@ -265,7 +266,7 @@ fn store(transaction: &mut Transaction<'_>, id: &SecretId, hook: Option<RetireHo
     let is_changed = transaction.state.retire_hooks().get(id) != hook.as_ref();
     if is_changed {
         transaction.set_entry(RETIRE_HOOKS, |state| &mut state.format7.retire_hooks, id, hook);
-        transaction.put(ObjectKey::Secret(id.clone()));
+        transaction.emit_change(ObjectKey::Secret(id.clone()));
     }
     is_changed
 }

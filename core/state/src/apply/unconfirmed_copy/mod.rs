@@ -17,7 +17,7 @@ use crate::store::indexes::UNCONFIRMED_COPIES;
 const PATHS_CHARACTERS_MAX: usize = 4_096;
 
 /// Keeps the record of a file whose node is removed. The caller marks its holding as unconfirmed.
-pub(super) fn open_lost(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+pub(super) fn open_for_removed_node(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let holder = match transaction.state.format5.runner_nodes.get(&key.node) {
         Some(operator) => {
             let name = transaction.state.operators().get(operator).map(|operator| &operator.name);
@@ -30,7 +30,7 @@ pub(super) fn open_lost(transaction: &mut Transaction<'_>, key: &FileRecordKey) 
 }
 
 /// Keeps the records of the files that were lost before the cluster had format 6, as far as they are still known.
-pub(super) fn open_earlier_lost(transaction: &mut Transaction<'_>) {
+pub(super) fn backfill_removed_nodes(transaction: &mut Transaction<'_>) {
     let lost = transaction
         .state
         .file_records()
@@ -38,12 +38,12 @@ pub(super) fn open_earlier_lost(transaction: &mut Transaction<'_>) {
         .filter(|(_, file_record)| file_record.state == FileRecordState::Unconfirmed);
     let lost: Vec<FileRecordKey> = lost.map(|(key, _)| key.clone()).collect();
     for key in &lost {
-        open_lost(transaction, key);
+        open_for_removed_node(transaction, key);
     }
 }
 
 /// Records the other files into which the task's program renders the file with this key, if it does.
-pub(super) fn open_rendered(transaction: &mut Transaction<'_>, source: &FileRecordKey) {
+pub(super) fn open_for_rendered_files(transaction: &mut Transaction<'_>, source: &FileRecordKey) {
     let service =
         transaction.state.tasks().get(&source.task).and_then(|task| transaction.state.services().get(&task.service));
     let spec = service.map(|service| &service.spec).filter(|spec| spec.one_off);
@@ -90,7 +90,7 @@ fn count_unnamed(transaction: &mut Transaction<'_>, copy: &FileRecordKey, secret
 
 fn set(transaction: &mut Transaction<'_>, key: &FileRecordKey, copy: Option<UnconfirmedCopy>) {
     transaction.set_entry(UNCONFIRMED_COPIES, |state| &mut state.format6.unconfirmed_copies, key, copy);
-    transaction.put(ObjectKey::FileRecord(key.clone()));
+    transaction.emit_change(ObjectKey::FileRecord(key.clone()));
 }
 
 /// Closes the copies. Leaves out those that are closed already, and those that cannot be erased yet.

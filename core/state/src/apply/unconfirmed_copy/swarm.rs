@@ -51,13 +51,13 @@ pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, key: &FileReco
     }
 }
 
-pub(in crate::apply) fn take_reports(transaction: &mut Transaction<'_>, node: &NodeId, reports: &[SwarmReport]) {
+pub(in crate::apply) fn apply_reports(transaction: &mut Transaction<'_>, node: &NodeId, reports: &[SwarmReport]) {
     for report in reports {
-        take_report(transaction, node, report);
+        apply_report(transaction, node, report);
     }
 }
 
-fn take_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
+fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
     let task =
         transaction.state.tasks().get(&report.task).filter(|task| task.is_live() && task.node.as_ref() == Some(node));
     let Some(service) = task.and_then(|task| service_of(transaction, &task.id)) else { return };
