@@ -18,6 +18,7 @@ impl Event {
     }
 }
 
+/// Identifies an object that clients can watch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectKey {
     Cluster,
@@ -30,6 +31,6 @@ pub enum ObjectKey {
     FileRecord(FileRecordKey),
     Monitoring,
     Teams,
-    /// By sequence.
+    /// The audit record with this sequence number.
     Audit(u64),
 }

@@ -1,19 +1,19 @@
-//! Implements the replicated state machine: a command goes in, events or a refusal come out.
+//! Implements the replicated state machine, which applies a command and returns either events or a refusal.
 //!
 //! Every manager applies the same log and must reach the same state. This crate therefore uses no clock, no random
 //! numbers and no I/O, and only collections with a fixed order.
 //!
-//! A part imports only parts that are listed after it.
+//! Each module imports only the modules that are listed below it.
 //!
-//! | part | what it does |
+//! | module | what it does |
 //! |---|---|
 //! | `apply/` | changes the state: one file for each kind of object |
 //! | `invariants/` | checks that a state is consistent |
 //! | `snapshot/` | encodes, decodes and hashes a whole state |
 //! | `query/` | derives answers from the state |
 //! | `store/` | holds the [`State`]: objects, indexes and their hash |
-//! | [`command`], [`event`] | what goes in, and what comes out |
-//! | [`validate`] | checks input that must not get into the log |
+//! | [`command`], [`event`] | the input and the output of [`State::apply`] |
+//! | [`validate`] | rejects input that must not enter the log |
 //! | [`refusal`] | every reason for which a command is refused |
 //! | [`model`] | the types of the objects |
 //! | `encoding/` | format numbers, and what all encodings share |

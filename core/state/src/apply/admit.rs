@@ -1,8 +1,8 @@
-//! Admits a node that has a valid join token, and recognizes by its key one that joined before. Tokens of runners: see
-//! `runner.rs`.
+//! Admits a node that has a valid join token. A node that has joined before is recognized by its key. The tokens of
+//! runners are handled in `runner.rs`.
 
 use super::audit::shorten;
-use super::node::{backfill_root_key_id, check_key};
+use super::node::{backfill_root_key_id, check_key_is_unique};
 use super::runner;
 use super::transaction::Transaction;
 use crate::model::ids::OperatorId;
@@ -11,48 +11,55 @@ use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
+/// The maximum length of the wardroom version that a node reports. Longer text is cut.
 pub(super) const VERSION_LENGTH_MAX: usize = 64;
 
+/// Admits the node as a runner, as a returning node or as a new node, depending on its token and its key.
 pub(super) fn apply(transaction: &mut Transaction<'_>, node: &Node, token_digest: &[u8; 32]) -> Result<(), Refusal> {
     validate::hostname(&node.hostname)?;
     if !node.address.is_empty() {
         validate::address(&node.address)?;
     }
-    let runner = transaction.state.runner_by_token(token_digest).map(|(operator, _)| operator.id.clone());
-    if let Some(operator) = runner {
-        return runner::admit(transaction, node, &operator);
+    if let Some((operator, _)) = transaction.state.runner_by_token(token_digest) {
+        let operator_id = operator.id.clone();
+        return runner::admit(transaction, node, &operator_id);
     }
+
     let (role, token) = transaction.state.token_by_digest(token_digest).ok_or(Refusal::TokenUnknown)?;
     if token.is_expired(transaction.now_ms) {
         return Err(Refusal::TokenExpired { role });
     }
-    check_key(transaction.state, &node.id, &node.certificate)?;
-    if let Some(known) = transaction.state.node_by_key(&node.certificate.key_fingerprint) {
-        check_role(known.desired_role, role, &known.hostname)?;
+    check_key_is_unique(transaction.state, &node.id, &node.certificate)?;
+    if let Some(existing) = transaction.state.node_by_key(&node.certificate.key_fingerprint) {
+        check_token_role(existing.desired_role, role, &existing.hostname)?;
         rejoin(transaction, node);
         return Ok(());
     }
-    check_role(node.role, role, &node.hostname)?;
+
+    check_token_role(node.role, role, &node.hostname)?;
     if token.is_used_up() {
         return Err(Refusal::TokenUsedUp { role, max_uses: token.max_uses });
     }
     check_ids(transaction.state, node)?;
+
     insert_joined(transaction, node, role);
-    let uses = count_use(transaction, role);
-    transaction.audit("node.join", &node.hostname, format!("as a {role}, with its token{uses}"));
+    let use_note = count_token_use(transaction, role);
+    transaction.audit("node.join", &node.hostname, format!("as a {role}, with its token{use_note}"));
     if role == Role::Manager {
         transaction.alert("new-manager", &format!("{} has joined as a manager", node.hostname));
     }
     Ok(())
 }
 
-fn check_role(node: Role, token: Role, hostname: &str) -> Result<(), Refusal> {
-    if node == token {
+fn check_token_role(node_role: Role, token_role: Role, hostname: &str) -> Result<(), Refusal> {
+    if node_role == token_role {
         return Ok(());
     }
-    Err(Refusal::TokenOfOtherRole { hostname: shorten(hostname, validate::HOSTNAME_MAX), node, token })
+    let hostname = shorten(hostname, validate::HOSTNAME_MAX);
+    Err(Refusal::TokenOfOtherRole { hostname, node: node_role, token: token_role })
 }
 
+/// Checks that a new node's id has never been used, and that it has a new Raft id exactly if it is a manager.
 pub(super) fn check_ids(state: &State, node: &Node) -> Result<(), Refusal> {
     let noun = Noun::Node;
     let id = node.id.to_string();
@@ -70,8 +77,8 @@ pub(super) fn check_ids(state: &State, node: &Node) -> Result<(), Refusal> {
     }
 }
 
-/// Requires a new Raft id for a manager. A manager that voted before and returns without its log could undo entries
-/// that it has confirmed.
+/// Checks that a manager's Raft id has never been used. If a manager returned under its old id but without its log,
+/// Raft could lose entries that the manager had acknowledged.
 pub(super) fn check_raft_id(state: &State, raft_id: u64) -> Result<(), Refusal> {
     if raft_id == 0 {
         return Err(Refusal::RaftIdMissing);
@@ -82,6 +89,7 @@ pub(super) fn check_raft_id(state: &State, raft_id: u64) -> Result<(), Refusal> 
     Ok(())
 }
 
+/// Stores a node that has just joined. Its state is unknown until its first heartbeat.
 pub(super) fn insert_joined(transaction: &mut Transaction<'_>, node: &Node, role: Role) {
     let now_ms = transaction.now_ms;
     let joined = Node {
@@ -97,7 +105,8 @@ pub(super) fn insert_joined(transaction: &mut Transaction<'_>, node: &Node, role
     backfill_root_key_id(transaction, &node.certificate);
 }
 
-fn count_use(transaction: &mut Transaction<'_>, role: Role) -> String {
+/// Counts one use of the role's join token. If its uses are limited, returns a note such as ` (use 2 of 5)`.
+fn count_token_use(transaction: &mut Transaction<'_>, role: Role) -> String {
     let mut description = String::new();
     transaction.edit_cluster_unversioned(|cluster| {
         let token = cluster.token_mut(role);
@@ -109,13 +118,14 @@ fn count_use(transaction: &mut Transaction<'_>, role: Role) -> String {
     description
 }
 
+/// Updates a node that joins again with the same key. It keeps its role, labels and Raft id.
 fn rejoin(transaction: &mut Transaction<'_>, node: &Node) {
-    transaction.edit(&node.id, |known| {
-        known.hostname.clone_from(&node.hostname);
-        known.address.clone_from(&node.address);
-        known.runs_tasks = node.runs_tasks;
-        known.version = shorten(&node.version, VERSION_LENGTH_MAX);
-        known.certificate = node.certificate.clone();
+    transaction.edit(&node.id, |existing| {
+        existing.hostname.clone_from(&node.hostname);
+        existing.address.clone_from(&node.address);
+        existing.runs_tasks = node.runs_tasks;
+        existing.version = shorten(&node.version, VERSION_LENGTH_MAX);
+        existing.certificate = node.certificate.clone();
     });
     backfill_root_key_id(transaction, &node.certificate);
     transaction.audit("node.join", &node.hostname, "again, with the key it had");

@@ -1,4 +1,6 @@
-//! Appends records to the audit chain, which keeps only the newest ones and earlier changes by operators.
+//! Appends records to the audit log, and formats the text in them.
+//!
+//! Records are hashed into a chain, so changing their text would make old and new managers disagree.
 
 pub(super) use wardroom_records::audit::Outcome;
 use wardroom_records::audit::{DeniedCall, Encoded, Event, Receipt, ReceiptKind};
@@ -19,11 +21,13 @@ impl Transaction<'_> {
         self.audit_outcome(action, object, outcome, detail);
     }
 
-    /// Records an action whose `detail` is only for people. If code needs its facts, it needs an [`Event`].
+    /// Audits a successful action whose `detail` is only read by people. If code needs to read the details, define an
+    /// [`Event`] instead.
     pub(super) fn audit(&mut self, action: &str, object: impl Into<String>, detail: impl Into<String>) {
         self.audit_outcome(action, object, Outcome::Ok, detail);
     }
 
+    /// Appends a record to the audit log, and links it to the previous one by its hash.
     pub(super) fn audit_outcome(
         &mut self,
         action: &str,
@@ -31,17 +35,17 @@ impl Transaction<'_> {
         outcome: Outcome,
         detail: impl Into<String>,
     ) {
-        self.make_room();
-        let length = self.state.base.audit_length;
-        let head = self.state.base.audit_head;
+        self.drop_oldest_audit_records();
+        let old_length = self.state.base.audit_length;
+        let old_head = self.state.base.audit_head;
         self.on_undo(move |state| {
             state.base.audit.pop_back();
-            state.base.audit_length = length;
-            state.base.audit_head = head;
+            state.base.audit_length = old_length;
+            state.base.audit_head = old_head;
         });
-        let base = &mut self.state.base;
+
         let mut record = AuditRecord {
-            sequence: length.saturating_add(1),
+            sequence: old_length.saturating_add(1),
             index: self.index,
             at_ms: self.now_ms,
             actor: self.actor.name.clone(),
@@ -50,101 +54,139 @@ impl Transaction<'_> {
             object: object.into(),
             outcome: outcome.as_str().to_owned(),
             detail: detail.into(),
-            previous: head,
+            previous: old_head,
             hash: [0; 32],
         };
         record.hash = record.expected_hash();
-        base.audit_head = record.hash;
-        base.audit_length = record.sequence;
-        base.audit.push_back(&record);
+
+        self.state.base.audit_head = record.hash;
+        self.state.base.audit_length = record.sequence;
+        self.state.base.audit.push_back(&record);
         self.emit_change(ObjectKey::Audit(record.sequence));
     }
 
-    /// Deletes the oldest record if the chain is full. It stays verifiable, because the next record contains the hash
-    /// of the deleted one.
-    fn make_room(&mut self) {
+    /// Makes space for one more record if the audit log is full. Since format 5, a dropped record that describes an
+    /// operator's change moves to the archive of earlier changes.
+    fn drop_oldest_audit_records(&mut self) {
         while self.state.base.audit.len() >= AUDIT_KEPT {
-            let Some(deleted) = self.state.base.audit.pop_front() else { return };
-            let keeps_earlier = self.state.format() >= 5;
-            let taken = keeps_earlier.then(|| self.state.format5.earlier_changes.take(&deleted)).flatten();
+            let Some(oldest) = self.state.base.audit.pop_front() else { return };
+            let archive_undo =
+                if self.state.format() >= 5 { self.state.format5.earlier_changes.archive(&oldest) } else { None };
             self.on_undo(move |state| {
-                if let Some(taken) = taken {
-                    state.format5.earlier_changes.give_back(taken);
+                if let Some(archive_undo) = archive_undo {
+                    state.format5.earlier_changes.undo_archive(archive_undo);
                 }
-                state.base.audit.push_front(&deleted);
+                state.base.audit.push_front(&oldest);
             });
         }
     }
 
     pub(super) fn cluster_name(&self) -> String {
-        self.state.cluster().map_or_else(String::new, |cluster| cluster.name.clone())
+        self.state.cluster().map(|cluster| cluster.name.clone()).unwrap_or_default()
     }
 
+    /// The hostname of an existing or removed node, or its id if the node is unknown.
     pub(super) fn hostname(&self, id: &NodeId) -> String {
-        self.state
-            .nodes()
-            .get(id)
-            .map(|node| &node.hostname)
-            .or_else(|| self.state.removed().get(id.as_str()).map(|tombstone| &tombstone.name))
-            .map_or_else(|| id.to_string(), String::clone)
+        if let Some(node) = self.state.nodes().get(id) {
+            return node.hostname.clone();
+        }
+        match self.state.removed().get(id.as_str()) {
+            Some(tombstone) => tombstone.name.clone(),
+            None => id.to_string(),
+        }
     }
 
-    /// Records what has happened to one file of a task.
+    /// Audits the delivery, read or erasure of one file of a task.
     pub(super) fn audit_receipt(&mut self, kind: ReceiptKind, key: &FileRecordKey, outcome: Outcome, note: &str) {
+        let task_name = match self.state.tasks().get(&key.task) {
+            Some(task) => task.name.as_str(),
+            None => key.task.as_str(),
+        };
         let receipt = Receipt {
             kind,
             has_failed: outcome == Outcome::Failed,
             secret: self.state.secret_name(&key.secret),
             version: key.version,
             hostname: &self.hostname(&key.node),
-            task: self.state.tasks().get(&key.task).map_or(key.task.as_str(), |task| task.name.as_str()),
+            task: task_name,
             note,
         };
         self.audit_encoded(Event::Receipt(receipt).encode());
     }
 }
 
+/// Audits a refused call. Since format 6, also counts it; one record may stand for several refusals.
 pub(super) fn note_refusal(transaction: &mut Transaction<'_>, method: &str, reason: &str) {
     transaction.audit_outcome(DeniedCall::ACTION, shorten(method, 200), Outcome::Denied, shorten(reason, 500));
     if transaction.state.format() >= 6 {
-        let before = transaction.state.format6.refusals;
-        transaction.state.format6.refusals = before.saturating_add(DeniedCall::parse(reason).count.into());
-        transaction.on_undo(move |state| state.format6.refusals = before);
+        let old_count = transaction.state.format6.refusals;
+        transaction.state.format6.refusals = old_count.saturating_add(DeniedCall::parse(reason).count.into());
+        transaction.on_undo(move |state| state.format6.refusals = old_count);
     }
 }
 
-/// Records an action that changes nothing else, such as reading a key.
+/// Audits an action that changes nothing else, such as reading a key, and raises an alert if it is sensitive.
 pub(super) fn note_access(transaction: &mut Transaction<'_>, action: &str, object: &str, detail: &str) {
     transaction.audit(&shorten(action, 64), shorten(object, 200), shorten(detail, 500));
     transaction.alert_if_sensitive_access(action, object, detail);
 }
 
-/// Limits the length of external text, so that callers cannot fill the state.
-pub(super) fn shorten(text: &str, most: usize) -> String {
-    if text.chars().nth(most).is_none() {
+/// Cuts external text to `max_chars` characters, including a final `…`, so that callers cannot fill the state.
+pub(super) fn shorten(text: &str, max_chars: usize) -> String {
+    let is_too_long = text.chars().nth(max_chars).is_some();
+    if !is_too_long {
         return text.to_owned();
     }
-    let mut short: String = text.chars().take(most.saturating_sub(1)).collect();
-    short.push('…');
-    short
+    let mut prefix: String = text.chars().take(max_chars.saturating_sub(1)).collect();
+    prefix.push('…');
+    prefix
 }
 
-/// The duration in the largest exact unit: `90d`, `1h`, `10s`, `1500ms`.
+pub(super) fn or_none(text: &str) -> &str {
+    if text.is_empty() { "none" } else { text }
+}
+
+/// Formats a duration in the largest unit that divides it exactly: `90d`, `1h`, `10s`, `1500ms`.
 pub(super) fn format_duration(ms: u64) -> String {
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
-    let exact = units.iter().find(|(unit, _)| ms > 0 && ms.is_multiple_of(*unit));
-    exact.map_or_else(|| format!("{ms}ms"), |(unit, name)| format!("{}{name}", ms / unit))
+    for (unit_ms, suffix) in [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")] {
+        if ms > 0 && ms.is_multiple_of(unit_ms) {
+            return format!("{}{suffix}", ms / unit_ms);
+        }
+    }
+    format!("{ms}ms")
 }
 
-/// The change of a setting, as `heartbeat 5s -> 10s`. `None` if it stays as it is.
-pub(super) fn describe_setting_change<T: Copy + PartialEq>(
-    name: &str,
-    old: T,
-    new: Option<T>,
-    describe: impl Fn(T) -> String,
-) -> Option<String> {
-    let new = new.filter(|new| *new != old)?;
-    Some(format!("{name} {} -> {}", describe(old), describe(new)))
+/// The descriptions of the settings that one command changes, for its audit record.
+#[derive(Default)]
+pub(super) struct ChangeList(Vec<String>);
+
+impl ChangeList {
+    pub(super) fn push(&mut self, description: String) {
+        self.0.push(description);
+    }
+
+    /// Adds a description such as `heartbeat 5s -> 10s`, unless `new` is `None` or equal to `old`.
+    pub(super) fn push_if_changed<T: Copy + PartialEq>(
+        &mut self,
+        name: &str,
+        old: T,
+        new: Option<T>,
+        format_value: impl Fn(T) -> String,
+    ) {
+        if let Some(new) = new
+            && new != old
+        {
+            self.push(format!("{name} {} -> {}", format_value(old), format_value(new)));
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn join(&self) -> String {
+        self.0.join(", ")
+    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Creates the cluster, once, and changes its settings, join tokens, roots, networks and format.
+//! Creates the cluster, and changes its settings, join tokens, root certificates, networks and format.
 
 use std::collections::BTreeSet;
 
-use super::audit::{counted, describe_setting_change, format_duration, shorten};
+use super::audit::{ChangeList, counted, format_duration, shorten};
 use super::check_unchanged;
 use super::transaction::Transaction;
 use crate::command::{RotateRoot, UpdateCluster};
@@ -11,8 +11,7 @@ use crate::event::ObjectKey;
 use crate::model::cluster::{Cluster, JoinToken, RetiringRoot};
 use crate::model::network::Network;
 use crate::model::node::{Node, Role};
-use crate::model::operator::{Operator, OperatorRole};
-use crate::model::service::Service;
+use crate::model::operator::OperatorRole;
 use crate::refusal::{Noun, Refusal};
 use crate::store::Format5;
 use crate::store::indexes::{NETWORKS, RESTORE_CONFIRMED};
@@ -23,45 +22,47 @@ pub(super) fn bootstrap(transaction: &mut Transaction<'_>, cluster: &Cluster, no
     if transaction.state.cluster().is_some() {
         return Err(Refusal::AlreadyBootstrapped);
     }
-    check_members(nodes)?;
+    check_first_nodes(nodes)?;
     if cluster.autolock {
         return Err(Refusal::UnlockKeyMissing);
     }
     if cluster.worker_token.is(&cluster.manager_token.digest) {
         return Err(Refusal::TokenInvalid);
     }
+
     transaction.state.base.cluster = Some(Cluster { version_index: transaction.index, ..cluster.clone() });
     transaction.emit_change(ObjectKey::Cluster);
     for node in nodes {
         transaction.insert(node.id.clone(), node.clone());
     }
-    let managers = nodes.iter().filter(|node| node.role == Role::Manager).count();
-    let workers = counted(nodes.len() - managers, "worker");
-    transaction.audit("cluster.bootstrap", &cluster.name, format!("{}, {workers}", counted(managers, "manager")));
+
+    let manager_count = nodes.iter().filter(|node| node.role == Role::Manager).count();
+    let detail = format!("{}, {}", counted(manager_count, "manager"), counted(nodes.len() - manager_count, "worker"));
+    transaction.audit("cluster.bootstrap", &cluster.name, detail);
     Ok(())
 }
 
-fn check_members(nodes: &[Node]) -> Result<(), Refusal> {
+/// Checks that the nodes of a new cluster have unique ids and keys, and that exactly the managers have Raft ids.
+fn check_first_nodes(nodes: &[Node]) -> Result<(), Refusal> {
     let mut ids = BTreeSet::new();
     let mut raft_ids = BTreeSet::new();
     let mut keys = BTreeSet::new();
     for node in nodes {
-        let invalid = |problem: &str| Refusal::MemberInvalid { node: node.hostname.clone(), problem: problem.into() };
         if !ids.insert(&node.id) {
-            return Err(invalid("another node has its id"));
+            return Err(invalid_member(node, "another node has its id"));
         }
         if node.desired_role != node.role {
-            return Err(invalid("its current and desired roles differ"));
+            return Err(invalid_member(node, "its current and desired roles differ"));
         }
         let key = node.certificate.key_fingerprint.as_str();
         if !key.is_empty() && !keys.insert(key) {
-            return Err(invalid("another node has its key"));
+            return Err(invalid_member(node, "another node has its key"));
         }
         match (node.role, node.raft_id) {
-            (Role::Manager, 0) => return Err(invalid("a manager needs a Raft id")),
-            (Role::Worker, 1..) => return Err(invalid("a worker has no Raft id")),
+            (Role::Manager, 0) => return Err(invalid_member(node, "a manager needs a Raft id")),
+            (Role::Worker, 1..) => return Err(invalid_member(node, "a worker has no Raft id")),
             (Role::Manager, raft_id) if !raft_ids.insert(raft_id) => {
-                return Err(invalid("another manager has its Raft id"));
+                return Err(invalid_member(node, "another manager has its Raft id"));
             }
             _ => {}
         }
@@ -69,34 +70,44 @@ fn check_members(nodes: &[Node]) -> Result<(), Refusal> {
     Ok(())
 }
 
+fn invalid_member(node: &Node, problem: &str) -> Refusal {
+    Refusal::MemberInvalid { node: node.hostname.clone(), problem: problem.into() }
+}
+
+/// Changes the certificate lifetime, the heartbeat period, the task history and the snapshot interval.
 pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateCluster) -> Result<(), Refusal> {
     let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
-    new.certificate_lifetime_ms.map_or(Ok(()), validate::certificate_lifetime)?;
-    new.heartbeat_ms.map_or(Ok(()), validate::heartbeat)?;
-    new.snapshot_every.map_or(Ok(()), validate::snapshot_every)?;
-    let changes = [
-        describe_setting_change(
-            "certificate life",
-            cluster.certificate_lifetime_ms,
-            new.certificate_lifetime_ms,
-            format_duration,
-        ),
-        describe_setting_change("heartbeat", cluster.heartbeat_ms, new.heartbeat_ms, format_duration),
-        describe_setting_change("task history", cluster.task_history, new.task_history, |tasks| tasks.to_string()),
-        describe_setting_change("snapshot every", cluster.snapshot_every, new.snapshot_every, |entries| {
-            entries.to_string()
-        }),
-    ];
-    let details: Vec<String> = changes.into_iter().flatten().collect();
-    if !details.is_empty() {
-        transaction.edit_cluster(|cluster| {
-            cluster.certificate_lifetime_ms = new.certificate_lifetime_ms.unwrap_or(cluster.certificate_lifetime_ms);
-            cluster.heartbeat_ms = new.heartbeat_ms.unwrap_or(cluster.heartbeat_ms);
-            cluster.task_history = new.task_history.unwrap_or(cluster.task_history);
-            cluster.snapshot_every = new.snapshot_every.unwrap_or(cluster.snapshot_every);
-        });
-        transaction.audit("cluster.update", transaction.cluster_name(), details.join(", "));
+    if let Some(lifetime_ms) = new.certificate_lifetime_ms {
+        validate::certificate_lifetime(lifetime_ms)?;
     }
+    if let Some(heartbeat_ms) = new.heartbeat_ms {
+        validate::heartbeat(heartbeat_ms)?;
+    }
+    if let Some(entries) = new.snapshot_every {
+        validate::snapshot_every(entries)?;
+    }
+
+    let mut changes = ChangeList::default();
+    changes.push_if_changed(
+        "certificate life",
+        cluster.certificate_lifetime_ms,
+        new.certificate_lifetime_ms,
+        format_duration,
+    );
+    changes.push_if_changed("heartbeat", cluster.heartbeat_ms, new.heartbeat_ms, format_duration);
+    changes.push_if_changed("task history", cluster.task_history, new.task_history, |tasks| tasks.to_string());
+    changes.push_if_changed("snapshot every", cluster.snapshot_every, new.snapshot_every, |count| count.to_string());
+    if changes.is_empty() {
+        return Ok(());
+    }
+
+    transaction.edit_cluster(|cluster| {
+        cluster.certificate_lifetime_ms = new.certificate_lifetime_ms.unwrap_or(cluster.certificate_lifetime_ms);
+        cluster.heartbeat_ms = new.heartbeat_ms.unwrap_or(cluster.heartbeat_ms);
+        cluster.task_history = new.task_history.unwrap_or(cluster.task_history);
+        cluster.snapshot_every = new.snapshot_every.unwrap_or(cluster.snapshot_every);
+    });
+    transaction.audit("cluster.update", transaction.cluster_name(), changes.join());
     Ok(())
 }
 
@@ -107,16 +118,16 @@ pub(super) fn rotate_token(transaction: &mut Transaction<'_>, role: Role, token:
         return Err(Refusal::TokenInvalid);
     }
     let details = format!("{}, {}", describe_lifetime(token), describe_uses(token.max_uses));
-    transaction.edit_cluster(|cluster| *cluster.token_mut(role) = unused(token));
+    transaction.edit_cluster(|cluster| *cluster.token_mut(role) = with_zero_uses(token));
     transaction.audit("token.rotate", role.as_str(), details);
     Ok(())
 }
 
-fn unused(token: &JoinToken) -> JoinToken {
+fn with_zero_uses(token: &JoinToken) -> JoinToken {
     JoinToken { uses: 0, ..token.clone() }
 }
 
-/// Checks that a token can admit a node, and has its sealed secret.
+/// Checks that a token has a digest and an encrypted secret.
 fn check_token(token: &JoinToken) -> Result<(), Refusal> {
     if token.digest == [0; 32] || token.encrypted_secret.is_empty() { Err(Refusal::TokenInvalid) } else { Ok(()) }
 }
@@ -125,8 +136,8 @@ fn describe_lifetime(token: &JoinToken) -> String {
     if token.expires_at_ms == 0 {
         return "does not expire".to_owned();
     }
-    let life = token.expires_at_ms.saturating_sub(token.created_at_ms);
-    format!("expires in {}", format_duration(u64::try_from(life).unwrap_or(0)))
+    let lifetime_ms = token.expires_at_ms.saturating_sub(token.created_at_ms);
+    format!("expires in {}", format_duration(u64::try_from(lifetime_ms).unwrap_or(0)))
 }
 
 fn describe_uses(max_uses: u32) -> String {
@@ -137,7 +148,7 @@ fn describe_uses(max_uses: u32) -> String {
     }
 }
 
-/// Sets whether secrets in environments are refused.
+/// Sets whether the cluster refuses to pass secrets in environment variables.
 pub(super) fn set_refuse_env(transaction: &mut Transaction<'_>, refuse_env: bool) {
     if transaction.state.cluster().is_some_and(|cluster| cluster.refuse_env != refuse_env) {
         transaction.edit_cluster(|cluster| cluster.refuse_env = refuse_env);
@@ -145,6 +156,7 @@ pub(super) fn set_refuse_env(transaction: &mut Transaction<'_>, refuse_env: bool
     }
 }
 
+/// Sets whether operators who are not admins may run programs with access to the machine on managers.
 pub(super) fn allow_operators_on_managers(transaction: &mut Transaction<'_>, allowed: bool) {
     if transaction.state.format() >= 5 && transaction.state.operators_on_managers() != allowed {
         transaction.edit_part(|state| &mut state.format5.operators_on_managers, |is_allowed| *is_allowed = allowed);
@@ -152,143 +164,162 @@ pub(super) fn allow_operators_on_managers(transaction: &mut Transaction<'_>, all
     }
 }
 
-/// Records that something is allowed to everybody from now on, or refused.
-pub(super) fn audit_policy(transaction: &mut Transaction<'_>, what: &str, allowed: bool) {
+/// Audits that a feature is allowed or refused in the whole cluster from now on.
+pub(super) fn audit_policy(transaction: &mut Transaction<'_>, feature: &str, allowed: bool) {
     let policy = if allowed { "allowed" } else { "refused" };
-    transaction.audit("cluster.update", transaction.cluster_name(), format!("{what} {policy}"));
+    transaction.audit("cluster.update", transaction.cluster_name(), format!("{feature} {policy}"));
 }
 
-/// Raises the format of commands and states. A manager that does not support the new one refuses the log entry by that
-/// entry's own format.
-pub(super) fn raise_format(transaction: &mut Transaction<'_>, format: u8) {
-    let before = transaction.state.format();
-    if format <= before {
+/// Raises the state's format, and initializes the data that the new formats add. The log entry itself is written in the
+/// new format, so a manager that does not support it cannot decode the entry.
+pub(super) fn raise_format(transaction: &mut Transaction<'_>, new_format: u8) {
+    let old_format = transaction.state.format();
+    if new_format <= old_format {
         return;
     }
-    if before < 5 && format >= 5 {
-        // Operators who exist already keep what they may do.
-        let is_restricted = |operator: &Operator| operator.role == OperatorRole::Operator;
-        let format5 = Format5 {
-            operators_on_managers: transaction.state.operators().values().any(is_restricted),
-            outside_held_since_ms: transaction.state.restored_at_ms(),
-            ..Format5::default()
-        };
-        transaction.edit_part(|state| &mut state.format5, |part| *part = format5);
+    // A new cluster raises its format right after its first audit record, which does not count as an upgrade.
+    let is_upgrade = transaction.state.audit_length() > 1;
+
+    if old_format < 5 && new_format >= 5 {
+        initialize_format5(transaction);
     }
-    transaction.edit_part(|state| &mut state.format_offset, |format_offset| *format_offset = format - OLDEST_FORMAT);
-    if before < 6 && format >= 6 {
+    transaction.edit_part(|state| &mut state.format_offset, |offset| *offset = new_format - OLDEST_FORMAT);
+    if old_format < 6 && new_format >= 6 {
         transaction.emit_change(ObjectKey::Monitoring);
         transaction.emit_change(ObjectKey::Teams);
-    }
-    if before < 6 {
         super::unconfirmed_copy::backfill_removed_nodes(transaction);
     }
-    if before < 7 {
+    if old_format < 7 && new_format >= 7 {
         super::suspect_machine::backfill(transaction);
+        super::operator::history::begin(transaction, is_upgrade);
     }
-    if before < 7 && format >= 7 {
-        super::operator::history::begin(transaction, transaction.state.audit_length() > 1);
-    }
-    // A new cluster gets the newest format right after its first change, so nothing is upgraded. Formats before 5 have
-    // this record in any case, because released managers write it.
-    if format < 5 || transaction.state.audit_length() > 1 {
-        let managers = transaction.state.nodes().values().filter(|node| node.role == Role::Manager).count();
-        let detail = format!("format {before} -> {format}, understood by {}", counted(managers, "manager"));
+
+    // Released managers always audit a raise to format 4, so this one must too.
+    if is_upgrade || new_format < 5 {
+        let manager_count = transaction.state.nodes().values().filter(|node| node.role == Role::Manager).count();
+        let detail =
+            format!("format {old_format} -> {new_format}, understood by {}", counted(manager_count, "manager"));
         transaction.audit("cluster.upgrade", transaction.cluster_name(), detail);
     }
 }
 
-/// Lets changes outside the cluster wait, because another cluster may still make them.
+/// Derives the settings that format 5 adds from the state before the upgrade.
+fn initialize_format5(transaction: &mut Transaction<'_>) {
+    // Earlier formats let operators run programs on managers, so a cluster that has operators keeps allowing it.
+    let has_operators = transaction.state.operators().values().any(|operator| operator.role == OperatorRole::Operator);
+    let format5 = Format5 {
+        operators_on_managers: has_operators,
+        outside_held_since_ms: transaction.state.restored_at_ms(),
+        ..Format5::default()
+    };
+    transaction.edit_part(|state| &mut state.format5, |part| *part = format5);
+}
+
+/// Suspends all changes at other systems, such as new database passwords, because the old cluster may still make them.
 pub(super) fn suspend_external_changes(transaction: &mut Transaction<'_>) {
     if transaction.state.format() >= 5 {
         let now_ms = transaction.now_ms;
-        transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, |held_ms| *held_ms = Some(now_ms));
+        transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, |since_ms| *since_ms = Some(now_ms));
     }
 }
 
+/// Resumes changes at other systems, after an admin has confirmed that the cluster from before a restore is gone.
 pub(super) fn confirm_old_cluster_gone(transaction: &mut Transaction<'_>) {
-    if transaction.state.format5.outside_held_since_ms.is_some() {
-        transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, |held_ms| *held_ms = None);
-        if transaction.state.format() >= 8 {
-            transaction.set_part(
-                RESTORE_CONFIRMED,
-                |state| &mut state.format8.restore_confirmed_at_ms,
-                ObjectKey::Cluster,
-                transaction.now_ms,
-            );
-        }
-        transaction.audit("cluster.update", transaction.cluster_name(), "the old cluster is gone");
+    if transaction.state.format5.outside_held_since_ms.is_none() {
+        return;
     }
+    transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, |since_ms| *since_ms = None);
+    if transaction.state.format() >= 8 {
+        transaction.set_part(
+            RESTORE_CONFIRMED,
+            |state| &mut state.format8.restore_confirmed_at_ms,
+            ObjectKey::Cluster,
+            transaction.now_ms,
+        );
+    }
+    transaction.audit("cluster.update", transaction.cluster_name(), "the old cluster is gone");
 }
 
-/// The most retiring roots. A client that trusts only the oldest root needs one intermediate for each rotation since,
-/// and TLS allows six.
+/// The maximum number of retiring roots. A client that trusts only the oldest root needs one intermediate certificate
+/// for each later root, and the TLS library accepts at most six.
 const RETIRING_MAX: usize = 6;
 
-/// Replaces the root certificate. An older root is removed once no certificate needs it.
+/// Replaces the root certificate and both join tokens. The old root stays trusted until [`retire_root`] removes it.
 pub(super) fn rotate_root(transaction: &mut Transaction<'_>, new: &RotateRoot) -> Result<(), Refusal> {
     let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
     check_unchanged(cluster.version_index, new.expected)?;
-    let known = |fingerprint: &str, key_id: &str| fingerprint == new.root_fingerprint || key_id == new.root_key_id;
-    let retiring = &cluster.retiring;
-    if known(&cluster.root_fingerprint, &cluster.root_key_id)
-        || retiring.iter().any(|root| known(&root.fingerprint, &root.key_id))
-    {
+    if reuses_root(cluster, new) {
         return Err(Refusal::RootKeyReused);
     }
-    if retiring.len() >= RETIRING_MAX {
-        return Err(Refusal::RootsTooMany { retiring: retiring.len() });
+    if cluster.retiring.len() >= RETIRING_MAX {
+        return Err(Refusal::RootsTooMany { retiring: cluster.retiring.len() });
     }
-    check_tokens(cluster, new)?;
+    check_tokens_are_new(cluster, new)?;
+
     let detail = format!("sha256 {} -> {}", cluster.root_fingerprint, new.root_fingerprint);
-    let since_ms = transaction.now_ms;
+    let old_root = RetiringRoot {
+        certificate: cluster.root_certificate.clone(),
+        fingerprint: cluster.root_fingerprint.clone(),
+        key_id: cluster.root_key_id.clone(),
+        cross_signed: new.cross_signed.clone(),
+        since_ms: transaction.now_ms,
+    };
     transaction.edit_cluster(|cluster| {
-        cluster.retiring.push(RetiringRoot {
-            certificate: std::mem::replace(&mut cluster.root_certificate, new.root_certificate.clone()),
-            fingerprint: std::mem::replace(&mut cluster.root_fingerprint, new.root_fingerprint.clone()),
-            key_id: std::mem::replace(&mut cluster.root_key_id, new.root_key_id.clone()),
-            cross_signed: new.cross_signed.clone(),
-            since_ms,
-        });
+        cluster.retiring.push(old_root);
+        cluster.root_certificate.clone_from(&new.root_certificate);
+        cluster.root_fingerprint.clone_from(&new.root_fingerprint);
+        cluster.root_key_id.clone_from(&new.root_key_id);
         cluster.root_not_after_ms = new.root_not_after_ms;
         cluster.encrypted_root_key.clone_from(&new.encrypted_root_key);
-        cluster.worker_token = unused(&new.worker_token);
-        cluster.manager_token = unused(&new.manager_token);
+        cluster.worker_token = with_zero_uses(&new.worker_token);
+        cluster.manager_token = with_zero_uses(&new.manager_token);
     });
     transaction.audit("root.rotate", transaction.cluster_name(), detail);
     Ok(())
 }
 
-/// Requires new tokens for both roles. A token contains the root's digest, and its secret identifies the role.
-fn check_tokens(cluster: &Cluster, new: &RotateRoot) -> Result<(), Refusal> {
+/// Whether the new root has the certificate or the key of the current root or of a retiring one.
+fn reuses_root(cluster: &Cluster, new: &RotateRoot) -> bool {
+    cluster.root_fingerprint == new.root_fingerprint
+        || cluster.root_key_id == new.root_key_id
+        || cluster
+            .retiring
+            .iter()
+            .any(|root| root.fingerprint == new.root_fingerprint || root.key_id == new.root_key_id)
+}
+
+/// Checks that a new root comes with two new join tokens. They must be new because a token contains the root's digest,
+/// and they must differ because a token's secret determines the role.
+fn check_tokens_are_new(cluster: &Cluster, new: &RotateRoot) -> Result<(), Refusal> {
     check_token(&new.worker_token)?;
     check_token(&new.manager_token)?;
-    let known = [&cluster.worker_token, &cluster.manager_token];
-    let kept = known.iter().any(|token| token.is(&new.worker_token.digest) || token.is(&new.manager_token.digest));
-    if kept || new.worker_token.is(&new.manager_token.digest) {
+    let old_tokens = [&cluster.worker_token, &cluster.manager_token];
+    let reuses_token =
+        old_tokens.iter().any(|old| old.is(&new.worker_token.digest) || old.is(&new.manager_token.digest));
+    if reuses_token || new.worker_token.is(&new.manager_token.digest) {
         return Err(Refusal::TokenInvalid);
     }
     Ok(())
 }
 
+/// Stops trusting a retiring root. Refused while a node or an operator has a valid certificate from it.
 pub(super) fn retire_root(transaction: &mut Transaction<'_>, fingerprint: &str) -> Result<(), Refusal> {
     let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
-    let root = cluster.retiring.iter().find(|root| root.fingerprint == fingerprint);
-    let root = root.ok_or_else(|| Refusal::RootNotRetiring { fingerprint: shorten(fingerprint, 64) })?;
+    let Some(root) = cluster.retiring.iter().find(|root| root.fingerprint == fingerprint) else {
+        return Err(Refusal::RootNotRetiring { fingerprint: shorten(fingerprint, 64) });
+    };
     let names = transaction.state.holders_of_certificates_from(&root.key_id, transaction.now_ms);
     if !names.is_empty() {
         return Err(Refusal::RootInUse { names });
     }
+
     transaction.edit_cluster(|cluster| cluster.retiring.retain(|root| root.fingerprint != fingerprint));
-    transaction.audit(
-        "root.retire",
-        transaction.cluster_name(),
-        format!("sha256 {fingerprint}, no certificate hangs on it"),
-    );
+    let detail = format!("sha256 {fingerprint}, no certificate hangs on it");
+    transaction.audit("root.retire", transaction.cluster_name(), detail);
     Ok(())
 }
 
-/// Does nothing in a state of an earlier format than 5, like the removal. No manager proposes it there.
+/// Creates a network. Does nothing before format 5, where no manager proposes it.
 pub(super) fn create_network(transaction: &mut Transaction<'_>, name: &str, settings: &[u8]) -> Result<(), Refusal> {
     if transaction.state.format() < 5 {
         return Ok(());
@@ -303,6 +334,7 @@ pub(super) fn create_network(transaction: &mut Transaction<'_>, name: &str, sett
     Ok(())
 }
 
+/// Removes a network that no service uses. Does nothing before format 5.
 pub(super) fn remove_network(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
     if transaction.state.format() < 5 {
         return Ok(());
@@ -310,15 +342,17 @@ pub(super) fn remove_network(transaction: &mut Transaction<'_>, name: &str) -> R
     if !transaction.state.networks().contains_key(name) {
         return Err(Refusal::NotFound { noun: Noun::Network, reference: name.to_owned() });
     }
-    let uses = |service: &&Service| service.spec.run.networks.iter().any(|used| used == name);
-    if let Some(service) = transaction.state.services().values().find(uses) {
-        return Err(Refusal::NetworkInUse { network: name.to_owned(), service: service.spec.name.clone() });
+    for service in transaction.state.services().values() {
+        if service.spec.run.networks.iter().any(|network| network == name) {
+            return Err(Refusal::NetworkInUse { network: name.to_owned(), service: service.spec.name.clone() });
+        }
     }
     set_network(transaction, name, None);
     transaction.audit("network.rm", name, "");
     Ok(())
 }
 
+/// Stores a network, or deletes it if `new` is `None`.
 pub(super) fn set_network(transaction: &mut Transaction<'_>, name: &str, new: Option<Network>) {
     transaction.set_entry(NETWORKS, |state| &mut state.format5.networks, &name.to_owned(), new);
     transaction.emit_change(ObjectKey::Cluster);

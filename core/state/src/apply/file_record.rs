@@ -1,12 +1,24 @@
-//! Follows each holding from its assignment to the receipt that its file is erased. Its states are:
+//! Tracks each file on a worker, from its assignment until its erasure is confirmed.
 //!
 //! ```text
-//! assigned -> Pending -> Present (proven) -> cut: owed -> Erased
-//!                     -> Failed           -> cut: owed -> Erased
-//!                                         -> owed, and the node is removed -> Unconfirmed (an open copy)
+//! assigned -> Pending -> Present or Failed
+//! Pending, Present or Failed -> erasure ordered (erasure_pending) -> Erased
+//! Pending, Present or Failed -> node removed                      -> Unconfirmed
 //! ```
 //!
-//! The holding of a value that a template has inserted begins with its first receipt, and is never pending.
+//! # Guarantees
+//!
+//! - A file has a record from the command that assigns it, before the worker can receive it. A revoke therefore waits
+//!   for every file that a worker may have. The exception is a value that a template has inserted into its file: only
+//!   the worker knows of it, so its record starts with the first receipt.
+//! - An erasure stays pending until there is evidence that the file is gone, or until the task needs the file again. If
+//!   the node is removed first, the record becomes `Unconfirmed`, not `Erased`.
+//!
+//! # Assumptions
+//!
+//! - A node erases all its files before it leaves the cluster, and receives none afterwards.
+//! - Callers of [`mark_erased`] have evidence that the file is gone; `report` lists what counts. A wrong call can
+//!   destroy a version and report it as erased while a worker still has it.
 
 use wardroom_records::audit::ReceiptKind;
 
@@ -18,6 +30,7 @@ use crate::model::ids::{NodeId, TaskId};
 use crate::model::node::Node;
 use crate::model::task::{SecretFile, TaskState};
 
+/// The message of a file record whose node was removed.
 const UNCONFIRMED: &str = "node removed before it confirmed";
 
 pub(super) fn key_for_file(task: &TaskId, node: &NodeId, file: &SecretFile) -> FileRecordKey {
@@ -25,7 +38,7 @@ pub(super) fn key_for_file(task: &TaskId, node: &NodeId, file: &SecretFile) -> F
 }
 
 impl FileRecord {
-    /// Changes the state. A proof or an order from before does not count any more.
+    /// Sets the state and the message, and clears `verified` and `erasure_pending`.
     fn reset_to(&mut self, state: FileRecordState, message: &str) {
         *self = Self {
             state,
@@ -37,47 +50,51 @@ impl FileRecord {
     }
 }
 
-/// Assigns the files to the node, which has sent no receipt for them yet.
+/// Starts to track the files that a task on this node is about to receive.
 pub(super) fn assign(transaction: &mut Transaction<'_>, task: &TaskId, node: &NodeId, files: &[SecretFile]) {
     for file in files {
         let key = key_for_file(task, node, file);
         unconfirmed_copy::open_for_rendered_files(transaction, &key);
-        unconfirmed_copy::swarm::expect(transaction, &key);
+        unconfirmed_copy::swarm::open_for_assigned_file(transaction, &key);
         match transaction.state.file_records().get(&key) {
-            // The bytes and the path are the same. A new owner or mode needs no new proof.
+            // The same version is already assigned at this path. A new owner or mode needs no new verification.
             Some(file_record) if file_record.is_live() && !file_record.erasure_pending => {}
             Some(_) => {
-                transaction.edit_file_record(&key, |file_record| file_record.reset_to(FileRecordState::Pending, ""))
+                transaction.edit_file_record(&key, |file_record| file_record.reset_to(FileRecordState::Pending, ""));
             }
             None => insert(transaction, key, FileRecordState::Pending),
         }
     }
 }
 
+/// Creates a file record in the given state.
 pub(super) fn insert(transaction: &mut Transaction<'_>, key: FileRecordKey, state: FileRecordState) {
-    transaction.insert(
-        key,
-        FileRecord {
-            state,
-            since_ms: transaction.now_ms,
-            verified: false,
-            erasure_pending: false,
-            message: String::new(),
-        },
-    );
+    let file_record = FileRecord {
+        state,
+        since_ms: transaction.now_ms,
+        verified: false,
+        erasure_pending: false,
+        message: String::new(),
+    };
+    transaction.insert(key, file_record);
 }
 
-/// Whether the holding's task should have what it is about.
+/// Whether the record's task is live and should have this file or inserted value.
 pub(super) fn is_needed(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
     transaction.state.tasks().get(&key.task).is_some_and(|task| key.is_needed_by(task))
 }
 
-/// Adds the holding of a value that a template has inserted, if the worker was given both the template and the value.
+/// Creates the record of a value that a template has inserted into its file. Does nothing unless the task has received
+/// both the template and the value, so that a worker cannot invent records.
 pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
-    let Some(insertion) = key.insertion().filter(|_| transaction.state.format() >= 7) else { return };
+    if transaction.state.format() < 7 {
+        return;
+    }
+    let Some(insertion) = key.insertion() else { return };
+
     let file_records = transaction.state.file_records();
-    let input = FileRecordKey { target: insertion.input.to_owned(), ..key.clone() };
-    let has_value = file_records.get(&input).is_some_and(FileRecord::is_live) && input.insertion().is_none();
+    let input_key = FileRecordKey { target: insertion.input.to_owned(), ..key.clone() };
+    let has_value = file_records.get(&input_key).is_some_and(FileRecord::is_live) && input_key.insertion().is_none();
     let has_template =
         transaction.state.file_records_of_task(&key.task).any(|(other, _)| other.target == insertion.template);
     if has_value && has_template && !file_records.contains_key(key) {
@@ -86,49 +103,57 @@ pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &FileRecordK
     }
 }
 
-/// After the files of a task have changed, orders the erasure of the inserted values that it no longer needs, and takes
-/// that order back for those that it needs again.
+/// Updates the records of the values in a task's templates after the task's files have changed. Orders the erasure of
+/// those that it no longer needs, and cancels the erasure of those that it needs again.
 pub(super) fn update_insertions(transaction: &mut Transaction<'_>, task: &TaskId) {
-    for key in transaction.file_record_keys_of(task).iter().filter(|key| key.insertion().is_some()) {
-        if !is_needed(transaction, key) {
-            order_erasure(transaction, key);
-        } else if transaction.state.file_records().get(key).is_some_and(|file_record| file_record.erasure_pending) {
-            transaction.edit_file_record(key, |file_record| file_record.erasure_pending = false);
+    for key in transaction.file_record_keys_of(task) {
+        if key.insertion().is_none() {
+            continue;
+        }
+        if !is_needed(transaction, &key) {
+            order_erasure(transaction, &key);
+        } else if transaction.state.file_records().get(&key).is_some_and(|file_record| file_record.erasure_pending) {
+            transaction.edit_file_record(&key, |file_record| file_record.erasure_pending = false);
         }
     }
 }
 
-/// Orders the erasure of the file, which needs a receipt from now on. This includes failed writes, because a wrong file
-/// may exist. Returns whether the worker has to send the receipt.
+/// Orders the erasure of a file that may exist. This includes a failed write, which may have left a file behind. If the
+/// node has left the cluster, the file counts as erased at once.
+///
+/// Returns whether the worker still has to send an erasure receipt.
 pub(super) fn order_erasure(transaction: &mut Transaction<'_>, key: &FileRecordKey) -> bool {
     let Some(file_record) = transaction.state.file_records().get(key) else {
         return false;
     };
-    let is_live = file_record.is_live();
-    let erasure_pending = file_record.erasure_pending;
-    if is_live && has_left(transaction, &key.node) {
+    let was_pending = file_record.erasure_pending;
+    if !file_record.is_live() {
+        return was_pending;
+    }
+
+    if has_node_left(transaction, &key.node) {
         let detail = format!("target {}: its node has left with nothing", key.target);
         mark_erased(transaction, key, &detail);
         return false;
     }
-    if is_live && !erasure_pending {
+    if !was_pending {
         transaction.edit_file_record(key, |file_record| file_record.erasure_pending = true);
     }
-    is_live || erasure_pending
+    true
 }
 
-/// Whether the node has left. A leaving node erases all its files first, and gets no new ones afterwards.
-fn has_left(transaction: &Transaction<'_>, node: &NodeId) -> bool {
-    let node = transaction.state.nodes().get(node);
-    transaction.state.has_format_4() && node.is_some_and(Node::has_left)
+/// Whether the node has left the cluster, and has therefore erased all its files. Always false before format 4.
+fn has_node_left(transaction: &Transaction<'_>, node: &NodeId) -> bool {
+    transaction.state.has_format_4() && transaction.state.nodes().get(node).is_some_and(Node::has_left)
 }
 
-/// Stops waiting for the receipts of a node that has left.
+/// Marks the pending erasures of a node that has left the cluster as done, because it will send no more receipts.
 pub(super) fn waive_erasure_receipts(transaction: &mut Transaction<'_>, node: &NodeId) {
-    let erasure_pending =
+    let pending_erasures =
         transaction.state.file_records_on(node).filter(|(_, file_record)| file_record.erasure_pending);
-    let erasure_pending: Vec<FileRecordKey> = erasure_pending.map(|(key, _)| key.clone()).collect();
-    for key in erasure_pending {
+    let keys: Vec<FileRecordKey> = pending_erasures.map(|(key, _)| key.clone()).collect();
+    for key in keys {
+        // On a node that has left, this marks the file as erased.
         order_erasure(transaction, &key);
     }
 }
@@ -140,28 +165,28 @@ pub(super) fn order_erasure_of_task(transaction: &mut Transaction<'_>, task: &Ta
     }
 }
 
-/// Records that the file is erased. `detail` says how this is known.
+/// Records that a file is erased, which may destroy its version. `detail` tells the audit log how this is known.
 pub(super) fn mark_erased(transaction: &mut Transaction<'_>, key: &FileRecordKey, detail: &str) {
     if !transaction.state.file_records().get(key).is_some_and(FileRecord::is_live) {
         return;
     }
     transaction.edit_file_record(key, |file_record| file_record.reset_to(FileRecordState::Erased, ""));
     transaction.audit_receipt(ReceiptKind::Erasure, key, Outcome::Ok, detail);
-    settled(transaction, key);
+    clean_up_after_last_receipt(transaction, key);
 }
 
-/// Marks the holding as unconfirmed: its node was removed, so it can never confirm the erasure.
+/// Records that the erasure of a file will never be confirmed, because its node is being removed.
 pub(super) fn mark_unconfirmed(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     unconfirmed_copy::open_for_removed_node(transaction, key);
     transaction.edit_file_record(key, |file_record| file_record.reset_to(FileRecordState::Unconfirmed, UNCONFIRMED));
     let detail = format!("target {}: {UNCONFIRMED}", key.target);
     transaction.audit_receipt(ReceiptKind::Erasure, key, Outcome::Failed, &detail);
-    settled(transaction, key);
+    clean_up_after_last_receipt(transaction, key);
 }
 
-/// Handles a holding that needs no more receipts: its version may be destroyed, and the holding itself is deleted if
-/// the secret is removed.
-fn settled(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+/// Cleans up once a file expects no more receipts. Destroys its version if that is no longer needed, or deletes the
+/// file record if its secret was removed.
+fn clean_up_after_last_receipt(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     if transaction.state.secrets().contains_key(&key.secret) {
         version::destroy_if_unneeded(transaction, &key.secret, key.version);
     } else {
@@ -169,18 +194,22 @@ fn settled(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     }
 }
 
-/// Marks the files of an ended task as erased that the worker never confirmed. Since format 5, a file that a worker
-/// failed to erase before is not among them, unless the task was rejected: such a task never had its files.
+/// Marks the files of a finished task as erased if the worker has never reported writing them.
+///
+/// A `Failed` record with a pending erasure may mean that the erasure failed, so since format 5 it keeps waiting for a
+/// receipt. That does not apply to a rejected task, which never had its files.
 pub(super) fn mark_undelivered_as_erased(transaction: &mut Transaction<'_>, task: &TaskId, detail: &str) {
     let had_files = transaction.state.tasks().get(task).is_some_and(|task| task.status.state != TaskState::Rejected);
-    let counts_owed = had_files && transaction.state.format() >= 5;
+    let waits_for_failed_erasures = had_files && transaction.state.format() >= 5;
+
     for key in transaction.file_record_keys_of(task) {
-        let is_gone = transaction.state.file_records().get(&key).is_some_and(|file_record| match file_record.state {
+        let Some(file_record) = transaction.state.file_records().get(&key) else { continue };
+        let is_undelivered = match file_record.state {
             FileRecordState::Pending => true,
-            FileRecordState::Failed => !(file_record.erasure_pending && counts_owed),
-            _ => false,
-        });
-        if is_gone {
+            FileRecordState::Failed => !(file_record.erasure_pending && waits_for_failed_erasures),
+            FileRecordState::Present | FileRecordState::Erased | FileRecordState::Unconfirmed => false,
+        };
+        if is_undelivered {
             mark_erased(transaction, &key, detail);
         }
     }

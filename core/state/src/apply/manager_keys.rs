@@ -1,8 +1,18 @@
-//! Turns autolock on and off, replaces the unlock key, and orders every manager to write under a new DEK.
+//! Turns autolock on and off, replaces the unlock key, and orders every manager to switch to a new DEK.
 //!
-//! An unlock key is already sealed. Once an operator has confirmed it, each manager encrypts its keyring under it. The
-//! state records which keys each manager uses. It finishes the orders that all have fulfilled, and deletes unlock keys
-//! that no manager needs any more.
+//! # Guarantees
+//!
+//! - The managers' disks need a new unlock key only after an operator has confirmed that they have it. A key that
+//!   nobody has would lock every manager permanently.
+//! - An earlier unlock key is deleted only once every manager has reported a later one, so that a manager that was down
+//!   can still catch up.
+//! - A DEK order is finished only once every current manager has reported that it has fulfilled it. Only then is a
+//!   shredded value unreadable on all their disks.
+//!
+//! # Assumptions
+//!
+//! - Unlock keys arrive encrypted; the state never sees a plain key.
+//! - A manager reports a DEK order only after it has destroyed its old DEK, and never returns to an older unlock key.
 
 use std::collections::BTreeMap;
 
@@ -19,135 +29,154 @@ use crate::model::keys::{
 use crate::refusal::Refusal;
 use crate::store::State;
 
+/// Turns autolock on or off. If it is already on and there is a new unlock key, rotates the key.
 pub(super) fn set_lock(
     transaction: &mut Transaction<'_>,
     autolock: bool,
-    new: Option<&NewUnlockKey>,
+    new_key: Option<&NewUnlockKey>,
     expected: Option<u64>,
 ) -> Result<(), Refusal> {
     let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
     check_unchanged(cluster.version_index, expected)?;
-    let name = cluster.name.clone();
-    match (cluster.autolock, autolock, new) {
-        (_, false, Some(_)) => Err(Refusal::AutolockOff),
-        (false, true, None) => Err(Refusal::UnlockKeyMissing),
-        (false, true, Some(new)) => turn_on(transaction, name, new),
-        (true, true, Some(new)) => rotate(transaction, name, new),
-        (true, false, None) => {
+    let cluster_name = cluster.name.clone();
+    let was_on = cluster.autolock;
+
+    match new_key {
+        Some(_) if !autolock => Err(Refusal::AutolockOff),
+        Some(new_key) if was_on => rotate_unlock_key(transaction, cluster_name, new_key),
+        Some(new_key) => turn_on_autolock(transaction, cluster_name, new_key),
+        None if autolock == was_on => Ok(()),
+        None if autolock => Err(Refusal::UnlockKeyMissing),
+        None => {
             transaction.edit_cluster(|cluster| cluster.autolock = false);
-            transaction.audit("cluster.autolock", name, "on -> off");
+            transaction.audit("cluster.autolock", cluster_name, "on -> off");
             Ok(())
         }
-        (true, true, None) | (false, false, None) => Ok(()),
     }
 }
 
-fn turn_on(transaction: &mut Transaction<'_>, name: String, new: &NewUnlockKey) -> Result<(), Refusal> {
-    check_new_key(transaction.state, new)?;
+fn turn_on_autolock(
+    transaction: &mut Transaction<'_>,
+    cluster_name: String,
+    new_key: &NewUnlockKey,
+) -> Result<(), Refusal> {
+    check_new_key(transaction.state, new_key)?;
     transaction.edit_cluster(|cluster| cluster.autolock = true);
-    take(transaction, new, true);
-    let detail = AutolockTurnedOn { epoch: new.epoch, dek_order: None }.to_string();
-    transaction.audit("cluster.autolock", name, detail);
+    let enables_autolock = true;
+    store_unlock_key(transaction, new_key, enables_autolock);
+    let detail = AutolockTurnedOn { epoch: new_key.epoch, dek_order: None }.to_string();
+    transaction.audit("cluster.autolock", cluster_name, detail);
     Ok(())
 }
 
-fn rotate(transaction: &mut Transaction<'_>, name: String, new: &NewUnlockKey) -> Result<(), Refusal> {
-    check_new_key(transaction.state, new)?;
-    let before = transaction.state.keys().unlock_epoch();
-    // Changes the cluster's `version_index`, so that plans made with the previous key are refused.
+fn rotate_unlock_key(
+    transaction: &mut Transaction<'_>,
+    cluster_name: String,
+    new_key: &NewUnlockKey,
+) -> Result<(), Refusal> {
+    check_new_key(transaction.state, new_key)?;
+    let old_epoch = transaction.state.keys().unlock_epoch();
+    // This empty edit updates the cluster's `version_index`, so that plans made with the previous key are refused.
     transaction.edit_cluster(|_| ());
     // If autolock was turned on with a key that was never confirmed, the new key turns it on instead.
-    let enables_autolock =
-        transaction.state.keys().unlock_key.as_ref().is_some_and(|record| record.enables_autolock && !record.is_kept());
-    take(transaction, new, enables_autolock);
-    let detail = format!("epoch {before} -> {}", new.epoch);
-    transaction.audit("unlock-key.rotate", name, detail);
+    let enables_autolock = transaction.state.keys().is_autolock_unconfirmed();
+    store_unlock_key(transaction, new_key, enables_autolock);
+    transaction.audit("unlock-key.rotate", cluster_name, format!("epoch {old_epoch} -> {}", new_key.epoch));
     Ok(())
 }
 
-/// Confirms the unlock key, which the managers' disks need from now on. A repeated confirmation changes nothing.
-pub(super) fn keep(transaction: &mut Transaction<'_>, epoch: u32) -> Result<(), Refusal> {
-    let current = transaction.state.keys().unlock_epoch();
-    let record = transaction.state.keys().unlock_key.as_ref().filter(|record| record.epoch == epoch);
-    let record = record.ok_or(Refusal::UnlockKeyGone { epoch, current })?;
+/// Records that an operator has stored the current unlock key, and orders new DEKs. From now on the managers' disks
+/// need that key. A repeated confirmation changes nothing.
+pub(super) fn confirm_unlock_key(transaction: &mut Transaction<'_>, epoch: u32) -> Result<(), Refusal> {
+    let keys = transaction.state.keys();
+    let record = match &keys.unlock_key {
+        Some(record) if record.epoch == epoch => record,
+        _ => return Err(Refusal::UnlockKeyGone { epoch, current: keys.unlock_epoch() }),
+    };
     if record.is_kept() {
         return Ok(());
     }
     if !transaction.state.cluster().is_some_and(|cluster| cluster.autolock) {
         return Err(Refusal::AutolockOff);
     }
-    let reason = if record.enables_autolock { DekOrderReason::Autolock } else { DekOrderReason::UnlockKey };
     check_dek_order_limit(transaction.state)?;
+
+    let reason = if record.enables_autolock { DekOrderReason::Autolock } else { DekOrderReason::UnlockKey };
     let now_ms = transaction.now_ms;
     transaction.edit_keys(|keys| {
         if let Some(record) = &mut keys.unlock_key {
             record.kept_at_ms = now_ms;
         }
     });
-    let order = order_new_deks(transaction, reason);
-    transaction.audit("unlock-key.keep", UnlockEpoch(epoch).to_string(), format!("DEK order {order}"));
+    let dek_order = order_new_deks(transaction, reason);
+    transaction.audit("unlock-key.keep", UnlockEpoch(epoch).to_string(), format!("DEK order {dek_order}"));
     Ok(())
 }
 
-fn check_new_key(state: &State, new: &NewUnlockKey) -> Result<(), Refusal> {
-    if new.encrypted.is_empty() {
+/// Checks that a new unlock key is not empty and has the next epoch, and that its confirmation could order new DEKs.
+fn check_new_key(state: &State, new_key: &NewUnlockKey) -> Result<(), Refusal> {
+    if new_key.encrypted.is_empty() {
         return Err(Refusal::UnlockKeyMissing);
     }
     let current = state.keys().unlock_epoch();
-    if current.checked_add(1) != Some(new.epoch) {
-        let epoch = new.epoch;
-        return Err(Refusal::UnlockKeyEpoch { epoch, current });
+    if current.checked_add(1) != Some(new_key.epoch) {
+        return Err(Refusal::UnlockKeyEpoch { epoch: new_key.epoch, current });
     }
     check_dek_order_limit(state)
 }
 
-/// Keeps the earlier unlock key for managers that are down and still need it. The first key is on every disk, so it is
-/// not kept.
-fn take(transaction: &mut Transaction<'_>, new: &NewUnlockKey, enables_autolock: bool) {
+/// Makes a new, unconfirmed unlock key the current one. The previous key is kept for managers whose disks still need
+/// it.
+fn store_unlock_key(transaction: &mut Transaction<'_>, new_key: &NewUnlockKey, enables_autolock: bool) {
     let record = UnlockKeyRecord {
-        epoch: new.epoch,
-        check: new.check,
-        encrypted: new.encrypted.clone(),
+        epoch: new_key.epoch,
+        check: new_key.check,
+        encrypted: new_key.encrypted.clone(),
         since_ms: transaction.now_ms,
         by: transaction.actor.name.clone(),
         enables_autolock,
         kept_at_ms: 0,
     };
     transaction.edit_keys(|keys| {
-        // A key that was not confirmed was never on a disk.
-        if let Some(before) = keys.unlock_key.replace(record).filter(UnlockKeyRecord::is_kept) {
-            keys.earlier.insert(before.epoch, before.encrypted);
+        let previous = keys.unlock_key.replace(record);
+        // No disk needs a key that was never confirmed.
+        if let Some(previous) = previous
+            && previous.is_kept()
+        {
+            keys.earlier.insert(previous.epoch, previous.encrypted);
         }
     });
 }
 
-/// Gives an order on an operator's request.
-pub(super) fn demand(transaction: &mut Transaction<'_>) -> Result<(), Refusal> {
+/// Orders new DEKs at an operator's request.
+pub(super) fn order_deks_on_demand(transaction: &mut Transaction<'_>) -> Result<(), Refusal> {
     check_dek_order_limit(transaction.state)?;
-    let order = order_new_deks(transaction, DekOrderReason::Demand);
-    let detail = format!("on demand, {}", pending(transaction.state, order));
-    transaction.audit("dek.rotate", format!("order {order}"), detail);
+    let dek_order = order_new_deks(transaction, DekOrderReason::Demand);
+    let detail = format!("on demand, {}", describe_pending_managers(transaction.state, dek_order));
+    transaction.audit("dek.rotate", format!("order {dek_order}"), detail);
     Ok(())
 }
 
-/// Limits the number of unfinished orders, so that the state does not grow while a manager stays away.
+/// Refuses another DEK order if too many are unfinished, so that the state does not keep growing while a manager is
+/// down.
 pub(super) fn check_dek_order_limit(state: &State) -> Result<(), Refusal> {
-    let mut unfinished = state.keys().unfinished_orders();
-    let oldest = unfinished.next();
-    let orders = unfinished.count() + 1;
-    let Some(oldest) = oldest.filter(|_| orders >= UNFINISHED_ORDERS_MAX) else {
+    let unfinished_count = state.keys().unfinished_orders().count();
+    if unfinished_count < UNFINISHED_ORDERS_MAX {
         return Ok(());
-    };
-    let names = state.owing(oldest.number);
-    let names = names.iter().filter_map(|id| state.nodes().get(id));
-    let owing = names.map(|node| node.hostname.clone()).collect();
-    Err(Refusal::OrdersTooMany { orders, owing })
+    }
+    let Some(oldest) = state.keys().unfinished_orders().next() else { return Ok(()) };
+
+    let pending_ids = state.owing(oldest.number);
+    let pending_nodes = pending_ids.iter().filter_map(|id| state.nodes().get(id));
+    let pending_managers = pending_nodes.map(|node| node.hostname.clone()).collect();
+    Err(Refusal::OrdersTooMany { orders: unfinished_count, pending_managers })
 }
 
-/// Gives an order and returns its number. The caller has checked the limit, and writes the audit record.
+/// Orders every manager to switch to a new DEK, and returns the number of the order. This function neither checks the
+/// limit of unfinished orders nor writes an audit record.
 pub(super) fn order_new_deks(transaction: &mut Transaction<'_>, reason: DekOrderReason) -> u64 {
     let number = transaction.state.keys().last_order.saturating_add(1);
-    let order = DekOrder {
+    let dek_order = DekOrder {
         number,
         reason,
         at_ms: transaction.now_ms,
@@ -158,132 +187,142 @@ pub(super) fn order_new_deks(transaction: &mut Transaction<'_>, reason: DekOrder
     };
     transaction.edit_keys(|keys| {
         keys.last_order = number;
-        keys.orders.push_back(order);
+        keys.orders.push_back(dek_order);
     });
     number
 }
 
-/// The number of managers that have not fulfilled the order, as `2 managers owe it`.
-pub(super) fn pending(state: &State, order: u64) -> String {
-    let owing = state.owing(order).len();
-    let verb = if owing == 1 { "owes" } else { "owe" };
-    format!("{} {verb} it", counted(owing, "manager"))
+/// Says how many managers have not fulfilled the DEK order, such as `2 managers owe it`.
+pub(super) fn describe_pending_managers(state: &State, dek_order: u64) -> String {
+    let pending_count = state.owing(dek_order).len();
+    let verb = if pending_count == 1 { "owes" } else { "owe" };
+    format!("{} {verb} it", counted(pending_count, "manager"))
 }
 
-pub(super) fn record(transaction: &mut Transaction<'_>, id: &NodeId, keys: &ManagerKeys) -> Result<(), Refusal> {
-    check(transaction.state, id, keys)?;
-    let at_ms = transaction.now_ms;
-    let keys = ManagerKeys { at_ms, ..keys.clone() };
-    if let Some(known) = transaction.state.keys().managers.get(id)
-        && *known == (ManagerKeys { at_ms: known.at_ms, ..keys.clone() })
+/// Records which keys a manager uses and which DEK orders it has fulfilled. A repeated report changes nothing.
+pub(super) fn record_reported_keys(
+    transaction: &mut Transaction<'_>,
+    id: &NodeId,
+    reported: &ManagerKeys,
+) -> Result<(), Refusal> {
+    check_reported_keys(transaction.state, id, reported)?;
+    if let Some(recorded) = transaction.state.keys().managers.get(id)
+        && *recorded == (ManagerKeys { at_ms: recorded.at_ms, ..reported.clone() })
     {
         return Ok(());
     }
-    transaction.edit_keys(|cluster_keys| {
-        for order in unfinished(cluster_keys) {
-            if order.number <= keys.order {
-                order.done.entry(id.clone()).or_insert(at_ms);
+
+    let now_ms = transaction.now_ms;
+    transaction.edit_keys(|keys| {
+        for dek_order in unfinished_orders_mut(keys) {
+            if dek_order.number <= reported.order {
+                dek_order.done.entry(id.clone()).or_insert(now_ms);
             } else {
-                // The manager started again with an older keyring.
-                order.done.remove(id);
+                // The manager may have fulfilled the order before, and then restarted with an older keyring.
+                dek_order.done.remove(id);
             }
         }
-        cluster_keys.managers.insert(id.clone(), keys);
+        keys.managers.insert(id.clone(), ManagerKeys { at_ms: now_ms, ..reported.clone() });
     });
     update_key_progress(transaction);
     Ok(())
 }
 
-/// Refuses a report about orders or unlock keys that do not exist.
-fn check(state: &State, id: &NodeId, keys: &ManagerKeys) -> Result<(), Refusal> {
+/// Refuses a report from a node that is not a manager, or about a DEK order or an unlock key that it cannot have.
+fn check_reported_keys(state: &State, id: &NodeId, reported: &ManagerKeys) -> Result<(), Refusal> {
     let node = state.require(id)?;
-    let hostname = || node.hostname.clone();
     if !node.is_in_raft() {
-        return Err(Refusal::NotAManager { node: hostname() });
+        return Err(Refusal::NotAManager { node: node.hostname.clone() });
     }
-    let unknown = |what: String| Refusal::KeysUnknown { node: hostname(), what };
-    if keys.order > state.keys().last_order {
-        return Err(unknown(format!("fulfilled DEK order {}", keys.order)));
+    if reported.order > state.keys().last_order {
+        let what = format!("fulfilled DEK order {}", reported.order);
+        return Err(Refusal::KeysUnknown { node: node.hostname.clone(), what });
     }
-    // A key that is not confirmed yet is on no disk.
-    if keys.kek_epoch > state.keys().kept_unlock_key().0 {
-        return Err(unknown(format!("an unlock key of epoch {}", keys.kek_epoch)));
+    // No disk can use a key that has not been confirmed yet.
+    let (confirmed_epoch, _) = state.keys().kept_unlock_key();
+    if reported.kek_epoch > confirmed_epoch {
+        let what = format!("an unlock key of epoch {}", reported.kek_epoch);
+        return Err(Refusal::KeysUnknown { node: node.hostname.clone(), what });
     }
     Ok(())
 }
 
-/// Deletes the keys of a node that keeps no log any more. The caller then calls [`update_key_progress`], once all nodes are
-/// changed.
-pub(super) fn forget(transaction: &mut Transaction<'_>, id: &NodeId) {
+/// Deletes the reported keys of a node that no longer has its log. The caller must call [`update_key_progress`] once it
+/// has changed all nodes.
+pub(super) fn forget_manager(transaction: &mut Transaction<'_>, id: &NodeId) {
     if transaction.state.keys().managers.contains_key(id) {
-        transaction.edit_keys(|cluster_keys| {
-            cluster_keys.managers.remove(id);
-            for order in unfinished(cluster_keys) {
-                order.done.remove(id);
+        transaction.edit_keys(|keys| {
+            keys.managers.remove(id);
+            for dek_order in unfinished_orders_mut(keys) {
+                dek_order.done.remove(id);
             }
         });
     }
 }
 
-fn unfinished(cluster_keys: &mut ClusterKeys) -> impl Iterator<Item = &mut DekOrder> {
-    cluster_keys.orders.iter_mut().filter(|order| !order.is_finished())
+fn unfinished_orders_mut(keys: &mut ClusterKeys) -> impl Iterator<Item = &mut DekOrder> {
+    keys.orders.iter_mut().filter(|dek_order| !dek_order.is_finished())
 }
 
-/// Finishes orders, and deletes old orders and unlock keys, after managers or their keys have changed.
+/// Finishes DEK orders, and deletes old orders and unlock keys. Must be called after the managers or their keys have
+/// changed.
 pub(super) fn update_key_progress(transaction: &mut Transaction<'_>) {
-    finish_orders(transaction);
-    forget_orders(transaction);
-    forget_unlock_keys(transaction);
+    finish_fulfilled_orders(transaction);
+    delete_oldest_finished_orders(transaction);
+    delete_unneeded_unlock_keys(transaction);
 }
 
-fn finish_orders(transaction: &mut Transaction<'_>) {
-    let orders = transaction.state.keys().unfinished_orders();
-    let fulfilled = orders.filter(|order| transaction.state.owing(order.number).is_empty());
-    let fulfilled: Vec<u64> = fulfilled.map(|order| order.number).collect();
-    for number in fulfilled {
-        // 0 would mean that the order is not finished.
-        let now_ms = transaction.now_ms.max(1);
-        transaction.edit_keys(|cluster_keys| {
-            if let Some(order) = unfinished(cluster_keys).find(|order| order.number == number) {
-                order.finished_at_ms = now_ms;
+/// Marks the DEK orders that every manager has fulfilled as finished, and audits each.
+fn finish_fulfilled_orders(transaction: &mut Transaction<'_>) {
+    let unfinished_numbers = transaction.state.keys().unfinished_orders().map(|dek_order| dek_order.number);
+    let fulfilled_numbers: Vec<u64> =
+        unfinished_numbers.filter(|number| transaction.state.owing(*number).is_empty()).collect();
+    // A time of 0 would mean that the order is not finished.
+    let finished_at_ms = transaction.now_ms.max(1);
+
+    for number in fulfilled_numbers {
+        transaction.edit_keys(|keys| {
+            if let Some(dek_order) = unfinished_orders_mut(keys).find(|dek_order| dek_order.number == number) {
+                dek_order.finished_at_ms = finished_at_ms;
             }
         });
-        let detail = transaction.state.keys().order(number).map(|order| describe_done(transaction.state, order));
-        transaction.audit("dek.done", format!("order {number}"), detail.unwrap_or_default());
+        let detail = describe_finished_order(transaction.state, number);
+        transaction.audit("dek.done", format!("order {number}"), detail);
     }
 }
 
-/// The finished order and its managers, as `db v1 shredded: harbour, opal`.
-fn describe_done(state: &State, order: &DekOrder) -> String {
-    let hosts = order.done.keys().filter_map(|id| state.nodes().get(id));
-    let hosts: Vec<&str> = hosts.map(|node| node.hostname.as_str()).collect();
-    shorten(&format!("{}: {}", order.reason, hosts.join(", ")), 500)
+/// Gives the reason for a DEK order and the managers that have fulfilled it, such as `db v1 shredded: harbour, opal`.
+fn describe_finished_order(state: &State, number: u64) -> String {
+    let Some(dek_order) = state.keys().order(number) else { return String::new() };
+    let managers = dek_order.done.keys().filter_map(|id| state.nodes().get(id));
+    let hostnames: Vec<&str> = managers.map(|node| node.hostname.as_str()).collect();
+    shorten(&format!("{}: {}", dek_order.reason, hostnames.join(", ")), 500)
 }
 
-fn forget_orders(transaction: &mut Transaction<'_>) {
-    let keys = transaction.state.keys();
-    let finished = keys.orders.len() - keys.unfinished_orders().count();
-    let mut surplus = finished.saturating_sub(FINISHED_ORDERS_KEPT);
-    if surplus > 0 {
-        transaction.edit_keys(|cluster_keys| {
-            cluster_keys.orders.retain(|order| {
-                let is_dropped = order.is_finished() && surplus > 0;
-                surplus -= usize::from(is_dropped);
-                !is_dropped
-            });
+/// Deletes the finished DEK orders beyond the newest [`FINISHED_ORDERS_KEPT`].
+fn delete_oldest_finished_orders(transaction: &mut Transaction<'_>) {
+    let finished_count = transaction.state.keys().orders.iter().filter(|dek_order| dek_order.is_finished()).count();
+    let mut surplus_count = finished_count.saturating_sub(FINISHED_ORDERS_KEPT);
+    if surplus_count == 0 {
+        return;
+    }
+    transaction.edit_keys(|keys| {
+        keys.orders.retain(|dek_order| {
+            let is_surplus = dek_order.is_finished() && surplus_count > 0;
+            if is_surplus {
+                surplus_count -= 1;
+            }
+            !is_surplus
         });
-    }
+    });
 }
 
-/// Deletes unlock keys older than those that the managers have reported. A manager never returns to an older key. All
-/// keys stay while a manager has not reported.
-fn forget_unlock_keys(transaction: &mut Transaction<'_>) {
-    let keys = transaction.state.keys();
-    let epochs = transaction.state.managers().map(|node| keys.managers.get(&node.id).map(|keys| keys.kek_epoch));
-    let Some(oldest) = epochs.collect::<Option<Vec<u32>>>().and_then(|epochs| epochs.into_iter().min()) else {
+/// Deletes the unlock keys that are older than the one on every manager's disk.
+fn delete_unneeded_unlock_keys(transaction: &mut Transaction<'_>) {
+    let Some(oldest_needed) = transaction.state.oldest_reported_unlock_epoch() else {
         return;
     };
-    if keys.earlier.first_key_value().is_some_and(|(epoch, _)| *epoch < oldest) {
-        transaction.edit_keys(|cluster_keys| cluster_keys.earlier = cluster_keys.earlier.split_off(&oldest));
+    if transaction.state.keys().earlier.keys().any(|epoch| *epoch < oldest_needed) {
+        transaction.edit_keys(|keys| keys.earlier.retain(|epoch, _| *epoch >= oldest_needed));
     }
 }

@@ -1,5 +1,36 @@
-//! Applies commands to the state: each checks everything first, so a refusal changes nothing. There is one file for
-//! each kind of object. Times and random values come from the proposal, so every manager gets the same result.
+//! Applies commands to the state. [`State::apply`] is the entry point, and `dispatch` calls one handler for each
+//! command. The handlers are grouped by the kind of object that they change.
+//!
+//! # Guarantees
+//!
+//! - The result depends only on the state, the log index and the proposal. Every manager applies the same log, and they
+//!   must all reach the same state (invariant I2).
+//! - A refused command changes nothing but [`State::index`]. Outside [`Command::All`] there is no rollback, so **a
+//!   handler must make all its checks before its first write**.
+//! - [`Command::All`] is atomic: if one of its commands is refused, the earlier ones are undone.
+//! - Every object that changes visibly appears in the returned events, because workers and clients never poll.
+//! - A log entry of an earlier format gives the same state as it did in the release that wrote it. Old and new managers
+//!   share one log during an upgrade, so new behavior is guarded by [`State::format`]. This includes the order of
+//!   checks, and the order and text of audit records, which are hashed.
+//!
+//! # Assumptions
+//!
+//! - The proposer has authenticated and authorized the caller. No handler checks the actor's rights.
+//! - The proposer has chosen all times, ids and ciphertexts, and proposes a command only once every manager supports
+//!   its format.
+//! - The proposer may have planned with an outdated state. Handlers therefore repeat the checks that protect a value,
+//!   and refuse a command that no longer fits.
+//!
+//! # Where the irreversible decisions are made
+//!
+//! | decision | module |
+//! |---|---|
+//! | an old value is destroyed | `version` |
+//! | a value is revoked | `revoke` |
+//! | a file counts as erased | `file_record`, `report` |
+//! | a copy is no longer tracked | `unconfirmed_copy`, `suspect_machine` |
+//! | a credential is withdrawn at another system | `secret::credential`, `secret::retire` |
+//! | an earlier unlock key is deleted | `manager_keys` |
 
 mod admit;
 mod audit;
@@ -38,29 +69,31 @@ use service::SpecChange;
 use transaction::Transaction;
 
 impl State {
-    /// Applies one log entry. The events name each changed object once, in the order of [`crate::event::ObjectKey`]. A
-    /// refusal changes only [`State::index`]. A command without an effect gives no events.
+    /// Applies one log entry. Returns one event for each changed object, sorted by [`crate::event::ObjectKey`], so a
+    /// command without an effect returns no events. A refusal changes only [`State::index`].
     pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Result<Vec<Event>, Refusal> {
         self.pass_over(index);
         if self.cluster().is_none() && !matches!(proposal.command, Command::Bootstrap { .. }) {
             return Err(Refusal::NotBootstrapped);
         }
+
         let mut transaction = Transaction::new(self, index, proposal);
         let outcome = dispatch(&mut transaction, &proposal.command);
         debug_assert!(outcome.is_ok() || transaction.is_untouched(), "a refusal changes nothing");
         outcome?;
-        operator::history::follow(&mut transaction);
+
+        operator::history::record_access_changes(&mut transaction);
         Ok(transaction.finish())
     }
 
-    /// The object with that id, or a refusal that names it.
+    /// Returns the object with this id, or a `NotFound` refusal.
     fn require<I: Id + fmt::Display>(&self, id: &I) -> Result<&I::Object, Refusal> {
-        let missing = || Refusal::NotFound { noun: I::NOUN, reference: id.to_string() };
-        I::objects(&self.base).get(id).ok_or_else(missing)
+        I::objects(&self.base).get(id).ok_or_else(|| Refusal::NotFound { noun: I::NOUN, reference: id.to_string() })
     }
 }
 
-/// Checks that the object has not changed since the caller read it.
+/// Checks that an object has not changed since the caller read it. `expected` is the `version_index` that the caller
+/// saw, or `None` to skip the check.
 fn check_unchanged(version_index: u64, expected: Option<u64>) -> Result<(), Refusal> {
     match expected {
         Some(expected) if expected != version_index => Err(Refusal::OutOfSequence),
@@ -68,11 +101,11 @@ fn check_unchanged(version_index: u64, expected: Option<u64>) -> Result<(), Refu
     }
 }
 
-/// Applies the commands in order, each to the result of the previous ones. A refusal undoes them all.
-fn all(transaction: &mut Transaction<'_>, commands: &[Command]) -> Result<(), Refusal> {
-    transaction.undo = Some(Vec::new());
+/// Applies the commands in order, each to the result of the previous ones. If one is refused, undoes them all.
+fn apply_atomically(transaction: &mut Transaction<'_>, commands: &[Command]) -> Result<(), Refusal> {
+    transaction.start_undo_log();
     for command in commands {
-        // A nested group would end the undo log of the outer one.
+        // A nested group would replace the undo log of the outer one.
         let outcome = match command {
             Command::All(_) => Err(Refusal::Nested),
             command => dispatch(transaction, command),
@@ -85,6 +118,7 @@ fn all(transaction: &mut Transaction<'_>, commands: &[Command]) -> Result<(), Re
     Ok(())
 }
 
+/// Calls the handler of the command.
 #[expect(clippy::too_many_lines, reason = "one arm for each command")]
 fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal> {
     match command {
@@ -128,27 +162,27 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::SetLock { autolock, unlock_key, expected } => {
             manager_keys::set_lock(transaction, *autolock, unlock_key.as_ref(), *expected)?;
         }
-        Command::OrderDek => manager_keys::demand(transaction)?,
+        Command::OrderDek => manager_keys::order_deks_on_demand(transaction)?,
         Command::ShredSecret { secret, version, expected } => revoke::shred(transaction, secret, *version, *expected)?,
-        Command::RecordKeys { node, keys } => manager_keys::record(transaction, node, keys)?,
+        Command::RecordKeys { node, keys } => manager_keys::record_reported_keys(transaction, node, keys)?,
         Command::NoteAccess { action, object, detail } => audit::note_access(transaction, action, object, detail),
-        Command::KeepUnlockKey { epoch } => manager_keys::keep(transaction, *epoch)?,
+        Command::KeepUnlockKey { epoch } => manager_keys::confirm_unlock_key(transaction, *epoch)?,
         Command::RollbackService { id, expected } => service::roll_back(transaction, id, *expected)?,
         Command::UpdateServices { updates } => {
-            service::update(
-                transaction,
-                updates.iter().map(|update| SpecChange {
-                    id: &update.id,
-                    spec: &update.spec,
-                    expected: update.expected,
-                }),
-            )?;
+            let changes = updates.iter().map(|update| SpecChange {
+                id: &update.id,
+                spec: &update.spec,
+                expected: update.expected,
+            });
+            service::update(transaction, changes)?;
         }
         Command::AdvanceUpdate { service, state, message } => service::advance(transaction, service, *state, message)?,
         Command::SteerRotation { rotation, steer } => rotation::steer(transaction, rotation, *steer)?,
-        Command::DestroyVersions { secret, versions, why } => secret::destroy(transaction, secret, versions, why)?,
+        Command::DestroyVersions { secret, versions, why } => {
+            version::destroy_all_or_none(transaction, secret, versions, why)?;
+        }
         Command::UpdateRetention(new) => secret::update_retention(transaction, new)?,
-        Command::NoteScheduleFailure { secret, reason } => secret::note_failure(transaction, secret, reason)?,
+        Command::NoteScheduleFailure { secret, reason } => secret::note_schedule_failure(transaction, secret, reason)?,
         Command::SetPolicy { refuse_env } => cluster::set_refuse_env(transaction, *refuse_env),
         Command::Vacant(never) => match *never {},
         Command::RaiseFormat { format } => cluster::raise_format(transaction, *format),
@@ -166,7 +200,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
             report::apply_reads(transaction, node, reads);
             unconfirmed_copy::swarm::apply_reports(transaction, node, swarms);
         }
-        Command::All(commands) => all(transaction, commands)?,
+        Command::All(commands) => apply_atomically(transaction, commands)?,
         Command::EraseOld { rotation } => transaction.set_erase_old(rotation, true),
         Command::SetNodeFacts { node, facts } => {
             transaction.state.require(node)?;
@@ -182,7 +216,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::CloseCopies { copies, closure } => unconfirmed_copy::close(transaction, copies, closure),
         Command::SetIssuerCa { operator, pem } => runner::set_issuer_ca(transaction, operator, pem)?,
         Command::SetValueEnd { secret, version, end } => {
-            version::set_expiry(transaction, secret, version, end.as_ref())?
+            version::set_expiry(transaction, secret, version, end.as_ref())?;
         }
         Command::Monitoring(change) => monitoring::apply(transaction, change)?,
         Command::Team(change) => operator::team::apply(transaction, change)?,

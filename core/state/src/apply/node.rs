@@ -1,5 +1,6 @@
-//! Changes nodes: their state, availability, role, certificate, address, labels and description. Removes them for good:
-//! one at a time, or all other managers when a new cluster is forced.
+//! Changes the state, availability, role, certificate, address and labels of nodes, and removes nodes permanently.
+//!
+//! A removed node cannot confirm any erasure, so its files become unconfirmed copies instead of counting as erased.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +8,7 @@ use std::fmt;
 use wardroom_records::audit::Event;
 
 use super::admit::{VERSION_LENGTH_MAX, check_raft_id};
-use super::audit::{counted, shorten};
+use super::audit::{counted, or_none, shorten};
 use super::task::orphan;
 use super::transaction::Transaction;
 use super::{cluster, file_record, manager_keys, suspect_machine};
@@ -18,6 +19,7 @@ use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
+/// Records whether a node is reachable. If it has left the cluster, its pending erasures count as done.
 pub(super) fn set_state(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
@@ -31,6 +33,7 @@ pub(super) fn set_state(
     if from == to && node.message == message {
         return Ok(());
     }
+
     let now_ms = transaction.now_ms;
     transaction.edit(id, |node| {
         if from != to {
@@ -43,6 +46,7 @@ pub(super) fn set_state(
         let [from, to] = [from, to].map(lowercase_name);
         transaction.audit_event(&Event::NodeState { hostname: &hostname, from: &from, to: &to, reason: &message });
     }
+
     if transaction.state.nodes().get(id).is_some_and(Node::has_left) {
         file_record::waive_erasure_receipts(transaction, id);
         suspect_machine::note_departure(transaction, id);
@@ -58,13 +62,19 @@ pub(super) fn set_availability(
     let from = transaction.state.require(id)?.availability;
     if from != to {
         let detail = format!("{} -> {}", lowercase_name(from), lowercase_name(to));
-        change(transaction, id, "node.availability", detail, |node| node.availability = to);
+        edit_and_audit(transaction, id, "node.availability", detail, |node| node.availability = to);
     }
     Ok(())
 }
 
-/// Changes a node, and records that.
-fn change(transaction: &mut Transaction<'_>, id: &NodeId, action: &str, detail: String, edit: impl FnOnce(&mut Node)) {
+/// Changes a node, and writes an audit record under its hostname after the change.
+fn edit_and_audit(
+    transaction: &mut Transaction<'_>,
+    id: &NodeId,
+    action: &str,
+    detail: String,
+    edit: impl FnOnce(&mut Node),
+) {
     transaction.edit(id, edit);
     transaction.audit(action, transaction.hostname(id), detail);
 }
@@ -75,12 +85,12 @@ pub(super) fn set_certificate(
     certificate: &Certificate,
 ) -> Result<(), Refusal> {
     transaction.state.require(id)?;
-    check_key(transaction.state, id, certificate)?;
+    check_key_is_unique(transaction.state, id, certificate)?;
     record_certificate(transaction, id, certificate);
     Ok(())
 }
 
-/// Records a certificate. The caller has checked the node and the key.
+/// Records a node's certificate, if it is new. The caller has checked that no other node has its key.
 pub(super) fn record_certificate(transaction: &mut Transaction<'_>, id: &NodeId, certificate: &Certificate) {
     let node = transaction.state.nodes().get(id);
     if node.is_some_and(|node| node.certificate != *certificate) {
@@ -92,16 +102,17 @@ pub(super) fn record_certificate(transaction: &mut Transaction<'_>, id: &NodeId,
     }
 }
 
-/// In a cluster from before issuers were recorded, takes the root's key id from the first certificate that names it.
+/// Takes the root's key id from a certificate that names its issuer, if the cluster was created before key ids were
+/// recorded.
 pub(super) fn backfill_root_key_id(transaction: &mut Transaction<'_>, certificate: &Certificate) {
-    let unknown = transaction.state.cluster().is_some_and(|cluster| cluster.root_key_id.is_empty());
-    if unknown && !certificate.issuer.is_empty() {
+    let is_key_id_missing = transaction.state.cluster().is_some_and(|cluster| cluster.root_key_id.is_empty());
+    if is_key_id_missing && !certificate.issuer.is_empty() {
         transaction.edit_cluster(|cluster| cluster.root_key_id.clone_from(&certificate.issuer));
     }
 }
 
 /// Checks that no other node has the same key.
-pub(super) fn check_key(state: &State, id: &NodeId, certificate: &Certificate) -> Result<(), Refusal> {
+pub(super) fn check_key_is_unique(state: &State, id: &NodeId, certificate: &Certificate) -> Result<(), Refusal> {
     match state.node_by_key(&certificate.key_fingerprint) {
         Some(other) if other.id != *id => {
             Err(Refusal::KeyTaken { hostname: other.hostname.clone(), id: other.id.to_string() })
@@ -115,11 +126,12 @@ pub(super) fn set_address(transaction: &mut Transaction<'_>, id: &NodeId, addres
     validate::address(address)?;
     if node.address != address {
         let detail = format!("{} -> {address}", or_none(&node.address));
-        change(transaction, id, "node.address", detail, |node| address.clone_into(&mut node.address));
+        edit_and_audit(transaction, id, "node.address", detail, |node| address.clone_into(&mut node.address));
     }
     Ok(())
 }
 
+/// Records the hostname and the wardroom version that a node reports when it registers.
 pub(super) fn describe(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
@@ -129,6 +141,7 @@ pub(super) fn describe(
     let node = transaction.state.require(id)?;
     validate::hostname(hostname)?;
     let version = shorten(version, VERSION_LENGTH_MAX);
+
     let mut details = Vec::new();
     if node.hostname != hostname {
         details.push(format!("hostname {} -> {hostname}", node.hostname));
@@ -137,7 +150,7 @@ pub(super) fn describe(
         details.push(format!("version {} -> {version}", or_none(&node.version)));
     }
     if !details.is_empty() {
-        change(transaction, id, "node.describe", details.join(", "), |node| {
+        edit_and_audit(transaction, id, "node.describe", details.join(", "), |node| {
             hostname.clone_into(&mut node.hostname);
             node.version = version;
         });
@@ -152,30 +165,27 @@ pub(super) fn set_labels(
 ) -> Result<(), Refusal> {
     let node = transaction.state.require(id)?;
     if node.labels != *labels {
-        let detail = label_changes(&node.labels, labels);
-        change(transaction, id, "node.labels", detail, |node| node.labels.clone_from(labels));
+        let detail = describe_label_changes(&node.labels, labels);
+        edit_and_audit(transaction, id, "node.labels", detail, |node| node.labels.clone_from(labels));
     }
     Ok(())
 }
 
-/// The changed labels, as `-disk, zone=eu`.
-fn label_changes(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> String {
-    let gone = old.keys().filter(|key| !new.contains_key(*key));
-    let mut details: Vec<String> = gone.map(|key| format!("-{key}")).collect();
-    let set = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
-    details.extend(set.map(|(key, value)| format!("{key}={value}")));
+/// Lists the removed labels and then the new or changed ones, such as `-disk, zone=eu`.
+fn describe_label_changes(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> String {
+    let removed_keys = old.keys().filter(|key| !new.contains_key(*key));
+    let mut details: Vec<String> = removed_keys.map(|key| format!("-{key}")).collect();
+    let changed_labels = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
+    details.extend(changed_labels.map(|(key, value)| format!("{key}={value}")));
     shorten(&details.join(", "), 500)
 }
 
-fn or_none(text: &str) -> &str {
-    if text.is_empty() { "none" } else { text }
-}
-
-/// The name of a state or an availability.
+/// The name of an enum variant in lower case, such as `down` or `drain`.
 fn lowercase_name(value: impl fmt::Debug) -> String {
     format!("{value:?}").to_lowercase()
 }
 
+/// Starts to promote or demote a node. The leader completes the change with [`set_role`].
 pub(super) fn set_desired_role(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
@@ -202,7 +212,8 @@ fn promote(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) -> Resu
         return Err(Refusal::StillDemoting { node: hostname });
     }
     check_raft_id(transaction.state, raft_id)?;
-    change(transaction, id, "node.promote", "worker -> manager".to_owned(), |node| {
+
+    edit_and_audit(transaction, id, "node.promote", "worker -> manager".to_owned(), |node| {
         node.desired_role = Role::Manager;
         node.raft_id = raft_id;
     });
@@ -215,16 +226,18 @@ fn promote(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) -> Resu
 fn demote(transaction: &mut Transaction<'_>, id: &NodeId) -> Result<(), Refusal> {
     let node = transaction.state.require(id)?;
     let is_manager = node.role == Role::Manager;
-    // A node that is still being promoted does not count.
-    let remains = |other: &Node| other.id != *id && (other.role, other.desired_role) == (Role::Manager, Role::Manager);
-    if is_manager && !transaction.state.nodes().values().any(remains) {
+    let has_other_manager =
+        transaction.state.nodes().values().any(|other| other.id != *id && other.is_settled_manager());
+    if is_manager && !has_other_manager {
         return Err(Refusal::LastManager);
     }
+
     let detail = if is_manager { "manager -> worker" } else { "its promotion is called off" };
-    change(transaction, id, "node.demote", detail.to_owned(), |node| node.desired_role = Role::Worker);
+    edit_and_audit(transaction, id, "node.demote", detail.to_owned(), |node| node.desired_role = Role::Worker);
     Ok(())
 }
 
+/// Completes a promotion or demotion, once Raft's membership matches the node's desired role.
 pub(super) fn set_role(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
@@ -240,29 +253,21 @@ pub(super) fn set_role(
         return Err(Refusal::RoleNotDesired { node: hostname, desired });
     }
     if let Some(certificate) = certificate {
-        check_key(transaction.state, id, certificate)?;
+        check_key_is_unique(transaction.state, id, certificate)?;
     }
-    let leaves = to == Role::Worker && raft_id != 0;
-    if from != to || leaves {
-        transaction.edit(id, |node| {
-            node.role = to;
-            if leaves {
-                node.raft_id = 0;
-                node.address.clear();
-            }
-        });
+
+    let leaves_raft = to == Role::Worker && raft_id != 0;
+    if from != to || leaves_raft {
+        transaction.edit(id, |node| node.role = to);
         let detail = if from == to {
             "a worker still; it takes no part in the consensus".to_owned()
         } else {
             format!("{from} -> {to}")
         };
         transaction.audit("node.role", hostname, detail);
-        if leaves {
-            transaction.retire_raft_id(raft_id);
-            suspect_machine::add_former_manager(transaction, id);
-            manager_keys::forget(transaction, id);
-            manager_keys::update_key_progress(transaction);
-        }
+    }
+    if leaves_raft {
+        remove_from_raft(transaction, id, raft_id);
     }
     if let Some(certificate) = certificate {
         record_certificate(transaction, id, certificate);
@@ -270,98 +275,125 @@ pub(super) fn set_role(
     Ok(())
 }
 
+/// Records that a node is no longer a member of Raft. It becomes a suspect machine, and DEK orders stop waiting for it.
+fn remove_from_raft(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) {
+    transaction.edit(id, |node| {
+        node.raft_id = 0;
+        node.address.clear();
+    });
+    transaction.retire_raft_id(raft_id);
+    suspect_machine::add_former_manager(transaction, id);
+    manager_keys::forget_manager(transaction, id);
+    manager_keys::update_key_progress(transaction);
+}
+
+/// Removes a worker. Unless `force` is set, it must be down.
 pub(super) fn remove(transaction: &mut Transaction<'_>, id: &NodeId, force: bool) -> Result<(), Refusal> {
     let node = transaction.state.require(id)?;
     let hostname = node.hostname.clone();
-    let down = node.state == NodeState::Down;
+    let is_down = node.state == NodeState::Down;
     if node.is_in_raft() {
         return Err(Refusal::NodeIsManager { node: hostname });
     }
-    if !down && !force {
+    if !is_down && !force {
         return Err(Refusal::NodeNotDown { node: hostname });
     }
-    let left = add_tombstone(transaction, id);
-    let forced = if down { "" } else { ", by force" };
-    transaction.audit("node.rm", hostname, format!("{left}{forced}"));
+
+    let summary = remove_permanently(transaction, id);
+    let force_note = if is_down { "" } else { ", by force" };
+    transaction.audit("node.rm", hostname, format!("{summary}{force_note}"));
     Ok(())
 }
 
-/// Makes this manager the only one, after the quorum was lost for good.
+/// Makes the survivor the only manager and removes the others, after a restore or a permanent loss of the quorum.
 pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &Node) -> Result<(), Refusal> {
-    check_survivor(transaction, survivor)?;
-    let others = transaction.state.managers().filter(|node| node.id != survivor.id);
-    let others: Vec<(NodeId, String)> = others.map(|node| (node.id.clone(), node.hostname.clone())).collect();
-    // The other managers may still run and have a quorum without the survivor, unless there was at most one. A new
-    // manager comes from a backup, so the whole old cluster may still run.
-    if others.len() > 1 || !transaction.state.nodes().contains_key(&survivor.id) {
+    check_survivor(transaction.state, survivor)?;
+    let other_managers: Vec<(NodeId, String)> = transaction
+        .state
+        .managers()
+        .filter(|node| node.id != survivor.id)
+        .map(|node| (node.id.clone(), node.hostname.clone()))
+        .collect();
+
+    // The old cluster may still run if two or more other managers can form a quorum without the survivor, or if the
+    // survivor is a new machine that was restored from a backup.
+    let is_new_machine = !transaction.state.nodes().contains_key(&survivor.id);
+    if other_managers.len() > 1 || is_new_machine {
         cluster::suspend_external_changes(transaction);
     }
+
     install_survivor(transaction, survivor);
     suspect_machine::add_workers(transaction, transaction.now_ms);
-    for (id, hostname) in &others {
+    for (id, hostname) in &other_managers {
         suspect_machine::add_former_manager(transaction, id);
-        let left = add_tombstone(transaction, id);
-        transaction.audit("node.rm", hostname, format!("{left}, as a new cluster was forced"));
+        let summary = remove_permanently(transaction, id);
+        transaction.audit("node.rm", hostname, format!("{summary}, as a new cluster was forced"));
     }
-    let detail = format!("the only manager; {} removed", counted(others.len(), "other manager"));
+
+    let detail = format!("the only manager; {} removed", counted(other_managers.len(), "other manager"));
     transaction.audit("cluster.force-new", &survivor.hostname, detail);
     manager_keys::update_key_progress(transaction);
     Ok(())
 }
 
-fn check_survivor(transaction: &Transaction<'_>, survivor: &Node) -> Result<(), Refusal> {
-    let state = &*transaction.state;
+/// Checks that the survivor was not removed, that its key is unique, and that its Raft id is either its own or unused.
+fn check_survivor(state: &State, survivor: &Node) -> Result<(), Refusal> {
     let id = survivor.id.to_string();
     if state.subject_removed(&id) {
         return Err(Refusal::IdRetired { noun: Noun::Node, id });
     }
-    check_key(state, &survivor.id, &survivor.certificate)?;
-    let keeps = |node: &Node| survivor.raft_id != 0 && node.raft_id == survivor.raft_id;
-    match state.nodes().get(&survivor.id) {
-        Some(node) if keeps(node) => Ok(()),
-        _ => check_raft_id(state, survivor.raft_id),
-    }
+    check_key_is_unique(state, &survivor.id, &survivor.certificate)?;
+
+    let existing = state.nodes().get(&survivor.id);
+    let keeps_raft_id = existing.is_some_and(|node| node.is_in_raft() && node.raft_id == survivor.raft_id);
+    if keeps_raft_id { Ok(()) } else { check_raft_id(state, survivor.raft_id) }
 }
 
+/// Stores the survivor as a manager. If it is already a node, it keeps its availability, labels and creation time.
 fn install_survivor(transaction: &mut Transaction<'_>, survivor: &Node) {
     let manager = Node { role: Role::Manager, desired_role: Role::Manager, ..survivor.clone() };
-    let Some(known) = transaction.state.nodes().get(&survivor.id).cloned() else {
-        let new = Node { created_at_ms: transaction.now_ms, state_since_ms: transaction.now_ms, ..manager };
-        return transaction.insert(survivor.id.clone(), new);
+    let Some(existing) = transaction.state.nodes().get(&survivor.id).cloned() else {
+        let new_node = Node { created_at_ms: transaction.now_ms, state_since_ms: transaction.now_ms, ..manager };
+        transaction.insert(survivor.id.clone(), new_node);
+        return;
     };
-    let kept = Node {
-        availability: known.availability,
-        labels: known.labels.clone(),
-        created_at_ms: known.created_at_ms,
-        version_index: known.version_index,
+
+    let updated_node = Node {
+        availability: existing.availability,
+        labels: existing.labels.clone(),
+        created_at_ms: existing.created_at_ms,
+        version_index: existing.version_index,
         ..manager
     };
-    if kept == known {
+    if updated_node == existing {
         return;
     }
-    if kept.raft_id != known.raft_id {
-        // The manager has new storage, and so new keys.
-        transaction.retire_raft_id(known.raft_id);
-        manager_keys::forget(transaction, &known.id);
+    if updated_node.raft_id != existing.raft_id {
+        // A new Raft id means that the manager has new storage, and therefore new keys.
+        transaction.retire_raft_id(existing.raft_id);
+        manager_keys::forget_manager(transaction, &existing.id);
     }
-    transaction.edit(&known.id, |node| *node = kept);
+    transaction.edit(&existing.id, |node| *node = updated_node);
 }
 
-/// Removes the node. Its tasks become orphans, and its missing erasure receipts are no longer expected.
-fn add_tombstone(transaction: &mut Transaction<'_>, id: &NodeId) -> String {
+/// Removes a node, orphans its tasks, and marks the files that it may still have as unconfirmed. Returns a summary for
+/// the audit record.
+fn remove_permanently(transaction: &mut Transaction<'_>, id: &NodeId) -> String {
     let tasks: Vec<TaskId> = transaction.state.tasks_on(id).map(|task| task.id.clone()).collect();
     let reason = format!("node {} was removed", transaction.hostname(id));
     for task in &tasks {
         orphan(transaction, task, &reason);
     }
-    let erasure_pending = transaction.state.file_records_on(id).filter(|(_, file_record)| file_record.is_live());
-    let erasure_pending: Vec<FileRecordKey> = erasure_pending.map(|(key, _)| key.clone()).collect();
-    for key in &erasure_pending {
+
+    let live_files = transaction.state.file_records_on(id).filter(|(_, file_record)| file_record.is_live());
+    let live_keys: Vec<FileRecordKey> = live_files.map(|(key, _)| key.clone()).collect();
+    for key in &live_keys {
         file_record::mark_unconfirmed(transaction, key);
     }
+
     transaction.remove_node(id);
-    manager_keys::forget(transaction, id);
-    let receipts = counted(erasure_pending.len(), "erasure receipt");
+    manager_keys::forget_manager(transaction, id);
+    let receipts = counted(live_keys.len(), "erasure receipt");
     format!("{} left, {receipts} never came", counted(tasks.len(), "task"))
 }
 

@@ -1,5 +1,20 @@
-//! Applies a worker's report, and ignores what is not about its own tasks and files. A compromised worker therefore
-//! cannot report for other nodes.
+//! Applies a worker's report about its tasks, its files, and the reads of those files.
+//!
+//! # Guarantees
+//!
+//! - A report affects only the tasks and files of the reporting node, so a compromised worker cannot confirm an erasure
+//!   on another node.
+//! - A delivery counts as verified only if the digest in the receipt matches that of the version.
+//! - A file counts as erased only if the worker says so, if the worker's inventory omits it, or if it never arrived:
+//!   its task has finished without it, or a later version has arrived in its place.
+//! - A file that is reported although its task does not need it must be erased again.
+//! - The state of a task only moves forward.
+//!
+//! # Assumptions
+//!
+//! - The manager has taken the node's id from its certificate.
+//! - A worker tells the truth about its own files, but its report may be late or repeated. In particular, a report may
+//!   predate a file that is still on its way, so it cannot prove that such a file is absent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,157 +31,177 @@ use crate::model::task::{Task, TaskState, TaskStatus};
 use crate::model::unconfirmed_copy::Syncing;
 use crate::refusal::Refusal;
 
-const MISMATCH: &str = "the bytes read back are not this version's";
+/// The message of a file record whose receipt has the wrong digest.
+const DIGEST_MISMATCH: &str = "the bytes read back are not this version's";
 
+/// Applies the receipts and task states of one report. If `is_inventory` is set, the receipts list every file that the
+/// worker has.
 pub(super) fn apply(
     transaction: &mut Transaction<'_>,
     node: &NodeId,
     tasks: &[TaskReport],
     receipts: &[Receipt],
-    inventory: bool,
+    is_inventory: bool,
     syncing: &BTreeMap<TaskId, Syncing>,
 ) -> Result<(), Refusal> {
     transaction.state.require(node)?;
-    let (stuck, others): (Vec<&Receipt>, Vec<&Receipt>) =
+    let (failure_receipts, other_receipts): (Vec<&Receipt>, Vec<&Receipt>) =
         receipts.iter().partition(|receipt| may_be_failed_erasure(receipt, tasks));
-    for receipt in others.iter().filter(|receipt| receipt.state == FileRecordState::Present) {
-        add_insertion(transaction, &key_in(node, receipt));
+
+    for receipt in &other_receipts {
+        if receipt.state == FileRecordState::Present {
+            add_insertion(transaction, &receipt_key(node, receipt));
+        }
     }
-    for receipt in others {
+    for receipt in other_receipts {
         apply_receipt(transaction, node, receipt);
     }
-    if inventory {
+    if is_inventory {
         apply_inventory(transaction, node, receipts);
     }
     for report in tasks {
         apply_task_status(transaction, node, report, syncing.get(&report.task));
     }
-    // Files that never arrived were marked as erased when their task ended. Other failed files still exist on the
-    // worker.
-    for receipt in stuck {
+
+    // When a task finishes, its failed files may be marked as never delivered. Failures are therefore applied after the
+    // task states, so that a file that the worker could not erase is not mistaken for one of those.
+    for receipt in failure_receipts {
         apply_receipt(transaction, node, receipt);
     }
-    let erased = receipts.iter().filter(|receipt| receipt.state == FileRecordState::Erased);
-    let erased = erased.map(|receipt| key_in(node, receipt));
-    for key in erased.clone() {
-        expect_again(transaction, &key);
+
+    let erasure_receipts = receipts.iter().filter(|receipt| receipt.state == FileRecordState::Erased);
+    let erased_keys = erasure_receipts.map(|receipt| receipt_key(node, receipt));
+    for key in erased_keys.clone() {
+        expect_redelivery(transaction, &key);
     }
-    suspect_machine::note_erasures(transaction, node, erased);
+    suspect_machine::note_erasures(transaction, node, erased_keys);
     Ok(())
 }
 
-/// A worker that reaches no manager for a whole lease erases its files, even those that it should still have. They will
-/// be delivered again, so the holding is pending from now on, and a revoke waits for another receipt.
-fn expect_again(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
-    let is_erased = |file_record: &FileRecord| file_record.state == FileRecordState::Erased;
-    if transaction.state.file_records().get(key).is_some_and(is_erased) && is_claimed(transaction, key) {
+/// Sets an erased file back to `Pending` if its task still needs it, so that a revoke waits for another receipt.
+///
+/// This happens when a lease expires: the worker erases the file, and receives it again once it reaches a manager.
+fn expect_redelivery(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+    if file_state(transaction, key) == Some(FileRecordState::Erased) && is_assigned(transaction, key) {
         transaction.edit_file_record(key, |file_record| file_record.state = FileRecordState::Pending);
     }
 }
 
-/// Whether the file is still to be delivered. Reports that it is missing are ignored until then.
+/// Whether the file is assigned to a live task and its delivery has not been reported yet.
 fn awaits_delivery(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
-    let pending =
-        |file_record: &FileRecord| file_record.state == FileRecordState::Pending && !file_record.erasure_pending;
-    transaction.state.file_records().get(key).is_some_and(pending) && is_claimed(transaction, key)
+    transaction.state.file_records().get(key).is_some_and(FileRecord::is_on_its_way) && is_assigned(transaction, key)
 }
 
-/// Whether the receipt may report a failed erasure. A rejected task failed to get its files, so it has none to erase.
+/// Whether the receipt reports a failure that may be a failed erasure. A rejected task never got its files, so its
+/// failures are always failed deliveries.
 fn may_be_failed_erasure(receipt: &Receipt, tasks: &[TaskReport]) -> bool {
-    let rejected = |report: &TaskReport| report.task == receipt.task && report.state == TaskState::Rejected;
-    receipt.state == FileRecordState::Failed && !tasks.iter().any(rejected)
+    receipt.state == FileRecordState::Failed
+        && !tasks.iter().any(|report| report.task == receipt.task && report.state == TaskState::Rejected)
 }
 
+/// Updates a file record from a receipt. Ignores receipts for unknown files and for unconfirmed copies.
 fn apply_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Receipt) {
-    let key = key_in(node, receipt);
+    let key = receipt_key(node, receipt);
     if !transaction.state.file_records().contains_key(&key) || transaction.state.unconfirmed_copy(&key).is_some() {
         return;
     }
-    let known = transaction.state.secrets().contains_key(&key.secret);
+
+    let is_secret_removed = !transaction.state.secrets().contains_key(&key.secret);
     match receipt.state {
         FileRecordState::Pending | FileRecordState::Unconfirmed => {}
-        FileRecordState::Present | FileRecordState::Failed if !known => {
-            note_unverified(transaction, &key, receipt.state)
+        FileRecordState::Present | FileRecordState::Failed if is_secret_removed => {
+            record_file_of_removed_secret(transaction, &key, receipt.state);
         }
+        // The receipt predates the delivery that is still on its way.
         FileRecordState::Erased if awaits_delivery(transaction, &key) => {}
         FileRecordState::Erased => mark_erased(transaction, &key, &describe_erasure(&key, &receipt.message)),
-        FileRecordState::Failed => failed(transaction, &key, &shorten(&receipt.message, 500)),
-        FileRecordState::Present if proves(transaction, &key, receipt) => present(transaction, &key),
-        FileRecordState::Present => failed(transaction, &key, MISMATCH),
+        FileRecordState::Failed => record_failure(transaction, &key, &shorten(&receipt.message, 500)),
+        FileRecordState::Present if has_correct_digest(transaction, &key, receipt) => {
+            record_delivery(transaction, &key);
+        }
+        FileRecordState::Present => record_failure(transaction, &key, DIGEST_MISMATCH),
     }
 }
 
-/// Records that a file of a removed secret has arrived, although its value can no longer be verified. As long as it was
-/// pending, it would count as erased without a receipt. Since format 6.
-fn note_unverified(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRecordState) {
-    let is_pending = transaction
-        .state
-        .file_records()
-        .get(key)
-        .is_some_and(|file_record| file_record.state == FileRecordState::Pending);
-    if is_pending && transaction.state.format() >= 6 {
+/// Records that a file of a removed secret has arrived, although its digest can no longer be verified. If the record
+/// stayed `Pending`, it would count as erased without a receipt when its task finishes. Does nothing before format 6.
+fn record_file_of_removed_secret(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRecordState) {
+    if file_state(transaction, key) == Some(FileRecordState::Pending) && transaction.state.format() >= 6 {
         transaction.edit_file_record(key, |file_record| file_record.state = state);
     }
 }
 
-fn key_in(node: &NodeId, receipt: &Receipt) -> FileRecordKey {
+fn receipt_key(node: &NodeId, receipt: &Receipt) -> FileRecordKey {
     FileRecordKey::new(&receipt.secret, receipt.version, node, &receipt.task, &receipt.target)
 }
 
-fn proves(transaction: &Transaction<'_>, key: &FileRecordKey, receipt: &Receipt) -> bool {
+fn file_state(transaction: &Transaction<'_>, key: &FileRecordKey) -> Option<FileRecordState> {
+    transaction.state.file_records().get(key).map(|file_record| file_record.state)
+}
+
+fn has_correct_digest(transaction: &Transaction<'_>, key: &FileRecordKey, receipt: &Receipt) -> bool {
     let version = transaction.state.version(&key.secret, key.version);
     version.is_some_and(|version| receipt.digest == Some(version.receipt_digest))
 }
 
-fn present(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+/// Records a verified delivery, unless it is already recorded.
+fn record_delivery(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let Some(file_record) = transaction.state.file_records().get(key) else {
         return;
     };
     if file_record.state == FileRecordState::Present && file_record.verified {
         return;
     }
-    // A worker that cannot watch files says nothing, so what was known while there was no file no longer holds.
-    let is_expanded_at_last =
+
+    // `record_failure` marks a template without a file as unread. Once the file exists, that is unknown again, because
+    // a worker that cannot watch files would never report a read.
+    let was_failed_template =
         file_record.state == FileRecordState::Failed && transaction.state.is_template(&key.secret);
-    if is_expanded_at_last
-        && transaction.state.format() >= 8
-        && transaction.state.reading(key) == Some(Reading::Watched)
-    {
+    let is_marked_unread = transaction.state.reading(key) == Some(Reading::Watched);
+    if was_failed_template && is_marked_unread && transaction.state.format() >= 8 {
         transaction.set_reading(key, None);
     }
-    change(transaction, key, FileRecordState::Present, "");
+
+    set_reported_state(transaction, key, FileRecordState::Present, "");
     transaction.audit_receipt(ReceiptKind::Delivery, key, Outcome::Ok, &format!("{}, proven", describe_target(key)));
-    erase_undelivered(transaction, key);
+    mark_skipped_versions_as_erased(transaction, key);
 }
 
-fn failed(transaction: &mut Transaction<'_>, key: &FileRecordKey, message: &str) {
+/// Records that the worker failed to write or erase a file. Ignores a repeated failure, and a failure of a file that is
+/// already gone together with its task.
+fn record_failure(transaction: &mut Transaction<'_>, key: &FileRecordKey, message: &str) {
     let Some(file_record) = transaction.state.file_records().get(key) else {
         return;
     };
-    let task = transaction.state.tasks().get(&key.task);
-    let ended_without = !file_record.is_live() && task.is_none_or(|task| task.status.state.is_final());
-    let is_known = file_record.state == FileRecordState::Failed && file_record.message == message;
-    if is_known || ended_without {
+    let has_task_finished = transaction.state.tasks().get(&key.task).is_none_or(|task| task.status.state.is_final());
+    let is_obsolete = !file_record.is_live() && has_task_finished;
+    let is_repeated = file_record.state == FileRecordState::Failed && file_record.message == message;
+    if is_repeated || is_obsolete {
         return;
     }
-    // A template that was never expanded has no file, so its worker will report no reads of it.
-    let was_never_written = file_record.state == FileRecordState::Pending && transaction.state.is_template(&key.secret);
-    if was_never_written && transaction.state.format() >= 8 && transaction.state.reading(key).is_none() {
+
+    // A template that was never expanded has no file, so no program can have read it.
+    let is_unexpanded_template =
+        file_record.state == FileRecordState::Pending && transaction.state.is_template(&key.secret);
+    if is_unexpanded_template && transaction.state.format() >= 8 && transaction.state.reading(key).is_none() {
         transaction.set_reading(key, Some(Reading::Watched));
     }
-    change(transaction, key, FileRecordState::Failed, message);
+
+    set_reported_state(transaction, key, FileRecordState::Failed, message);
     let detail = format!("{}: {message}", describe_target(key));
     transaction.audit_receipt(ReceiptKind::Delivery, key, Outcome::Failed, &detail);
 }
 
-/// Records that the file is there, or may be. If its task does not need it, it has to be erased, so a version that was
-/// destroyed because all its files were erased is not destroyed any more.
-fn change(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRecordState, message: &str) {
-    let is_needed = is_needed(transaction, key);
+/// Records that a file exists (`Present`) or may exist (`Failed`). If its task does not need it, orders its erasure,
+/// and changes a destroyed version back to revoked until that erasure is confirmed.
+fn set_reported_state(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRecordState, message: &str) {
+    let must_be_erased = !is_needed(transaction, key);
     transaction.edit_file_record(key, |file_record| {
         file_record.state = state;
         file_record.verified = state == FileRecordState::Present;
-        file_record.erasure_pending |= !is_needed;
+        if must_be_erased {
+            file_record.erasure_pending = true;
+        }
         message.clone_into(&mut file_record.message);
     });
     if transaction.state.file_records().get(key).is_some_and(|file_record| file_record.erasure_pending) {
@@ -174,117 +209,136 @@ fn change(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRec
     }
 }
 
-/// Marks versions as erased that were assigned and removed before the worker received them, so that it sends no receipt
-/// for them. A receipt for the version that has replaced them at the same target proves that they are not there.
-fn erase_undelivered(transaction: &mut Transaction<'_>, now_there: &FileRecordKey) {
-    // A receipt may be late, and whatever was assigned after its file may still be on the way to the worker.
-    let is_current = is_needed(transaction, now_there);
-    let was_replaced = |key: &FileRecordKey| {
-        transaction.state.format() < 8
-            || is_current && key.secret == now_there.secret && key.version < now_there.version
-    };
-    let unseen = transaction.state.file_records_of_task(&now_there.task).filter(|(key, file_record)| {
-        let other = key.target == now_there.target && *key != now_there;
-        other && file_record.state == FileRecordState::Pending && file_record.erasure_pending && was_replaced(key)
-    });
-    let keys: Vec<FileRecordKey> = unseen.map(|(key, _)| key.clone()).collect();
-    for key in keys {
+/// Marks the versions as erased that were assigned to a target, but replaced before the worker received them. The
+/// worker sends no receipt for those, but the delivery of their replacement shows that they are not there.
+fn mark_skipped_versions_as_erased(transaction: &mut Transaction<'_>, delivered: &FileRecordKey) {
+    let is_delivered_file_needed = is_needed(transaction, delivered);
+    let mut skipped_keys = Vec::new();
+    for (key, file_record) in transaction.state.file_records_at_same_target(delivered) {
+        let was_never_reported = file_record.state == FileRecordState::Pending && file_record.erasure_pending;
+        // A receipt may be late, and a file that was assigned after it may still be on its way. Since format 8, a
+        // delivery therefore counts only against earlier versions of the same secret.
+        let is_earlier_version = key.secret == delivered.secret && key.version < delivered.version;
+        let was_replaced = transaction.state.format() < 8 || (is_delivered_file_needed && is_earlier_version);
+        if key != delivered && was_never_reported && was_replaced {
+            skipped_keys.push(key.clone());
+        }
+    }
+
+    for key in skipped_keys {
         mark_erased(transaction, &key, &format!("{}, replaced before it arrived", describe_target(&key)));
     }
 }
 
-/// Marks files as erased that are missing in the worker's inventory. Files that the worker could not erase count as
-/// present.
+/// Compares the node's file records with the worker's list of all its files. A file that is listed as `Failed` may
+/// still exist, so it does not count as missing.
 fn apply_inventory(transaction: &mut Transaction<'_>, node: &NodeId, receipts: &[Receipt]) {
-    let there = |state| matches!(state, FileRecordState::Present | FileRecordState::Failed);
-    let present = receipts.iter().filter(|receipt| there(receipt.state));
-    let named: BTreeSet<FileRecordKey> = present.map(|receipt| key_in(node, receipt)).collect();
-    suspect_machine::note_inventory(transaction, node, &named);
-    let missing = transaction
+    let listed_keys: BTreeSet<FileRecordKey> = receipts
+        .iter()
+        .filter(|receipt| matches!(receipt.state, FileRecordState::Present | FileRecordState::Failed))
+        .map(|receipt| receipt_key(node, receipt))
+        .collect();
+    suspect_machine::note_inventory(transaction, node, &listed_keys);
+
+    let missing_keys: Vec<FileRecordKey> = transaction
         .state
         .file_records_on(node)
-        .filter(|(key, file_record)| file_record.is_live() && !named.contains(key));
-    let missing: Vec<FileRecordKey> = missing.map(|(key, _)| key.clone()).collect();
-    for key in missing {
-        let claimed = is_claimed(transaction, &key);
-        let state = transaction.state.file_records().get(&key).map(|file_record| file_record.state);
-        let unseen = state == Some(FileRecordState::Pending);
-        // An inventory does not repeat why a file is missing, so the reason has to stay.
-        if claimed && state == Some(FileRecordState::Failed) && transaction.state.format() >= 7 {
-            continue;
-        }
-        // The leader may have sent the file after the worker had listed its files. If it is withdrawn meanwhile, the
-        // worker confirms the erasure, or the leader does so for a file that it has not sent.
-        if unseen && (claimed || transaction.state.format() >= 5) {
-            continue;
-        }
-        mark_erased(transaction, &key, &format!("{}, not in the worker's inventory", describe_target(&key)));
-        if claimed {
-            // The task still needs the file, so it will be delivered again.
-            transaction.edit_file_record(&key, |file_record| file_record.state = FileRecordState::Pending);
-        }
+        .filter(|(key, file_record)| file_record.is_live() && !listed_keys.contains(key))
+        .map(|(key, _)| key.clone())
+        .collect();
+    for key in missing_keys {
+        record_missing_file(transaction, &key);
     }
 }
 
-/// Whether the file is assigned to a live task. What a template inserts is not assigned.
-fn is_claimed(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
+/// Marks a file that is missing from the worker's inventory as erased, unless its absence is expected.
+fn record_missing_file(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+    let is_assigned = is_assigned(transaction, key);
+    let state = file_state(transaction, key);
+    let format = transaction.state.format();
+
+    // The record says why the delivery failed. An inventory does not repeat that reason, so the record must stay.
+    if state == Some(FileRecordState::Failed) && is_assigned && format >= 7 {
+        return;
+    }
+    // The leader may have sent the file after the worker listed its files. If the file has been taken away since, the
+    // worker will confirm the erasure, or the leader will if it has not sent the file.
+    if state == Some(FileRecordState::Pending) && (is_assigned || format >= 5) {
+        return;
+    }
+
+    mark_erased(transaction, key, &format!("{}, not in the worker's inventory", describe_target(key)));
+    if is_assigned {
+        // The task still needs the file, so it will be delivered again.
+        transaction.edit_file_record(key, |file_record| file_record.state = FileRecordState::Pending);
+    }
+}
+
+/// Whether the file is assigned to a live task. A value that a template has inserted never counts as assigned.
+fn is_assigned(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
     key.insertion().is_none() && is_needed(transaction, key)
 }
 
+/// Updates a task's status from a report. Ignores tasks of other nodes, and states that the task cannot change to.
 fn apply_task_status(transaction: &mut Transaction<'_>, node: &NodeId, report: &TaskReport, syncing: Option<&Syncing>) {
     let Some(task) = transaction.state.tasks().get(&report.task) else {
         return;
     };
-    if task.node.as_ref() != Some(node) || !is_change(task, report.state) {
+    if task.node.as_ref() != Some(node) || !accepts_reported_state(task, report.state) {
         return;
     }
-    let moved = report.state != task.status.state;
-    let status = TaskStatus {
+
+    let status = reported_status(&task.status, report, transaction.now_ms);
+    let is_unchanged = task.status == status;
+    let syncing = if transaction.state.syncs_swarm(task) { syncing.cloned() } else { None };
+    transaction.set_syncing(&report.task, syncing);
+    if is_unchanged {
+        return;
+    }
+
+    transaction.edit(&report.task, |task| task.status = status);
+    if report.state.is_final() {
+        release_files_of_finished_task(transaction, &report.task);
+    }
+}
+
+/// Builds a task's status from a report. The times are those of the `old` status, unless the state has changed.
+fn reported_status(old: &TaskStatus, report: &TaskReport, now_ms: i64) -> TaskStatus {
+    let is_new_state = report.state != old.state;
+    let has_started_running = is_new_state && report.state == TaskState::Running;
+    TaskStatus {
         state: report.state,
-        since_ms: if moved { transaction.now_ms } else { task.status.since_ms },
-        running_since_ms: if moved && report.state == TaskState::Running {
-            transaction.now_ms
-        } else {
-            task.status.running_since_ms
-        },
+        since_ms: if is_new_state { now_ms } else { old.since_ms },
+        running_since_ms: if has_started_running { now_ms } else { old.running_since_ms },
         message: shorten(&report.message, 500),
         error: shorten(&report.error, 500),
         exit_code: report.exit_code,
         pid: report.pid,
         secrets_dir: shorten(&report.secrets_dir, 4_096),
         health: shorten(&report.health, 500),
-    };
-    let is_same = task.status == status;
-    let syncing = if transaction.state.syncs_swarm(task) { syncing.cloned() } else { None };
-    transaction.set_syncing(&report.task, syncing);
-    if is_same {
-        return;
-    }
-    transaction.edit(&report.task, |task| task.status = status);
-    if report.state.is_final() {
-        ended(transaction, &report.task);
     }
 }
 
-/// Whether the state is new. States only move forward, and only to those that a worker can observe.
-fn is_change(task: &Task, state: TaskState) -> bool {
+/// Whether a worker may report this state for the task. The state must be one that a worker can observe and must not be
+/// earlier than the current one, and the task must not have finished.
+fn accepts_reported_state(task: &Task, state: TaskState) -> bool {
     let is_reportable = (TaskState::Accepted..=TaskState::Rejected).contains(&state);
     is_reportable && !task.status.state.is_final() && state >= task.status.state
 }
 
-/// Removes the files of an ended task. Delivered files must be erased; files that were never confirmed count as erased.
-fn ended(transaction: &mut Transaction<'_>, task: &TaskId) {
+/// Orders the erasure of a finished task's files. Files that were never delivered count as erased at once.
+fn release_files_of_finished_task(transaction: &mut Transaction<'_>, task: &TaskId) {
     mark_undelivered_as_erased(transaction, task, "the task ended without it");
     order_erasure_of_task(transaction, task);
     unconfirmed_copy::swarm::forget_if_rejected(transaction, task);
 }
 
-/// The text for the audit chain, with the worker's reason if it gave one.
+/// Describes an erasure for the audit log, with the worker's reason if it gave one.
 fn describe_erasure(key: &FileRecordKey, reason: &str) -> String {
-    match reason {
-        "" => describe_target(key),
-        reason => format!("{}: {}", describe_target(key), shorten(reason, 500)),
+    if reason.is_empty() {
+        return describe_target(key);
     }
+    format!("{}: {}", describe_target(key), shorten(reason, 500))
 }
 
 fn describe_target(key: &FileRecordKey) -> String {
@@ -294,21 +348,11 @@ fn describe_target(key: &FileRecordKey) -> String {
     }
 }
 
-/// Records whether programs have read their files. Ignores files that the worker was not given. The first read of a
-/// version counts, until the program has read another version at the same target.
+/// Records whether programs have read their files. Ignores files that have no record on this node.
 pub(super) fn apply_reads(transaction: &mut Transaction<'_>, node: &NodeId, reads: &[ReadReceipt]) {
     for read in reads {
         let key = FileRecordKey::new(&read.secret, read.version, node, &read.task, &read.target);
-        let before = transaction.state.reading(&key);
-        let known = transaction.state.file_records().contains_key(&key);
-        let is_change = match (before, read.reading) {
-            (Some(Reading::Read(first_ms)), Some(Reading::Read(at_ms))) => {
-                has_read_another(transaction, &key, first_ms, at_ms)
-            }
-            (Some(Reading::Read(_)), _) => false,
-            (before, now) => before != now,
-        };
-        if !known || !is_change {
+        if !transaction.state.file_records().contains_key(&key) || !is_new_reading(transaction, &key, read.reading) {
             continue;
         }
         transaction.set_reading(&key, read.reading);
@@ -318,12 +362,16 @@ pub(super) fn apply_reads(transaction: &mut Transaction<'_>, node: &NodeId, read
     }
 }
 
-/// Whether the program has read another version at the target after `from_ms` and not after `to_ms`. A version that
-/// returns then counts as read again.
-fn has_read_another(transaction: &Transaction<'_>, key: &FileRecordKey, from_ms: i64, to_ms: i64) -> bool {
-    let mut others = transaction.state.file_records_of_task(&key.task).filter(|(other, _)| other.target == key.target);
-    others.any(|(other, _)| match transaction.state.reading(other) {
-        Some(Reading::Read(at_ms)) => other != key && from_ms < at_ms && at_ms <= to_ms,
-        _ => false,
-    })
+/// Whether a reported reading replaces the recorded one. The first read of a file stays on record, unless the program
+/// has read another version at the same target in between, as it does before a rollback.
+fn is_new_reading(transaction: &Transaction<'_>, key: &FileRecordKey, reported: Option<Reading>) -> bool {
+    let recorded = transaction.state.reading(key);
+    let Some(Reading::Read(recorded_ms)) = recorded else {
+        return recorded != reported;
+    };
+    let Some(Reading::Read(reported_ms)) = reported else {
+        return false;
+    };
+    let mut reads = transaction.state.reads_at_same_target(key);
+    reads.any(|(other, read_at_ms)| other != key && recorded_ms < read_at_ms && read_at_ms <= reported_ms)
 }

@@ -1,22 +1,33 @@
-//! Revokes a secret or one version: cuts its files and drops the sealed value at once. The version is destroyed once
-//! the last worker has confirmed the erasure.
+//! Revokes a whole secret or one of its versions.
+//!
+//! # Guarantees
+//!
+//! - The version's encrypted value is deleted by the revoke itself, so it cannot be delivered again. Nothing that uses
+//!   the value can delay this, because a revoke is the response to a leak.
+//! - The version is taken away from every task, and the erasure of every file is ordered, including copies in templates
+//!   and in Docker Swarms.
+//! - The version stays `Revoked` while an erasure is pending, and then becomes `Destroyed` (see `version`).
+//! - Its credential is marked as revoked, so the leader withdraws it without waiting for programs. For a key, the
+//!   credential retains an encrypted copy of the value, because the retire hook needs it as its input.
+//!
+//! # Assumptions
+//!
+//! - Workers erase the files that are no longer assigned to them, and send a receipt for each.
+//! - Old log entries and snapshots still contain the encrypted value. Only [`shred`] makes those unreadable.
 
 use wardroom_records::audit::{Event, Versions};
 
 use super::audit::counted;
-use super::rotation::end;
 use super::secret::{credential, retire};
 use super::transaction::Transaction;
-use super::{check_unchanged, file_record, manager_keys, unconfirmed_copy, version};
+use super::{check_unchanged, file_record, manager_keys, rotation, unconfirmed_copy, version};
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{SecretId, ServiceId, TaskId};
 use crate::model::keys::{DekOrderReason, version_list};
-use crate::model::rotation::RotationPhase;
 use crate::model::secret::{Secret, VersionState};
-use crate::model::task::Task;
 use crate::refusal::Refusal;
 
-/// Revokes one version, or all of them.
+/// Revokes one version, or the whole secret if `version` is `None`.
 pub(super) fn apply(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
@@ -30,7 +41,8 @@ pub(super) fn apply(
     }
 }
 
-/// Revokes a value, and orders every manager to destroy the key of its old records.
+/// Revokes like [`apply`], and orders every manager to replace its DEK, which makes the value unreadable in old log
+/// entries and snapshots.
 pub(super) fn shred(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
@@ -39,35 +51,38 @@ pub(super) fn shred(
 ) -> Result<(), Refusal> {
     manager_keys::check_dek_order_limit(transaction.state)?;
     match apply(transaction, id, version, expected) {
-        // The value may be revoked already, but records from before can still be read.
+        // A value that is already revoked can still be read from old log entries, so it can still be shredded.
         Ok(()) | Err(Refusal::AlreadyRevoked { .. } | Refusal::VersionAlreadyRevoked { .. }) => {}
         Err(refusal) => return Err(refusal),
     }
+
     let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
-    let versions = version.map_or_else(|| secret.versions.keys().copied().collect(), |number| vec![number]);
+    let versions = match version {
+        Some(number) => vec![number],
+        None => secret.versions.keys().copied().collect(),
+    };
     let description = version_list(&versions);
     credential::mark_shredded(transaction, id, &versions);
-    let order = manager_keys::order_new_deks(
-        transaction,
-        DekOrderReason::Shred { secret: id.clone(), name: name.clone(), versions },
-    );
-    let detail = format!("{description}: DEK order {order}, {}", manager_keys::pending(transaction.state, order));
-    transaction.audit("secret.shred", name, detail);
+
+    let reason = DekOrderReason::Shred { secret: id.clone(), name: name.clone(), versions };
+    let dek_order = manager_keys::order_new_deks(transaction, reason);
+    let pending_managers = manager_keys::describe_pending_managers(transaction.state, dek_order);
+    transaction.audit("secret.shred", name, format!("{description}: DEK order {dek_order}, {pending_managers}"));
     Ok(())
 }
 
-/// Revokes every version, and removes the grants too.
+/// Revokes every version of the secret, and removes its grants from all services.
 fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
-    let live = live_versions(secret);
+    let versions = revocable_versions(secret);
     let services: Vec<ServiceId> = transaction.state.services_with(id).map(|service| service.id.clone()).collect();
-    if live.is_empty() && services.is_empty() {
+    if versions.is_empty() && services.is_empty() {
         return Err(Refusal::AlreadyRevoked { secret: name });
     }
 
-    end(transaction, id, RotationPhase::Failed, "the secret was revoked");
+    rotation::abort_running(transaction, id, "the secret was revoked");
     for service in &services {
         transaction.edit(service, |service| {
             service.spec.grants.retain(|grant| grant.secret != *id);
@@ -77,75 +92,109 @@ fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
         });
     }
     credential::include_other_account(transaction, id);
-    let erasure_pending = withdraw(transaction, id, &live, |_| true);
-    let note = format!("every version, cut from {}, {erasure_pending}", counted(services.len(), "service"));
+    let erasure_note = revoke_values(transaction, id, &versions, |_| true);
+
+    let note = format!("every version, cut from {}, {erasure_note}", counted(services.len(), "service"));
     transaction.audit_event(&Event::Revoked { versions: Versions::all(&name), note: &note });
-    for number in live {
+    for number in versions {
         version::finish_revocation(transaction, id, number);
     }
     Ok(())
 }
 
-/// Revokes one version and keeps the grants. Without its current version, the secret has none until the next rotation.
+/// Revokes one version and keeps the grants. If it was the current version, the secret has no current version until its
+/// next rotation.
 fn revoke_version(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
     if !secret.versions.contains_key(&number) {
         return Err(Refusal::VersionNotFound { secret: name, version: number });
     }
-    if !live_versions(secret).contains(&number) {
+    if !revocable_versions(secret).contains(&number) {
         return Err(Refusal::VersionAlreadyRevoked { secret: name, version: number });
     }
 
     if transaction.state.running_rotation(id).is_some_and(|rotation| rotation.to == number) {
-        end(transaction, id, RotationPhase::Failed, &format!("v{number} was revoked"));
+        rotation::abort_running(transaction, id, &format!("v{number} was revoked"));
     }
-    let erasure_pending = withdraw(transaction, id, &[number], |version| version == number);
-    transaction.audit_event(&Event::Revoked { versions: Versions::one(&name, number), note: &erasure_pending });
+    let erasure_note = revoke_values(transaction, id, &[number], |version| version == number);
+    transaction.audit_event(&Event::Revoked { versions: Versions::one(&name, number), note: &erasure_note });
     version::finish_revocation(transaction, id, number);
     Ok(())
 }
 
-fn live_versions(secret: &Secret) -> Vec<u32> {
-    let gone = |state| matches!(state, VersionState::Revoked | VersionState::Destroyed);
-    secret.versions.values().filter(|version| !gone(version.state)).map(|version| version.number).collect()
+/// The numbers of the versions that are neither revoked nor destroyed.
+fn revocable_versions(secret: &Secret) -> Vec<u32> {
+    let versions = secret.versions.values().filter(|version| !version.state.is_without_value());
+    versions.map(|version| version.number).collect()
 }
 
-/// Deletes the values of the `live` versions, and orders the erasure of all files whose version `is_affected`. Returns
-/// how many workers have to confirm it, as `2 erasure receipts owed`.
-fn withdraw(
+/// Deletes the values of `versions`, and revokes the files and credentials of every version that `is_affected` selects.
+/// The selection may also include destroyed versions, which can still have copies in a Docker Swarm.
+///
+/// Returns a note for the audit record, such as `2 erasure receipts owed`.
+fn revoke_values(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
-    live: &[u32],
+    versions: &[u32],
     is_affected: impl Fn(u32) -> bool,
 ) -> String {
-    let has_one = |task: &&Task| task.files.iter().any(|file| file.secret == *id && is_affected(file.version));
-    let tasks: Vec<TaskId> = transaction.state.tasks_with(id).filter(has_one).map(|task| task.id.clone()).collect();
+    remove_from_tasks(transaction, id, &is_affected);
+
+    let keys = transaction.state.file_records_of_secret(id).map(|(key, _)| key);
+    let affected_keys: Vec<FileRecordKey> = keys.filter(|key| is_affected(key.version)).cloned().collect();
+    let mut pending_count = 0;
+    for key in &affected_keys {
+        let needs_receipt = file_record::order_erasure(transaction, key);
+        if needs_receipt {
+            pending_count += 1;
+        }
+        unconfirmed_copy::swarm::revoke(transaction, key);
+    }
+
+    // These two calls need the values, so they must come before the values are deleted.
+    retire::audit_unretired_versions(transaction, id, |number| versions.contains(&number), "revoked");
+    credential::revoke(transaction, id, &is_affected);
+    delete_values(transaction, id, versions);
+
+    let unconfirmed_count =
+        affected_keys.iter().filter(|key| transaction.state.unconfirmed_copy(key).is_some()).count();
+    describe_pending_erasures(pending_count, unconfirmed_count)
+}
+
+/// Takes the files of the selected versions away from all tasks.
+fn remove_from_tasks(transaction: &mut Transaction<'_>, id: &SecretId, is_affected: impl Fn(u32) -> bool) {
+    let tasks: Vec<TaskId> = transaction
+        .state
+        .tasks_with(id)
+        .filter(|task| task.files.iter().any(|file| file.secret == *id && is_affected(file.version)))
+        .map(|task| task.id.clone())
+        .collect();
     for task in &tasks {
         transaction.edit(task, |task| task.files.retain(|file| file.secret != *id || !is_affected(file.version)));
         file_record::update_insertions(transaction, task);
     }
-    let keys = transaction.state.file_records_of_secret(id).map(|(key, _)| key).filter(|key| is_affected(key.version));
-    let keys: Vec<FileRecordKey> = keys.cloned().collect();
-    let mut owing = 0;
-    for key in &keys {
-        owing += usize::from(file_record::order_erasure(transaction, key));
-        unconfirmed_copy::swarm::revoke(transaction, key);
-    }
-    retire::audit_unretired_versions(transaction, id, |number| live.contains(&number), "revoked");
-    credential::revoke(transaction, id, &is_affected);
+}
+
+/// Marks the versions as revoked, which deletes their values. If one of them is current, the secret no longer has a
+/// current version.
+fn delete_values(transaction: &mut Transaction<'_>, id: &SecretId, versions: &[u32]) {
     let now_ms = transaction.now_ms;
     transaction.edit(id, |secret| {
-        for number in live {
+        for number in versions {
             secret.set_version_state(*number, VersionState::Revoked, now_ms);
         }
-        secret.current = secret.current.filter(|current| !live.contains(current));
+        if secret.current.is_some_and(|current| versions.contains(&current)) {
+            secret.current = None;
+        }
     });
-    let open = keys.iter().filter(|key| transaction.state.unconfirmed_copy(key).is_some()).count();
-    match (owing, open) {
+}
+
+fn describe_pending_erasures(pending_count: usize, unconfirmed_count: usize) -> String {
+    match (pending_count, unconfirmed_count) {
         (0, 0) => "no worker holds it".to_owned(),
-        (owing, 0) => format!("{} owed", counted(owing, "erasure receipt")),
-        (owing, open) => format!("{} owed, {open} open elsewhere", counted(owing, "erasure receipt")),
+        (_, 0) => format!("{} owed", counted(pending_count, "erasure receipt")),
+        _ => format!("{} owed, {unconfirmed_count} open elsewhere", counted(pending_count, "erasure receipt")),
     }
 }
 

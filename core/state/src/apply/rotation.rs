@@ -1,6 +1,17 @@
-//! Makes a new version of a secret current, and moves its rotation from phase to phase, if the state allows it. The
-//! leader proposes each phase. A rotation is done only with proof from every task, and is rolled back only if the
-//! previous version still has its value.
+//! Starts rotations, and moves them through the phases that the leader proposes.
+//!
+//! # Guarantees
+//!
+//! - A secret has at most one running rotation. A new one aborts it, so that a stuck rollout cannot keep a leaked value
+//!   in use.
+//! - A value that has been withdrawn at another system, or is being withdrawn, cannot be added as a new version.
+//! - A rotation is done only if every task that it waits for has verified the new version. This is counted here again,
+//!   whatever progress the leader reports, because old versions may be destroyed once the rotation is done.
+//! - A rotation is rolled back only if the previous version still has its value.
+//!
+//! # Assumptions
+//!
+//! - The leader replaces the tasks' files, and decides when a rotation has settled or failed.
 
 use wardroom_records::audit::Event;
 
@@ -8,7 +19,7 @@ use super::audit::{Outcome, shorten};
 use super::check_unchanged;
 use super::secret::{build_version, check_size};
 use super::transaction::Transaction;
-use super::version::destroy_surplus_versions;
+use super::version::{destroy_surplus_versions, forget_oldest_destroyed};
 use crate::command::RotateSecret;
 use crate::event::ObjectKey;
 use crate::model::ids::{RotationId, SecretId};
@@ -40,22 +51,22 @@ pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) 
     let secret_name = secret.name.to_string();
     let same_value = secret.versions.values().rev().find(|version| version.fingerprint == new.fingerprint);
     let same_as = if transaction.state.format() >= 6 { same_value.map(|version| version.number) } else { None };
-    // The newer rotation replaces a running one, so that a leaked value does not stay in use because a rollout is
-    // stuck.
-    end(transaction, id, RotationPhase::Failed, &format!("overtaken by the rotation to v{number}"));
+
+    abort_running(transaction, id, &format!("overtaken by the rotation to v{number}"));
     let version = build_version(transaction, new, number, &name);
     let now_ms = transaction.now_ms;
     transaction.edit(id, |secret| {
-        if let Some(before) = secret.current {
-            secret.set_version_state(before, VersionState::Superseded, now_ms);
+        if let Some(previous) = secret.current {
+            secret.set_version_state(previous, VersionState::Superseded, now_ms);
         }
         secret.versions.insert(version);
         secret.current = Some(number);
         secret.schedule_failure = None;
     });
-    start(transaction, command, from, number);
+    insert_rotation(transaction, command, from, number);
+
     destroy_surplus_versions(transaction, id);
-    super::version::forget_oldest(transaction, id);
+    forget_oldest_destroyed(transaction, id);
     transaction.audit_event(&Event::Rotated {
         secret: &secret_name,
         from,
@@ -68,24 +79,25 @@ pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) 
 }
 
 impl State {
-    /// The number and the name of the secret's next version. Since format 6 it skips the names of other secrets, which
-    /// Docker's guides tell users to create.
+    /// Returns the number and the name of the secret's next version. Since format 6, a number is skipped if another
+    /// secret already has its name, because Docker's guides tell users to create secrets such as `db_v2`.
     pub fn next_version(&self, secret: &Secret) -> Result<(u32, String), Refusal> {
-        let mut version = secret.versions.last_key_value().map_or(0, |(number, _)| *number);
+        let mut number = secret.versions.keys().next_back().copied().unwrap_or(0);
         loop {
-            version = version.saturating_add(1);
-            let name = validate::version_name(&secret.name, version)?;
+            number = number.saturating_add(1);
+            let name = validate::version_name(&secret.name, number)?;
             if self.secret_named(&name.to_lowercase()).is_none() {
-                return Ok((version, name));
+                return Ok((number, name));
             }
-            if self.format() < 6 || version == u32::MAX {
-                return Err(Refusal::VersionNameTaken { secret: secret.name.to_string(), version, name });
+            if self.format() < 6 || number == u32::MAX {
+                return Err(Refusal::VersionNameTaken { secret: secret.name.to_string(), version: number, name });
             }
         }
     }
 }
 
-fn start(transaction: &mut Transaction<'_>, command: &RotateSecret, from: Option<u32>, to: u32) {
+/// Creates the record of a rotation between two versions, in its first phase.
+fn insert_rotation(transaction: &mut Transaction<'_>, command: &RotateSecret, from: Option<u32>, to: u32) {
     let mut rotation = Rotation {
         id: command.rotation.clone(),
         secret: command.secret.clone(),
@@ -103,23 +115,29 @@ fn start(transaction: &mut Transaction<'_>, command: &RotateSecret, from: Option
     };
     rotation.progress = transaction.state.rotation_progress(&rotation);
     transaction.insert(command.rotation.clone(), rotation);
-    forget_oldest(transaction, &command.secret);
+    remove_oldest_rotations(transaction, &command.secret);
 }
 
-fn forget_oldest(transaction: &mut Transaction<'_>, secret: &SecretId) {
-    let over = transaction.state.rotations_of(secret).filter(|rotation| rotation.phase.is_final());
-    let mut over: Vec<(u32, RotationId)> = over.map(|rotation| (rotation.to, rotation.id.clone())).collect();
-    over.sort();
-    let surplus = over.len().saturating_sub(ROTATIONS_KEPT);
-    for (_, id) in over.drain(..surplus) {
-        transaction.remove_rotation(&id);
+/// Removes the secret's finished rotations beyond the newest [`ROTATIONS_KEPT`].
+fn remove_oldest_rotations(transaction: &mut Transaction<'_>, secret: &SecretId) {
+    let finished_rotations = transaction.state.rotations_of(secret).filter(|rotation| rotation.phase.is_final());
+    let mut oldest_first: Vec<(u32, RotationId)> =
+        finished_rotations.map(|rotation| (rotation.to, rotation.id.clone())).collect();
+    oldest_first.sort();
+    let surplus_count = oldest_first.len().saturating_sub(ROTATIONS_KEPT);
+    for (_, id) in &oldest_first[..surplus_count] {
+        transaction.remove_rotation(id);
     }
 }
 
 fn version_or_none(number: Option<u32>) -> String {
-    number.map_or_else(|| "none".to_owned(), |number| format!("v{number}"))
+    match number {
+        Some(number) => format!("v{number}"),
+        None => "none".to_owned(),
+    }
 }
 
+/// Records the phase and the progress of a rotation, as the leader has proposed them.
 pub(super) fn advance(
     transaction: &mut Transaction<'_>,
     id: &RotationId,
@@ -127,57 +145,64 @@ pub(super) fn advance(
     progress: &[RotationProgress],
     message: &str,
 ) -> Result<(), Refusal> {
-    let before = transaction.state.require(id)?.clone();
-    check_step(transaction.state, &before, phase)?;
+    let old = transaction.state.require(id)?.clone();
+    check_transition(transaction.state, &old, phase)?;
     let message = shorten(message, 500);
-    if before.phase == phase && before.progress == progress && before.message == message {
+    if old.phase == phase && old.progress == progress && old.message == message {
         return Ok(());
     }
+
     let now_ms = transaction.now_ms;
     transaction.edit(id, |rotation| {
         rotation.phase = phase;
-        rotation.paused &= !phase.is_final() && phase != RotationPhase::RollingBack;
         rotation.progress = progress.to_vec();
         rotation.message.clone_from(&message);
+        if phase.is_final() || phase == RotationPhase::RollingBack {
+            rotation.paused = false;
+        }
         if phase.is_final() {
             rotation.finished_at_ms = now_ms;
         }
     });
-    if before.phase != phase {
-        if phase == RotationPhase::RollingBack {
-            return_to_previous_version(transaction, &before);
-        }
-        record(transaction, &before, phase, &message);
-        if phase.is_final() {
-            destroy_surplus_versions(transaction, &before.secret);
-            announce_next_rotation(transaction, &before.secret);
-        }
+    if old.phase == phase {
+        return Ok(());
+    }
+
+    if phase == RotationPhase::RollingBack {
+        return_to_previous_version(transaction, &old);
+    }
+    audit_phase(transaction, &old, phase, &message);
+    if phase.is_final() {
+        destroy_surplus_versions(transaction, &old.secret);
+        emit_secret_if_scheduled(transaction, &old.secret);
     }
     Ok(())
 }
 
-/// Clients see in the secret when it is due, which depends on how its last rotation has ended.
-fn announce_next_rotation(transaction: &mut Transaction<'_>, id: &SecretId) {
+/// Emits an event for a secret with a schedule, because the due date that clients see depends on the result of its last
+/// rotation.
+fn emit_secret_if_scheduled(transaction: &mut Transaction<'_>, id: &SecretId) {
     if transaction.state.secrets().get(id).is_some_and(|secret| secret.schedule.is_some()) {
         transaction.emit_change(ObjectKey::Secret(id.clone()));
     }
 }
 
-fn check_step(state: &State, rotation: &Rotation, to: RotationPhase) -> Result<(), Refusal> {
+/// Checks that the rotation may change from its current phase to `to`.
+fn check_transition(state: &State, rotation: &Rotation, to: RotationPhase) -> Result<(), Refusal> {
     use RotationPhase::{Done, Failed, RolledBack, Rolling, RollingBack, Verifying};
     if rotation.phase.is_final() {
         return Err(Refusal::RotationOver { rotation: rotation.id.to_string() });
     }
     match (rotation.phase, to) {
         (Rolling | Verifying, Rolling | Verifying) | (RollingBack, RollingBack | RolledBack) | (_, Failed) => Ok(()),
-        (Rolling | Verifying, Done) => check_verified(state, rotation),
-        (Rolling | Verifying, RollingBack) => check_previous_version(state, rotation),
+        (Rolling | Verifying, Done) => check_all_tasks_verified(state, rotation),
+        (Rolling | Verifying, RollingBack) => check_can_roll_back(state, rotation),
         _ => Err(Refusal::RotationStep { rotation: rotation.id.to_string() }),
     }
 }
 
-/// Checks that every task has proven the new version, whatever the leader proposes.
-fn check_verified(state: &State, rotation: &Rotation) -> Result<(), Refusal> {
+/// Checks that every task has verified the new version. Counts from the file records, not from the leader's proposal.
+fn check_all_tasks_verified(state: &State, rotation: &Rotation) -> Result<(), Refusal> {
     let progress = state.rotation_progress(rotation);
     let tasks = progress.iter().map(|service| service.tasks).sum();
     let verified = progress.iter().map(|service| service.verified).sum();
@@ -188,25 +213,27 @@ fn check_verified(state: &State, rotation: &Rotation) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_previous_version(state: &State, rotation: &Rotation) -> Result<(), Refusal> {
+fn check_can_roll_back(state: &State, rotation: &Rotation) -> Result<(), Refusal> {
     if state.can_roll_back(rotation) {
         return Ok(());
     }
     Err(Refusal::NothingToReturnTo { secret: state.secret_name(&rotation.secret).to_owned() })
 }
 
+/// Marks the rotation's new version as failed, and makes the previous version current again.
 fn return_to_previous_version(transaction: &mut Transaction<'_>, rotation: &Rotation) {
     let now_ms = transaction.now_ms;
     transaction.edit(&rotation.secret, |secret| {
         secret.set_version_state(rotation.to, VersionState::Failed, now_ms);
-        if let Some(before) = rotation.from {
-            secret.set_version_state(before, VersionState::Current, now_ms);
+        if let Some(previous) = rotation.from {
+            secret.set_version_state(previous, VersionState::Current, now_ms);
         }
         secret.current = rotation.from;
     });
 }
 
-fn record(transaction: &mut Transaction<'_>, rotation: &Rotation, phase: RotationPhase, message: &str) {
+/// Writes the audit record for a rotation that has entered `phase`. `Rolling` and `Verifying` have none.
+fn audit_phase(transaction: &mut Transaction<'_>, rotation: &Rotation, phase: RotationPhase, message: &str) {
     let name = transaction.state.secret_name(&rotation.secret).to_owned();
     let from = version_or_none(rotation.from);
     let to = rotation.to;
@@ -221,52 +248,61 @@ fn record(transaction: &mut Transaction<'_>, rotation: &Rotation, phase: Rotatio
     transaction.audit_outcome(action, name, outcome, detail);
 }
 
-/// Pauses, resumes or cancels a rotation. Does nothing if the rotation has that state already.
+/// Pauses, resumes or cancels a rotation. Pausing a paused rotation or resuming a running one does nothing.
 pub(super) fn steer(transaction: &mut Transaction<'_>, id: &RotationId, steer: RotationSteer) -> Result<(), Refusal> {
-    let before = transaction.state.require(id)?.clone();
-    let secret = transaction.state.secret_name(&before.secret).to_owned();
-    if before.phase.is_final() {
+    let old = transaction.state.require(id)?.clone();
+    let secret = transaction.state.secret_name(&old.secret).to_owned();
+    if old.phase.is_final() {
         return Err(Refusal::RotationOver { rotation: id.to_string() });
     }
-    if before.phase == RotationPhase::RollingBack {
+    if old.phase == RotationPhase::RollingBack {
         return Err(Refusal::RotationReturning { secret });
     }
+
     let action = match steer {
-        RotationSteer::Pause if before.paused => return Ok(()),
-        RotationSteer::Resume if !before.paused => return Ok(()),
-        RotationSteer::Pause => "rotation.pause",
-        RotationSteer::Resume => "rotation.resume",
+        RotationSteer::Pause if old.paused => return Ok(()),
+        RotationSteer::Resume if !old.paused => return Ok(()),
+        RotationSteer::Pause => {
+            transaction.edit(id, |rotation| rotation.paused = true);
+            "rotation.pause"
+        }
+        RotationSteer::Resume => {
+            transaction.edit(id, |rotation| rotation.paused = false);
+            "rotation.resume"
+        }
         RotationSteer::Cancel => {
-            check_previous_version(transaction.state, &before)?;
+            cancel(transaction, &old)?;
             "rotation.cancel"
         }
     };
-    let message = format!("cancelled by {}", transaction.actor.name);
-    transaction.edit(id, |rotation| {
-        rotation.paused = steer == RotationSteer::Pause;
-        if steer == RotationSteer::Cancel {
-            rotation.phase = RotationPhase::RollingBack;
-            rotation.message = message;
-        }
-    });
-    if steer == RotationSteer::Cancel {
-        return_to_previous_version(transaction, &before);
-    }
-    transaction.audit(action, secret, format!("{} -> v{}", version_or_none(before.from), before.to));
+    transaction.audit(action, secret, format!("{} -> v{}", version_or_none(old.from), old.to));
     Ok(())
 }
 
-/// Ends the secret's running rotation, if there is one, because another change replaces it.
-pub(super) fn end(transaction: &mut Transaction<'_>, secret: &SecretId, phase: RotationPhase, message: &str) {
-    let Some(running) = transaction.state.running_rotation(secret).cloned() else {
+/// Starts to roll a rotation back at an operator's request.
+fn cancel(transaction: &mut Transaction<'_>, rotation: &Rotation) -> Result<(), Refusal> {
+    check_can_roll_back(transaction.state, rotation)?;
+    let message = format!("cancelled by {}", transaction.actor.name);
+    transaction.edit(&rotation.id, |rotation| {
+        rotation.paused = false;
+        rotation.phase = RotationPhase::RollingBack;
+        rotation.message = message;
+    });
+    return_to_previous_version(transaction, rotation);
+    Ok(())
+}
+
+/// Marks the secret's running rotation as failed, if there is one, because a revoke or a newer rotation overrides it.
+pub(super) fn abort_running(transaction: &mut Transaction<'_>, secret: &SecretId, message: &str) {
+    let Some(running_rotation) = transaction.state.running_rotation(secret).cloned() else {
         return;
     };
     let now_ms = transaction.now_ms;
-    transaction.edit(&running.id, |rotation| {
-        rotation.phase = phase;
+    transaction.edit(&running_rotation.id, |rotation| {
+        rotation.phase = RotationPhase::Failed;
         rotation.paused = false;
         message.clone_into(&mut rotation.message);
         rotation.finished_at_ms = now_ms;
     });
-    record(transaction, &running, phase, message);
+    audit_phase(transaction, &running_rotation, RotationPhase::Failed, message);
 }

@@ -1,8 +1,8 @@
-//! Admits runners with the token of their operator, and sets whether the cluster has any.
+//! Admits runners that present the token of their operator, and sets whether the cluster allows runners at all.
 
 use super::admit::{check_ids, insert_joined};
 use super::cluster::audit_policy;
-use super::node::{check_key, record_certificate};
+use super::node::{check_key_is_unique, record_certificate};
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::ids::{NodeId, OperatorId};
@@ -11,7 +11,9 @@ use crate::model::runner::Runner;
 use crate::refusal::Refusal;
 use crate::store::indexes::{ISSUER_CAS, REMOVED, RUNNER_NODES, RUNNERS};
 
-pub(super) fn put(transaction: &mut Transaction<'_>, operator: &OperatorId, runner: Option<Runner>) {
+/// Stores what an operator's runners may do, or deletes that if `runner` is `None`. Either way, deletes the operator's
+/// issuer CA.
+pub(super) fn store(transaction: &mut Transaction<'_>, operator: &OperatorId, runner: Option<Runner>) {
     if transaction.state.runner(operator).is_some() || runner.is_some() {
         transaction.set_entry(RUNNERS, |state| &mut state.format5.runners, operator, runner);
     }
@@ -20,6 +22,7 @@ pub(super) fn put(transaction: &mut Transaction<'_>, operator: &OperatorId, runn
     }
 }
 
+/// Sets the extra CA certificates that managers trust when they fetch the keys of this runner's identity issuer.
 pub(super) fn set_issuer_ca(
     transaction: &mut Transaction<'_>,
     operator: &OperatorId,
@@ -33,46 +36,54 @@ pub(super) fn set_issuer_ca(
     Ok(())
 }
 
-/// Admits a worker that runs only what its operator allows. A runner that got no answer asks again with its key.
+/// Admits a node as a runner of the operator. A runner whose answer was lost asks again, and then only its new
+/// certificate is recorded.
 pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &OperatorId) -> Result<(), Refusal> {
     let operator = transaction.state.require(operator)?;
     transaction.state.check_new_runner(operator, transaction.now_ms)?;
-    let id = operator.id.clone();
-    let name = operator.name.clone();
+    let operator_id = operator.id.clone();
+    let operator_name = operator.name.clone();
     if node.role != Role::Worker {
         return Err(Refusal::NodeIsRunner { node: node.hostname.clone() });
     }
-    check_key(transaction.state, &node.id, &node.certificate)?;
-    if transaction.state.operator_of_runner(&node.id).is_some_and(|(operator, _)| operator.id == id) {
+    check_key_is_unique(transaction.state, &node.id, &node.certificate)?;
+
+    let is_retry =
+        transaction.state.operator_of_runner(&node.id).is_some_and(|(operator, _)| operator.id == operator_id);
+    if is_retry {
         transaction.state.require(&node.id)?;
         record_certificate(transaction, &node.id, &node.certificate);
         return Ok(());
     }
+
     check_ids(transaction.state, node)?;
-    forget_removed(transaction);
+    delete_expired_runner_records(transaction);
     insert_joined(transaction, node, Role::Worker);
-    transaction.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &node.id, Some(id));
-    transaction.audit("node.join", &node.hostname, format!("as a runner of {name}"));
+    transaction.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &node.id, Some(operator_id));
+    transaction.audit("node.join", &node.hostname, format!("as a runner of {operator_name}"));
     Ok(())
 }
 
-fn forget_removed(transaction: &mut Transaction<'_>) {
-    let nodes = transaction.state.format5.runner_nodes.keys();
-    let over: Vec<NodeId> =
-        nodes.filter(|id| transaction.state.is_runner_record_expired(id, transaction.now_ms)).cloned().collect();
-    for id in over {
+/// Deletes the records and tombstones of runners that were removed long ago, so that they do not accumulate.
+fn delete_expired_runner_records(transaction: &mut Transaction<'_>) {
+    let runners = transaction.state.format5.runner_nodes.keys();
+    let expired_runners: Vec<NodeId> =
+        runners.filter(|id| transaction.state.is_runner_record_expired(id, transaction.now_ms)).cloned().collect();
+    for id in expired_runners {
         transaction.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &id, None);
         transaction.set_entry(REMOVED, |state| &mut state.base.removed, &id.to_string(), None);
     }
 }
 
+/// Sets whether the cluster allows runners. Does nothing before format 5.
 pub(super) fn allow(transaction: &mut Transaction<'_>, allowed: bool) {
-    if transaction.state.format() >= 5 && transaction.state.refuses_runners() == allowed {
-        let refused_since_ms = (!allowed).then_some(transaction.now_ms);
-        transaction
-            .edit_part(|state| &mut state.format5.runners_refused_since_ms, |since_ms| *since_ms = refused_since_ms);
-        audit_policy(transaction, "runners", allowed);
+    let was_allowed = !transaction.state.refuses_runners();
+    if transaction.state.format() < 5 || was_allowed == allowed {
+        return;
     }
+    let refused_since_ms = if allowed { None } else { Some(transaction.now_ms) };
+    transaction.edit_part(|state| &mut state.format5.runners_refused_since_ms, |since_ms| *since_ms = refused_since_ms);
+    audit_policy(transaction, "runners", allowed);
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use super::audit::{Outcome, counted, shorten};
 use super::transaction::Transaction;
 use super::{check_unchanged, file_record, run_spec_diff};
 use crate::model::constraint::Constraint;
-use crate::model::ids::{SecretId, ServiceId, TaskId};
+use crate::model::ids::{ServiceId, TaskId};
 use crate::model::service::{Grant, Mode, OnChange, Service, ServiceSpec, UpdateState, UpdateStatus};
 use crate::model::task::TaskState;
 use crate::refusal::{Noun, Refusal};
@@ -19,13 +19,14 @@ use crate::store::State;
 use crate::validate;
 
 pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Refusal> {
-    let spec = canonical(transaction.state, spec, &[])?;
+    let spec = check_and_normalize(transaction.state, spec, &[])?;
     if transaction.state.services().contains_key(id) {
         return Err(Refusal::IdTaken { noun: Noun::Service, id: id.to_string() });
     }
     if transaction.state.indexes.service_names.get(&spec.name.to_lowercase()).is_some() {
         return Err(Refusal::NameTaken { noun: Noun::Service, name: spec.name });
     }
+
     let name = spec.name.clone();
     let mut detail = vec![describe_mode(spec.mode)];
     if !spec.constraints.is_empty() {
@@ -52,10 +53,9 @@ pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &S
 /// once.
 pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Result<(), Refusal> {
     let name = transaction.state.require(id)?.spec.name.clone();
-    let tasks: Vec<(TaskId, bool)> =
-        transaction.state.tasks_of(id).map(|task| (task.id.clone(), task.node.is_some())).collect();
-    for (task, placed) in &tasks {
-        if *placed {
+    let tasks: Vec<TaskId> = transaction.state.tasks_of(id).map(|task| task.id.clone()).collect();
+    for task in &tasks {
+        if transaction.state.tasks()[task].node.is_some() {
             transaction.edit(task, |task| task.desired = TaskState::Remove);
             file_record::order_erasure_of_task(transaction, task);
         } else {
@@ -67,33 +67,44 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Resul
     Ok(())
 }
 
-/// The spec with its grants in canonical form. Existing grants may refer to a revoked secret, so that the service can
+/// Checks a spec, and returns it with its grants in canonical form.
+///
+/// Only new grants need a usable value. Those in `old_grants` may refer to a revoked version, so that the service can
 /// still be scaled after a revoke.
-fn canonical(state: &State, spec: &ServiceSpec, before: &[Grant]) -> Result<ServiceSpec, Refusal> {
+fn check_and_normalize(state: &State, spec: &ServiceSpec, old_grants: &[Grant]) -> Result<ServiceSpec, Refusal> {
     validate::service_spec(spec, state.format())?;
-    let unknown = spec.grants.iter().map(|grant| &grant.secret).filter(|id| !state.secrets().contains_key(*id));
-    let unknown: BTreeSet<String> = unknown.map(SecretId::to_string).collect();
-    if !unknown.is_empty() {
-        return Err(Refusal::SecretsNotFound { names: unknown.into_iter().collect() });
+    let missing_secrets: BTreeSet<String> = spec
+        .grants
+        .iter()
+        .filter(|grant| !state.secrets().contains_key(&grant.secret))
+        .map(|grant| grant.secret.to_string())
+        .collect();
+    if !missing_secrets.is_empty() {
+        return Err(Refusal::SecretsNotFound { names: missing_secrets.into_iter().collect() });
     }
+
     let grants = validate::grants(&spec.grants, |grant| state.secret_name(&grant.secret).to_owned())?;
     for grant in &grants {
-        let was_there = before.iter().any(|old| old.secret == grant.secret && old.pinned == grant.pinned);
-        if !was_there {
-            check_live(state, grant)?;
+        let is_existing_grant = old_grants.iter().any(|old| old.secret == grant.secret && old.pinned == grant.pinned);
+        if !is_existing_grant {
+            check_has_usable_value(state, grant)?;
         }
     }
     Ok(ServiceSpec { grants, ..spec.clone() })
 }
 
-fn check_live(state: &State, grant: &Grant) -> Result<(), Refusal> {
+/// Checks that the version that a grant refers to has a value, and that a pinned value has not been withdrawn.
+fn check_has_usable_value(state: &State, grant: &Grant) -> Result<(), Refusal> {
     let secret = state.require(&grant.secret)?;
-    if let Some(pinned) = grant.pinned.and_then(|number| secret.versions.get(&number)) {
-        state.check_value_not_withdrawn(secret, pinned.fingerprint)?;
+    if let Some(number) = grant.pinned
+        && let Some(pinned_version) = secret.versions.get(&number)
+    {
+        state.check_value_not_withdrawn(secret, pinned_version.fingerprint)?;
     }
     if state.version_wanted(grant).is_some() {
         return Ok(());
     }
+
     let name = secret.name.to_string();
     Err(match grant.pinned {
         None => Refusal::NoCurrentVersion { secret: name },
@@ -102,19 +113,21 @@ fn check_live(state: &State, grant: &Grant) -> Result<(), Refusal> {
     })
 }
 
-/// Describes the changes, as `+api_key as key.txt (swap), -db_password, 1 replica -> 3 replicas`.
-fn difference(transaction: &Transaction<'_>, old: &ServiceSpec, new: &ServiceSpec) -> Vec<ServiceChange> {
-    let added = new.grants.iter().filter(|grant| !old.grants.contains(grant));
-    let removed = old.grants.iter().filter(|grant| !new.grants.contains(grant));
-    let mut changes: Vec<ServiceChange> = removed.map(|grant| grant_removed(transaction, grant)).collect();
-    changes.extend(added.map(|grant| grant_added(transaction, grant)));
+/// Lists the differences between two specs, for the audit record.
+fn describe_changes(transaction: &Transaction<'_>, old: &ServiceSpec, new: &ServiceSpec) -> Vec<ServiceChange> {
+    let added_grants = new.grants.iter().filter(|grant| !old.grants.contains(grant));
+    let removed_grants = old.grants.iter().filter(|grant| !new.grants.contains(grant));
+    let mut changes: Vec<ServiceChange> = removed_grants.map(|grant| grant_removed(transaction, grant)).collect();
+    changes.extend(added_grants.map(|grant| grant_added(transaction, grant)));
+
     // A service never changes between replicated and global.
     if let (Mode::Replicated(from), Mode::Replicated(to)) = (old.mode, new.mode)
         && from != to
     {
         changes.push(ServiceChange::Scaled { from, to });
     }
-    let mut details = run_spec_diff::difference(&old.run, &new.run);
+
+    let mut details = run_spec_diff::describe_changes(&old.run, &new.run);
     if old.constraints != new.constraints {
         details.push(describe_constraints(&new.constraints));
     }
@@ -141,8 +154,12 @@ fn grant_removed(transaction: &Transaction<'_>, grant: &Grant) -> ServiceChange 
     ServiceChange::GrantRemoved { secret: secret.to_owned(), settings: grant_settings(secret, grant) }
 }
 
+/// Describes a grant's pin, target and `on-change` action, such as `v2 as key.txt (swap)`.
 fn grant_settings(secret: &str, grant: &Grant) -> String {
-    let pinned = grant.pinned.map_or_else(String::new, |version| format!("v{version} "));
+    let pinned = match grant.pinned {
+        Some(version) => format!("v{version} "),
+        None => String::new(),
+    };
     let target = if grant.target == secret { String::new() } else { format!("as {} ", grant.target) };
     let on_change = match &grant.on_change {
         OnChange::Swap => "swap",
@@ -157,8 +174,8 @@ fn describe_constraints(constraints: &[Constraint]) -> String {
     if constraints.is_empty() {
         return "on any node".to_owned();
     }
-    let all: Vec<String> = constraints.iter().map(Constraint::to_string).collect();
-    shorten(&format!("on nodes with {}", all.join(" and ")), 500)
+    let conditions: Vec<String> = constraints.iter().map(Constraint::to_string).collect();
+    shorten(&format!("on nodes with {}", conditions.join(" and ")), 500)
 }
 
 fn describe_mode(mode: Mode) -> String {
@@ -168,7 +185,7 @@ fn describe_mode(mode: Mode) -> String {
     }
 }
 
-/// The next spec of a service.
+/// A request to replace the spec of a service.
 pub(super) struct SpecChange<'a> {
     pub(super) id: &'a ServiceId,
     pub(super) spec: &'a ServiceSpec,
@@ -181,22 +198,29 @@ pub(super) fn update<'a>(
     transaction: &mut Transaction<'_>,
     updates: impl IntoIterator<Item = SpecChange<'a>>,
 ) -> Result<(), Refusal> {
-    let mut named = BTreeSet::new();
-    let mut ready = Vec::new();
+    let mut ids = BTreeSet::new();
+    let mut checked_updates = Vec::new();
     for SpecChange { id, spec, expected } in updates {
-        let spec = checked(transaction.state, id, spec, expected)?;
-        if !named.insert(id) {
+        let spec = check_update(transaction.state, id, spec, expected)?;
+        if !ids.insert(id) {
             return Err(Refusal::ServiceNamedTwice { service: spec.name });
         }
-        ready.push((id, spec));
+        checked_updates.push((id, spec));
     }
-    for (id, spec) in ready {
-        begin(transaction, id, spec);
+
+    for (id, spec) in checked_updates {
+        start_update(transaction, id, spec);
     }
     Ok(())
 }
 
-fn checked(state: &State, id: &ServiceId, spec: &ServiceSpec, expected: Option<u64>) -> Result<ServiceSpec, Refusal> {
+/// Checks that the service can be updated to this spec, and returns the spec in canonical form.
+fn check_update(
+    state: &State,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+    expected: Option<u64>,
+) -> Result<ServiceSpec, Refusal> {
     let service = state.require(id)?;
     check_unchanged(service.version_index, expected)?;
     if service.spec.name != spec.name {
@@ -205,42 +229,47 @@ fn checked(state: &State, id: &ServiceId, spec: &ServiceSpec, expected: Option<u
     if std::mem::discriminant(&service.spec.mode) != std::mem::discriminant(&spec.mode) {
         return Err(Refusal::ModeChangeUnsupported);
     }
-    canonical(state, spec, &service.spec.grants)
+    check_and_normalize(state, spec, &service.spec.grants)
 }
 
-/// Starts an update. Only changes that replace or change tasks have an update state; scaling, labels and settings apply
-/// at once. Any update resumes a paused one, even with an unchanged spec.
-fn begin(transaction: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
+/// Stores a service's new spec. A change that affects running tasks starts a rolling update; scaling, labels and other
+/// settings apply at once. Any update resumes a paused one, even if the spec is unchanged.
+fn start_update(transaction: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
     let Some(service) = transaction.state.services().get(id) else {
         return;
     };
     let old = &service.spec;
-    let same = *old == spec;
-    let paused = service.is_paused();
-    if same && !paused {
+    let is_same_spec = *old == spec;
+    if is_same_spec && !service.is_paused() {
         return;
     }
+
     // Since format 4, a change of constraints moves the tasks one after the other.
-    let moves = transaction.state.has_format_4() && old.constraints != spec.constraints;
-    let rolls = old.run != spec.run || old.grants != spec.grants || moves || paused;
-    let changes =
-        if same { vec![ServiceChange::Other("resumed".to_owned())] } else { difference(transaction, old, &spec) };
-    let name = spec.name.clone();
-    let previous = if same { service.previous.clone() } else { Some(old.clone()) };
-    let status = if rolls {
-        Some(status(transaction, UpdateState::Updating, "update in progress"))
+    let moves_tasks = transaction.state.has_format_4() && old.constraints != spec.constraints;
+    let needs_rollout = old.run != spec.run || old.grants != spec.grants || moves_tasks || service.is_paused();
+    let status = if needs_rollout {
+        Some(new_status(transaction, UpdateState::Updating, "update in progress"))
     } else {
         service.update_status.clone()
     };
-    put_spec(transaction, id, spec, previous, status);
+    let (previous, changes) = if is_same_spec {
+        (service.previous.clone(), vec![ServiceChange::Other("resumed".to_owned())])
+    } else {
+        (Some(old.clone()), describe_changes(transaction, old, &spec))
+    };
+
+    let name = spec.name.clone();
+    replace_spec(transaction, id, spec, previous, status);
     transaction.audit_event(&Event::ServiceUpdated { service: &name, changes });
 }
 
-fn status(transaction: &Transaction<'_>, state: UpdateState, message: &str) -> UpdateStatus {
+/// The status of an update or a rollback that starts now.
+fn new_status(transaction: &Transaction<'_>, state: UpdateState, message: &str) -> UpdateStatus {
     UpdateStatus { state, started_at_ms: transaction.now_ms, completed_at_ms: 0, message: shorten(message, 500) }
 }
 
-fn put_spec(
+/// Replaces a service's spec, previous spec and update status. A different run spec starts a new generation.
+fn replace_spec(
     transaction: &mut Transaction<'_>,
     id: &ServiceId,
     spec: ServiceSpec,
@@ -248,9 +277,9 @@ fn put_spec(
     status: Option<UpdateStatus>,
 ) {
     transaction.edit(id, |service| {
-        let before = std::mem::replace(&mut service.spec, spec);
-        if before.run != service.spec.run {
-            service.earlier.insert(service.generation, before.run);
+        let old_spec = std::mem::replace(&mut service.spec, spec);
+        if old_spec.run != service.spec.run {
+            service.earlier.insert(service.generation, old_spec.run);
             service.generation = service.generation.saturating_add(1);
         }
         service.previous = previous;
@@ -260,16 +289,19 @@ fn put_spec(
     transaction.remove_unused_run_specs(id);
 }
 
-/// Marks tasks as current if they run the same run spec in an earlier generation.
+/// Moves tasks of earlier generations to the current one if their run spec is the same, so that they are not replaced.
 fn mark_matching_tasks_current(transaction: &mut Transaction<'_>, id: &ServiceId) {
     let Some(service) = transaction.state.services().get(id) else {
         return;
     };
     let generation = service.generation;
-    let runs_it = |earlier: u64| earlier != generation && service.run_of(earlier) == Some(&service.spec.run);
-    let same = transaction.state.tasks_of(id).filter(|task| runs_it(task.generation));
-    let same: Vec<TaskId> = same.map(|task| task.id.clone()).collect();
-    for task in same {
+    let matching_tasks: Vec<TaskId> = transaction
+        .state
+        .tasks_of(id)
+        .filter(|task| task.generation != generation && service.run_of(task.generation) == Some(&service.spec.run))
+        .map(|task| task.id.clone())
+        .collect();
+    for task in matching_tasks {
         transaction.edit(&task, |task| task.generation = generation);
     }
 }
@@ -283,33 +315,42 @@ impl Service {
 }
 
 impl State {
-    /// The names of the secrets that an admin has shared with a team's service in `spec`, and that `other` lacks.
+    /// The names of the shared secrets that `spec` grants and `other` does not. A secret is shared if the service
+    /// belongs to a team and the secret does not belong to that team.
+    // RENAME: shared_secrets_only_in
     pub fn shares_only_in<'a>(
         &'a self,
         spec: &'a ServiceSpec,
         other: &'a ServiceSpec,
     ) -> impl Iterator<Item = &'a str> {
         let team = self.teams().owner(&spec.name);
-        let lacking = spec.grants.iter().filter(|grant| other.grants.iter().all(|kept| kept.secret != grant.secret));
-        let names = lacking.filter_map(|grant| self.secrets().get(&grant.secret)).map(|secret| &*secret.name);
-        names.filter(move |name| team.is_some() && self.teams().owner(name) != team)
+        spec.grants
+            .iter()
+            .filter(|grant| !other.grants_secret(&grant.secret))
+            .filter_map(|grant| self.secrets().get(&grant.secret))
+            .map(|secret| secret.name.as_str())
+            .filter(move |name| team.is_some() && self.teams().owner(name) != team)
     }
 
     /// The spec that a rollback restores. Fails if there is none, or if the value of a pinned version is deleted.
     pub fn rollback_spec<'a>(&'a self, service: &'a Service) -> Result<&'a ServiceSpec, Refusal> {
-        let name = || service.spec.name.clone();
-        let previous = service.previous.as_ref().ok_or_else(|| Refusal::NoPreviousSpec { service: name() })?;
+        let Some(previous) = &service.previous else {
+            return Err(Refusal::NoPreviousSpec { service: service.spec.name.clone() });
+        };
         for grant in &previous.grants {
-            if let Some(version) = grant.pinned.filter(|_| self.version_wanted(grant).is_none()) {
+            if let Some(version) = grant.pinned
+                && self.version_wanted(grant).is_none()
+            {
                 let secret = self.secret_name(&grant.secret).to_owned();
-                return Err(Refusal::WayBackGone { service: name(), secret, version });
+                return Err(Refusal::WayBackGone { service: service.spec.name.clone(), secret, version });
             }
         }
         Ok(previous)
     }
 }
 
-/// Rolls back on an operator's request. Two rollbacks in a row restore the original spec.
+/// Swaps the service's spec with its previous spec at an operator's request. A second rollback therefore undoes the
+/// first.
 pub(super) fn roll_back(
     transaction: &mut Transaction<'_>,
     id: &ServiceId,
@@ -317,13 +358,14 @@ pub(super) fn roll_back(
 ) -> Result<(), Refusal> {
     let service = transaction.state.require(id)?;
     check_unchanged(service.version_index, expected)?;
-    let spec = transaction.state.rollback_spec(service)?.clone();
-    let name = spec.name.clone();
-    let before = service.spec.clone();
-    let changes = difference(transaction, &before, &spec);
+    let new_spec = transaction.state.rollback_spec(service)?.clone();
+    let old_spec = service.spec.clone();
+
+    let name = new_spec.name.clone();
+    let changes = describe_changes(transaction, &old_spec, &new_spec);
     let detail = if changes.is_empty() { "nothing changes".to_owned() } else { ServiceChange::join(&changes) };
-    let status = status(transaction, UpdateState::RollbackStarted, "manually requested rollback");
-    put_spec(transaction, id, spec, Some(before), Some(status));
+    let status = new_status(transaction, UpdateState::RollbackStarted, "manually requested rollback");
+    replace_spec(transaction, id, new_spec, Some(old_spec), Some(status));
     transaction.audit("service.rollback", name, detail);
     Ok(())
 }
@@ -338,43 +380,45 @@ pub(super) fn advance(
 ) -> Result<(), Refusal> {
     let service = transaction.state.require(id)?;
     let name = service.spec.name.clone();
-    let refusal = || Refusal::UpdateStep { service: name.clone() };
-    let before = service.update_status.clone().ok_or_else(refusal)?;
-    check_step(before.state, to).ok_or_else(refusal)?;
+    let old = match &service.update_status {
+        Some(status) if is_valid_transition(status.state, to) => status,
+        _ => return Err(Refusal::UpdateStep { service: name }),
+    };
     let message = shorten(message, 500);
-    if before.state == to && before.message == message {
+    let is_new_state = old.state != to;
+    if !is_new_state && old.message == message {
         return Ok(());
     }
-    if before.state != to && to == UpdateState::RollbackStarted {
+
+    if is_new_state && to == UpdateState::RollbackStarted {
         let spec = transaction.state.rollback_spec(service)?.clone();
-        let status = status(transaction, to, &message);
-        put_spec(transaction, id, spec, None, Some(status));
+        let status = new_status(transaction, to, &message);
+        replace_spec(transaction, id, spec, None, Some(status));
     } else {
-        let over = matches!(to, UpdateState::Completed | UpdateState::RollbackCompleted);
-        let completed_at_ms = if over { transaction.now_ms } else { 0 };
-        transaction.edit(id, |service| {
-            service.update_status =
-                Some(UpdateStatus { state: to, completed_at_ms, message: message.clone(), ..before.clone() });
-        });
+        let completed_at_ms = if to.is_finished() { transaction.now_ms } else { 0 };
+        let status =
+            UpdateStatus { state: to, started_at_ms: old.started_at_ms, completed_at_ms, message: message.clone() };
+        transaction.edit(id, |service| service.update_status = Some(status));
     }
-    if before.state != to {
-        record(transaction, name, to, message);
+    if is_new_state {
+        audit_update_state(transaction, name, to, message);
     }
     Ok(())
 }
 
-fn check_step(from: UpdateState, to: UpdateState) -> Option<()> {
+/// Whether the leader may move an update from one state to the other. Only an operator can resume a paused update.
+fn is_valid_transition(from: UpdateState, to: UpdateState) -> bool {
     use UpdateState::{Completed, Paused, RollbackCompleted, RollbackPaused, RollbackStarted, Updating};
-    let allowed = match from {
+    match from {
         Updating => matches!(to, Updating | Completed | Paused | RollbackStarted),
         RollbackStarted => matches!(to, RollbackStarted | RollbackCompleted | RollbackPaused),
         Paused | Completed | RollbackPaused | RollbackCompleted => to == from,
-    };
-    allowed.then_some(())
+    }
 }
 
-fn record(transaction: &mut Transaction<'_>, name: String, to: UpdateState, message: String) {
-    let (action, outcome) = match to {
+/// Writes the audit record for an update that has entered `state`.
+fn audit_update_state(transaction: &mut Transaction<'_>, service_name: String, state: UpdateState, message: String) {
+    let (action, outcome) = match state {
         UpdateState::Updating => return,
         UpdateState::Completed => ("service.update.done", Outcome::Ok),
         UpdateState::Paused => ("service.update.pause", Outcome::Failed),
@@ -382,5 +426,5 @@ fn record(transaction: &mut Transaction<'_>, name: String, to: UpdateState, mess
         UpdateState::RollbackPaused => ("service.rollback.pause", Outcome::Failed),
         UpdateState::RollbackCompleted => ("service.rollback.done", Outcome::Ok),
     };
-    transaction.audit_outcome(action, name, outcome, message);
+    transaction.audit_outcome(action, service_name, outcome, message);
 }

@@ -1,5 +1,18 @@
-//! Keeps the records of machines that may have values without a holding for them: former managers, and the workers of
-//! a restored cluster.
+//! Tracks suspect machines, which may have values although no file record says so.
+//!
+//! A former manager has a copy of the whole state on its disk. After a restore, a worker may have files that were
+//! delivered after the backup was made.
+//!
+//! # Guarantees
+//!
+//! - Since format 7, such a machine has a record until it has shown that it has no such value, or until an admin writes
+//!   it off. The record outlives the node, so that removing a machine does not make its values count as erased.
+//!
+//! # Assumptions
+//!
+//! - A former manager deletes its state when it receives a worker's certificate.
+//! - A node erases everything before it leaves the cluster.
+//! - A worker's inventory lists all its files, and the worker erases those that are not assigned to it.
 
 use std::collections::BTreeSet;
 
@@ -13,21 +26,26 @@ use crate::model::ids::NodeId;
 use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine, Suspicion};
 use crate::store::indexes::SUSPECT_MACHINES;
 
-/// Records that a manager loses its role. It has its copy of the state until it learns of that, unless it has left.
+/// Suspects a manager that is losing its role, because it keeps its copy of the state until it learns of that. A
+/// manager that has left the cluster has already deleted its copy.
 pub(super) fn add_former_manager(transaction: &mut Transaction<'_>, id: &NodeId) {
     if transaction.state.nodes().get(id).is_some_and(|node| !node.has_left()) {
         add(transaction, id, transaction.hostname(id), transaction.now_ms, Suspicion::FormerManager);
     }
 }
 
-/// Records that the state may lack deliveries until `since_ms`, to any worker.
+/// Suspects all workers after a restore, because the state may lack deliveries that happened before `since_ms`.
 pub(super) fn add_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
     let state = &*transaction.state;
-    let others = state.nodes().values().filter(|node| !node.is_in_raft() && !state.is_runner(&node.id));
-    let workers: Vec<NodeId> =
-        others.filter(|node| node.runs_tasks && !node.has_left()).map(|it| it.id.clone()).collect();
+    let workers: Vec<NodeId> = state
+        .nodes()
+        .values()
+        .filter(|node| !node.is_in_raft() && !state.is_runner(&node.id) && node.runs_tasks && !node.has_left())
+        .map(|node| node.id.clone())
+        .collect();
     for id in &workers {
-        let suspicion = match suspicion(transaction, id) {
+        // An inventory clears `NotReported`, but says nothing about the state that a former manager has on its disk.
+        let suspicion = match suspicion_of(transaction, id) {
             Some(Suspicion::FormerManager) => Suspicion::FormerManager,
             _ => Suspicion::NotReported,
         };
@@ -35,69 +53,75 @@ pub(super) fn add_workers(transaction: &mut Transaction<'_>, since_ms: i64) {
     }
 }
 
-/// Adds the machines from before the cluster had format 7, as far as they are still known.
+/// During the upgrade to format 7, adds the managers that were removed earlier, and the workers of a restored cluster.
 pub(super) fn backfill(transaction: &mut Transaction<'_>) {
-    let managers = transaction.state.removed().values().filter(|tombstone| tombstone.raft_id != 0);
-    for manager in managers.cloned().collect::<Vec<_>>() {
+    let removed_managers: Vec<_> =
+        transaction.state.removed().values().filter(|tombstone| tombstone.raft_id != 0).cloned().collect();
+    for manager in removed_managers {
         add(transaction, &NodeId::new(manager.id), manager.name, manager.removed_at_ms, Suspicion::FormerManager);
     }
-    // Workers that are connected list their files again, because a new format ends their sessions.
-    if let Some(restored_ms) = transaction.state.outside_held_since_ms() {
-        add_workers(transaction, restored_ms);
+    // A new format ends the workers' sessions, so connected workers will clear themselves with a new inventory.
+    if let Some(restored_at_ms) = transaction.state.outside_held_since_ms() {
+        add_workers(transaction, restored_at_ms);
     }
 }
 
+/// Creates or replaces the record of a suspect machine. Does nothing before format 7.
 fn add(transaction: &mut Transaction<'_>, id: &NodeId, hostname: String, since_ms: i64, suspicion: Suspicion) {
     if transaction.state.format() >= 7 {
-        set(transaction, id, Some(SuspectMachine { hostname, since_ms, suspicion, written_off: BTreeSet::new() }));
+        store(transaction, id, Some(SuspectMachine { hostname, since_ms, suspicion, written_off: BTreeSet::new() }));
     }
 }
 
-/// Records that a node has got a certificate. A former manager deletes its state when it gets that of a worker.
+/// Stops suspecting a former manager that has received a new certificate, because it then deletes its state.
 pub(super) fn note_certificate(transaction: &mut Transaction<'_>, id: &NodeId) {
-    if suspicion(transaction, id) == Some(&Suspicion::FormerManager) {
-        set(transaction, id, None);
+    if suspicion_of(transaction, id) == Some(&Suspicion::FormerManager) {
+        store(transaction, id, None);
     }
 }
 
-/// Records that a node has left, and so has erased everything.
+/// Stops suspecting a node that has left the cluster, because it has erased everything.
 pub(super) fn note_departure(transaction: &mut Transaction<'_>, id: &NodeId) {
-    if suspicion(transaction, id).is_some() {
-        set(transaction, id, None);
+    if suspicion_of(transaction, id).is_some() {
+        store(transaction, id, None);
     }
 }
 
-/// Records all files that a worker has. It erases those that the state does not know, but their programs stop first.
+/// Narrows the suspicion of a worker to those files in its inventory that have no file record. The worker will erase
+/// them, but only after their programs have stopped.
 pub(super) fn note_inventory(transaction: &mut Transaction<'_>, id: &NodeId, files: &BTreeSet<FileRecordKey>) {
-    if matches!(suspicion(transaction, id), Some(Suspicion::NotReported | Suspicion::UnknownFiles(_))) {
-        let unknown =
+    if matches!(suspicion_of(transaction, id), Some(Suspicion::NotReported | Suspicion::UnknownFiles(_))) {
+        let unknown_files =
             files.iter().filter(|key| !transaction.state.file_records().contains_key(*key)).cloned().collect();
-        await_files(transaction, id, unknown);
+        set_unknown_files(transaction, id, unknown_files);
     }
 }
 
+/// Removes the files that a suspect worker has erased from the list of its unknown files.
 pub(super) fn note_erasures(
     transaction: &mut Transaction<'_>,
     id: &NodeId,
-    erased: impl Iterator<Item = FileRecordKey>,
+    erased_keys: impl Iterator<Item = FileRecordKey>,
 ) {
-    if let Some(Suspicion::UnknownFiles(files)) = suspicion(transaction, id) {
-        let left = files - &erased.collect();
-        if left.len() < files.len() {
-            await_files(transaction, id, left);
+    if let Some(Suspicion::UnknownFiles(unknown_files)) = suspicion_of(transaction, id) {
+        let erased_files: BTreeSet<FileRecordKey> = erased_keys.collect();
+        let remaining_files = unknown_files - &erased_files;
+        if remaining_files.len() < unknown_files.len() {
+            set_unknown_files(transaction, id, remaining_files);
         }
     }
 }
 
-fn await_files(transaction: &mut Transaction<'_>, id: &NodeId, files: BTreeSet<FileRecordKey>) {
+/// Records which unknown files a suspect worker still has. If there are none, it is no longer suspect.
+fn set_unknown_files(transaction: &mut Transaction<'_>, id: &NodeId, files: BTreeSet<FileRecordKey>) {
     if files.is_empty() {
-        set(transaction, id, None);
+        store(transaction, id, None);
     } else if let Some(machine) = transaction.state.suspect_machines().get(id).cloned() {
-        set(transaction, id, Some(SuspectMachine { suspicion: Suspicion::UnknownFiles(files), ..machine }));
+        store(transaction, id, Some(SuspectMachine { suspicion: Suspicion::UnknownFiles(files), ..machine }));
     }
 }
 
-/// Without `values`, closes the records. Leaves out those that are closed already.
+/// Writes off the machines for these `values`, or entirely if `values` is `None`. Skips machines that are not suspect.
 pub(super) fn write_off(
     transaction: &mut Transaction<'_>,
     nodes: &[NodeId],
@@ -106,26 +130,27 @@ pub(super) fn write_off(
 ) {
     for id in nodes {
         let Some(mut machine) = transaction.state.suspect_machines().get(id).cloned() else { continue };
-        let place = machine.place();
+        let location = machine.place();
         let reason = shorten(reason, 500);
-        let Some(values) = values else {
-            transaction.audit("node.write-off", machine.hostname, format!("{place}: {reason}"));
-            set(transaction, id, None);
-            continue;
-        };
-        let secret = transaction.state.secret_name(&values.secret).to_owned();
-        let versions = Versions { secret: &secret, number: values.version };
-        transaction.audit_event(&Event::WrittenOff { versions, place: &place, reason: &reason });
-        machine.written_off.insert(values.clone());
-        set(transaction, id, Some(machine));
+        if let Some(values) = values {
+            let secret = transaction.state.secret_name(&values.secret).to_owned();
+            let versions = Versions { secret: &secret, number: values.version };
+            transaction.audit_event(&Event::WrittenOff { versions, place: &location, reason: &reason });
+            machine.written_off.insert(values.clone());
+            store(transaction, id, Some(machine));
+        } else {
+            transaction.audit("node.write-off", machine.hostname, format!("{location}: {reason}"));
+            store(transaction, id, None);
+        }
     }
 }
 
-fn suspicion<'a>(transaction: &'a Transaction<'_>, id: &NodeId) -> Option<&'a Suspicion> {
+fn suspicion_of<'a>(transaction: &'a Transaction<'_>, id: &NodeId) -> Option<&'a Suspicion> {
     transaction.state.suspect_machines().get(id).map(|machine| &machine.suspicion)
 }
 
-pub(super) fn set(transaction: &mut Transaction<'_>, id: &NodeId, machine: Option<SuspectMachine>) {
+/// Stores the record of a suspect machine, or deletes it if `machine` is `None`.
+pub(super) fn store(transaction: &mut Transaction<'_>, id: &NodeId, machine: Option<SuspectMachine>) {
     transaction.set_entry(SUSPECT_MACHINES, |state| &mut state.format7.suspect_machines, id, machine);
     transaction.emit_change(ObjectKey::Cluster);
 }

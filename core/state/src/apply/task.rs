@@ -1,7 +1,7 @@
 //! Creates and changes tasks as the leader proposes: placement, files, desired state and removal.
 //!
-//! A change to a task that has ended does nothing. If a task would get a file without a grant, or one whose value is
-//! deleted, the whole command is refused and the reconcile loop plans again.
+//! A task gets a file only if it has a grant for it and the value still exists. Otherwise the whole command is refused,
+//! and the leader plans again. This prevents a plan from before a revoke from delivering the revoked value.
 
 use std::collections::BTreeSet;
 
@@ -16,16 +16,19 @@ use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
+/// Creates all of the tasks, or none if one of them is refused.
 pub(super) fn create(transaction: &mut Transaction<'_>, tasks: &[NewTask]) -> Result<(), Refusal> {
     let mut ids = BTreeSet::new();
-    let mut ready = Vec::with_capacity(tasks.len());
+    let mut checked_tasks = Vec::with_capacity(tasks.len());
     for new in tasks {
-        if !ids.insert(&new.id) || transaction.state.tasks().contains_key(&new.id) {
+        let is_listed_twice = !ids.insert(&new.id);
+        if is_listed_twice || transaction.state.tasks().contains_key(&new.id) {
             return Err(Refusal::IdTaken { noun: Noun::Task, id: new.id.to_string() });
         }
-        ready.push(built(transaction, new)?);
+        checked_tasks.push(build_task(transaction, new)?);
     }
-    for task in ready {
+
+    for task in checked_tasks {
         let id = task.id.clone();
         let node = task.node.clone();
         let files = task.files.clone();
@@ -37,107 +40,129 @@ pub(super) fn create(transaction: &mut Transaction<'_>, tasks: &[NewTask]) -> Re
     Ok(())
 }
 
-fn built(transaction: &Transaction<'_>, new: &NewTask) -> Result<Task, Refusal> {
-    let owner = transaction.state.require(&new.service)?;
-    if new.generation != owner.generation {
-        return Err(Refusal::GenerationGone { service: owner.spec.name.clone() });
+/// Checks a new task against its service, and builds it without storing it.
+fn build_task(transaction: &Transaction<'_>, new: &NewTask) -> Result<Task, Refusal> {
+    let service = transaction.state.require(&new.service)?;
+    if new.generation != service.generation {
+        return Err(Refusal::GenerationGone { service: service.spec.name.clone() });
     }
-    if let Some(id) = &new.node {
-        transaction.state.require(id)?;
+    if let Some(node) = &new.node {
+        transaction.state.require(node)?;
     }
-    let place = match (owner.spec.mode, new.slot, &new.node) {
+    let name_suffix = match (service.spec.mode, new.slot, &new.node) {
         (Mode::Replicated(_), 1.., _) => new.slot.to_string(),
         (Mode::Global, 0, Some(node)) => node.to_string(),
         _ => return Err(Refusal::SlotInvalid),
     };
+    let files = sorted_by_target(&new.files);
+    check_files(transaction.state, service, &[], &files)?;
+
     let state = if new.node.is_some() { TaskState::Assigned } else { TaskState::Pending };
     Ok(Task {
         id: new.id.clone(),
         service: new.service.clone(),
-        name: format!("{}.{place}", owner.spec.name),
+        name: format!("{}.{name_suffix}", service.spec.name),
         slot: new.slot,
         generation: new.generation,
         node: new.node.clone(),
         desired: TaskState::Running,
         status: TaskStatus { state, since_ms: transaction.now_ms, ..TaskStatus::default() },
-        files: checked_files(transaction.state, owner, &[], &new.files)?,
+        files,
         created_at_ms: transaction.now_ms,
         version_index: transaction.index,
     })
 }
 
-/// Checks that a task may have these files: it needs a grant for each, and the version's value must exist. Returns them
-/// sorted by target. `held` are the task's files so far.
-fn checked_files(
-    state: &State,
-    owner: &Service,
-    held: &[SecretFile],
-    files: &[SecretFile],
-) -> Result<Vec<SecretFile>, Refusal> {
+fn sorted_by_target(files: &[SecretFile]) -> Vec<SecretFile> {
     let mut files = files.to_vec();
     files.sort_by(|a, b| a.target.cmp(&b.target));
-    let mut targets = BTreeSet::new();
-    for file in &files {
-        let refusal = || Refusal::NotGranted { service: owner.spec.name.clone(), target: file.target.clone() };
-        if validate::target(&file.target)? != file.target || !targets.insert(&file.target) {
-            return Err(refusal());
-        }
-        let granted = owner.spec.grants.iter().any(|grant| {
-            grant.target == file.target
-                && grant.secret == file.secret
-                && grant.pinned.is_none_or(|version| version == file.version)
-        });
-        // During an update, a task of the previous spec may still get new versions of the secrets that it has.
-        let kept = || held.iter().any(|old| old.target == file.target && old.secret == file.secret);
-        if !granted && !kept() {
-            return Err(refusal());
-        }
-        let secret = state.secrets().get(&file.secret).ok_or_else(refusal)?;
-        let version = secret.versions.get(&file.version).filter(|version| version.id == file.version_id);
-        if version.ok_or_else(refusal)?.encrypted.is_none() {
-            return Err(Refusal::VersionGone { secret: secret.name.to_string(), version: file.version });
-        }
-    }
-    Ok(files)
+    files
 }
 
-pub(super) fn change(transaction: &mut Transaction<'_>, changes: &[TaskChange]) -> Result<(), Refusal> {
-    check(transaction.state, changes)?;
-    for change in changes {
-        match change {
-            TaskChange::Desire { task, desired } => desire(transaction, task, *desired),
-            TaskChange::Place { task, node } => place(transaction, task, node),
-            TaskChange::Files { task, files } => replace_files(transaction, task, files),
-            TaskChange::Orphan { task, message } => orphan(transaction, task, message),
-            TaskChange::Reap { task } => transaction.remove_task(task),
-            TaskChange::Wait { task, message } => wait(transaction, task, message),
+/// Checks that a task of the service, which has `old_files` so far, may get `new_files`. Each file needs a target of
+/// its own in normal form, a grant, and a version that still has its value.
+fn check_files(
+    state: &State,
+    service: &Service,
+    old_files: &[SecretFile],
+    new_files: &[SecretFile],
+) -> Result<(), Refusal> {
+    let mut targets = BTreeSet::new();
+    for file in new_files {
+        let is_normal_target = validate::target(&file.target)? == file.target;
+        let is_unique_target = targets.insert(&file.target);
+        if !is_normal_target || !is_unique_target || !is_granted(service, old_files, file) {
+            return Err(not_granted(service, file));
+        }
+
+        let version = match state.version(&file.secret, file.version) {
+            Some(version) if version.id == file.version_id => version,
+            _ => return Err(not_granted(service, file)),
+        };
+        if version.encrypted.is_none() {
+            let secret = state.secret_name(&file.secret).to_owned();
+            return Err(Refusal::VersionGone { secret, version: file.version });
         }
     }
     Ok(())
 }
 
-/// Checks all changes before the first one is applied. In one command, a task is placed at most once and removed last.
-fn check(state: &State, changes: &[TaskChange]) -> Result<(), Refusal> {
-    let mut placed_now = BTreeSet::new();
-    let mut reaped_now = BTreeSet::new();
+/// Whether the service grants the file, or the task already has that secret at that target. The second case lets a task
+/// of the previous spec get new versions during an update.
+fn is_granted(service: &Service, old_files: &[SecretFile], file: &SecretFile) -> bool {
+    let has_grant = service.spec.grants.iter().any(|grant| {
+        grant.target == file.target
+            && grant.secret == file.secret
+            && grant.pinned.is_none_or(|version| version == file.version)
+    });
+    has_grant || old_files.iter().any(|old| old.target == file.target && old.secret == file.secret)
+}
+
+fn not_granted(service: &Service, file: &SecretFile) -> Refusal {
+    Refusal::NotGranted { service: service.spec.name.clone(), target: file.target.clone() }
+}
+
+/// Applies all of the changes, or none if one of them is refused.
+pub(super) fn change(transaction: &mut Transaction<'_>, changes: &[TaskChange]) -> Result<(), Refusal> {
+    check_changes(transaction.state, changes)?;
     for change in changes {
-        let id = subject(change);
-        let unknown = || Refusal::NotFound { noun: Noun::Task, reference: id.to_string() };
-        let task = state.tasks().get(id).filter(|_| !reaped_now.contains(id)).ok_or_else(unknown)?;
+        match change {
+            TaskChange::Desire { task, desired } => set_desired_state(transaction, task, *desired),
+            TaskChange::Place { task, node } => assign_to_node(transaction, task, node),
+            TaskChange::Files { task, files } => replace_files(transaction, task, files),
+            TaskChange::Orphan { task, message } => orphan(transaction, task, message),
+            TaskChange::Reap { task } => transaction.remove_task(task),
+            TaskChange::Wait { task, message } => set_waiting_message(transaction, task, message),
+        }
+    }
+    Ok(())
+}
+
+/// Checks all changes before the first one is applied. Within one command, a task can be placed only once, and cannot
+/// be changed after it is removed.
+fn check_changes(state: &State, changes: &[TaskChange]) -> Result<(), Refusal> {
+    let mut placed_tasks = BTreeSet::new();
+    let mut removed_tasks = BTreeSet::new();
+    for change in changes {
+        let id = task_id(change);
+        if removed_tasks.contains(id) {
+            return Err(Refusal::NotFound { noun: Noun::Task, reference: id.to_string() });
+        }
+        let task = state.require(id)?;
         match change {
             TaskChange::Place { node, .. } => {
                 state.require(node)?;
-                if task.node.is_some() || !placed_now.insert(id) {
+                if task.node.is_some() || !placed_tasks.insert(id) {
                     return Err(Refusal::TaskPlaced { task: task.name.clone() });
                 }
             }
-            TaskChange::Files { files: wanted, .. } if task.is_live() => {
-                let owner = state.require(&task.service)?;
-                checked_files(state, owner, &task.files, wanted)?;
+            TaskChange::Files { files, .. } if task.is_live() => {
+                let service = state.require(&task.service)?;
+                check_files(state, service, &task.files, &sorted_by_target(files))?;
             }
             TaskChange::Reap { .. } => {
-                check_reap(state, task)?;
-                reaped_now.insert(id);
+                check_can_remove(state, task)?;
+                removed_tasks.insert(id);
             }
             _ => {}
         }
@@ -145,7 +170,7 @@ fn check(state: &State, changes: &[TaskChange]) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn subject(change: &TaskChange) -> &TaskId {
+fn task_id(change: &TaskChange) -> &TaskId {
     match change {
         TaskChange::Desire { task, .. }
         | TaskChange::Place { task, .. }
@@ -156,7 +181,8 @@ fn subject(change: &TaskChange) -> &TaskId {
     }
 }
 
-fn check_reap(state: &State, task: &Task) -> Result<(), Refusal> {
+/// Checks that the task has finished, and that none of its files still waits for a receipt.
+fn check_can_remove(state: &State, task: &Task) -> Result<(), Refusal> {
     if !task.status.state.is_final() {
         return Err(Refusal::TaskNotFinished { task: task.name.clone() });
     }
@@ -167,32 +193,36 @@ fn check_reap(state: &State, task: &Task) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Changes the desired state, which can only move towards the end.
-fn desire(transaction: &mut Transaction<'_>, id: &TaskId, desired: TaskState) {
+/// Changes a task's desired state, which can only move forward. Orders the erasure of its files once it should stop.
+fn set_desired_state(transaction: &mut Transaction<'_>, id: &TaskId, desired: TaskState) {
     let desired = desired.min(TaskState::Remove);
-    let Some(task) = transaction.state.tasks().get(id).filter(|task| task.desired < desired) else {
+    let Some(task) = transaction.state.tasks().get(id) else { return };
+    if desired <= task.desired {
         return;
-    };
-    let was_final = task.desired.is_final();
-    let unplaced = task.node.is_none();
+    }
+
+    let starts_stopping = desired.is_final() && !task.desired.is_final();
     let now_ms = transaction.now_ms;
     transaction.edit(id, |task| {
         task.desired = desired;
-        // A task that was never placed has no worker to report its end.
-        if desired.is_final() && unplaced && !task.status.state.is_final() {
+        // A task that was never placed has no worker to report that it has stopped.
+        if desired.is_final() && task.node.is_none() && !task.status.state.is_final() {
             task.status.state = TaskState::Shutdown;
             task.status.since_ms = now_ms;
         }
     });
-    if desired.is_final() && !was_final {
+    if starts_stopping {
         order_erasure_of_task(transaction, id);
     }
 }
 
-fn place(transaction: &mut Transaction<'_>, id: &TaskId, node: &NodeId) {
-    let Some(task) = transaction.state.tasks().get(id).filter(|task| task.is_live()) else {
+/// Places a live task on a node, and starts to track its files there.
+fn assign_to_node(transaction: &mut Transaction<'_>, id: &TaskId, node: &NodeId) {
+    let Some(task) = transaction.state.tasks().get(id) else { return };
+    if !task.is_live() {
         return;
-    };
+    }
+
     let files = task.files.clone();
     let now_ms = transaction.now_ms;
     transaction.edit(id, |task| {
@@ -206,40 +236,40 @@ fn place(transaction: &mut Transaction<'_>, id: &TaskId, node: &NodeId) {
     assign(transaction, id, node, &files);
 }
 
-/// Records why a task has no node yet. Does nothing for a placed task.
-fn wait(transaction: &mut Transaction<'_>, id: &TaskId, message: &str) {
+/// Records why a live task has no node yet. Does nothing for a task that has one.
+fn set_waiting_message(transaction: &mut Transaction<'_>, id: &TaskId, message: &str) {
+    let Some(task) = transaction.state.tasks().get(id) else { return };
     let message = shorten(message, 500);
-    let waits = |task: &Task| task.is_live() && task.node.is_none() && task.status.message != message;
-    if transaction.state.tasks().get(id).is_some_and(waits) {
+    if task.is_live() && task.node.is_none() && task.status.message != message {
         transaction.edit(id, |task| task.status.message = message);
     }
 }
 
+/// Replaces the files of a live task. On its node, orders the erasure of the files that it loses, and starts to track
+/// the new ones.
 fn replace_files(transaction: &mut Transaction<'_>, id: &TaskId, files: &[SecretFile]) {
-    let Some(task) = transaction.state.tasks().get(id).filter(|task| task.is_live()) else {
-        return;
-    };
-    let mut files = files.to_vec();
-    files.sort_by(|a, b| a.target.cmp(&b.target));
-    if task.files == files {
+    let Some(task) = transaction.state.tasks().get(id) else { return };
+    let new_files = sorted_by_target(files);
+    if !task.is_live() || task.files == new_files {
         return;
     }
+
     let node = task.node.clone();
-    let old = task.files.clone();
-    transaction.edit(id, |task| task.files.clone_from(&files));
-    if let Some(node) = node {
-        for file in &old {
-            let key = key_for_file(id, &node, file);
-            if !files.iter().any(|file| key.is_of(file)) {
-                order_erasure(transaction, &key);
-            }
+    let old_files = task.files.clone();
+    transaction.edit(id, |task| task.files.clone_from(&new_files));
+
+    let Some(node) = node else { return };
+    for old_file in &old_files {
+        let key = key_for_file(id, &node, old_file);
+        if !new_files.iter().any(|new_file| key.is_of(new_file)) {
+            order_erasure(transaction, &key);
         }
-        assign(transaction, id, &node, &files);
-        update_insertions(transaction, id);
     }
+    assign(transaction, id, &node, &new_files);
+    update_insertions(transaction, id);
 }
 
-/// Marks a task as orphaned because its node is gone. Its files count as unconfirmed until the node reports again.
+/// Marks an unfinished task as orphaned because its node is gone, and orders the erasure of its files.
 pub(super) fn orphan(transaction: &mut Transaction<'_>, id: &TaskId, message: &str) {
     let Some(task) = transaction.state.tasks().get(id) else { return };
     if task.status.state.is_final() {

@@ -1,7 +1,7 @@
 //! Sets the state's time back after a wrong clock has moved it ahead.
 //!
-//! Whatever waits or expires counts from a recorded time. A recorded time in the future would let nothing end until
-//! then, so it becomes the present. Audit records stay as they are, because their chain protects them.
+//! Timeouts and expiries count from recorded times, so a recorded time in the future would delay them until then. Such
+//! times are therefore set to the present. Audit records keep their times, because they are hashed.
 
 use super::audit::format_duration;
 use super::cluster::set_network;
@@ -12,76 +12,138 @@ use crate::model::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
 use crate::model::network::Network;
 use crate::store::indexes::Id;
 
-/// Does nothing if the time of the proposal is not earlier than the state's.
+/// Sets the state's time to that of the proposal, and moves later recorded times back to it. Does nothing unless the
+/// proposal's time is earlier than the state's.
 pub(super) fn set_back(transaction: &mut Transaction<'_>) {
-    let now_ms = transaction.now_ms;
-    let ahead_ms = u64::try_from(transaction.state.at_ms().saturating_sub(now_ms)).unwrap_or(0);
+    let ahead_ms = u64::try_from(transaction.state.at_ms().saturating_sub(transaction.now_ms)).unwrap_or(0);
     if ahead_ms == 0 {
         return;
     }
-    let limit = |times: &mut [&mut i64]| times.iter_mut().for_each(|time| **time = now_ms.min(**time));
-    edit_changed::<NodeId>(transaction, |node| limit(&mut [&mut node.created_at_ms, &mut node.state_since_ms]));
-    edit_changed::<SecretId>(transaction, |secret| {
-        limit(&mut [&mut secret.created_at_ms, &mut secret.updated_at_ms]);
-        for version in secret.versions.values_mut() {
-            limit(&mut [&mut version.created_at_ms, &mut version.state_since_ms]);
-        }
-        if let Some((failed_ms, _)) = secret.schedule_failure.as_deref_mut() {
-            limit(&mut [failed_ms]);
-        }
-    });
-    edit_changed::<ServiceId>(transaction, |service| {
-        limit(&mut [&mut service.created_at_ms, &mut service.updated_at_ms]);
-        if let Some(update) = &mut service.update_status {
-            limit(&mut [&mut update.started_at_ms, &mut update.completed_at_ms]);
-        }
-    });
-    edit_changed::<TaskId>(transaction, |task| {
-        let status = &mut task.status;
-        limit(&mut [&mut task.created_at_ms, &mut status.since_ms, &mut status.running_since_ms]);
-    });
-    edit_changed::<RotationId>(transaction, |rotation| {
-        limit(&mut [&mut rotation.started_at_ms, &mut rotation.finished_at_ms]);
-    });
-    edit_changed::<FileRecordKey>(transaction, |file_record| limit(&mut [&mut file_record.since_ms]));
-    let reads = transaction.state.format4.reads.iter();
-    let later = reads.filter(|(_, reading)| matches!(reading, Reading::Read(at_ms) if *at_ms > now_ms));
-    for key in later.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-        transaction.set_reading(&key, Some(Reading::Read(now_ms)));
-    }
-    let limit_since = |since_ms: &mut Option<i64>| *since_ms = since_ms.map(|since_ms| since_ms.min(now_ms));
-    transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, limit_since);
-    transaction.edit_part(|state| &mut state.format5.runners_refused_since_ms, limit_since);
-    let later = transaction.state.networks().values().filter(|network| network.created_at_ms > now_ms);
-    for network in later.cloned().collect::<Vec<_>>() {
-        set_network(transaction, &network.name, Some(Network { created_at_ms: now_ms, ..network.clone() }));
-    }
-    let later = transaction.state.suspect_machines().iter().filter(|(_, machine)| machine.since_ms > now_ms);
-    for (id, mut machine) in later.map(|(id, machine)| (id.clone(), machine.clone())).collect::<Vec<_>>() {
-        machine.since_ms = now_ms;
-        super::suspect_machine::set(transaction, &id, Some(machine));
-    }
+
+    set_back_objects(transaction);
+    set_back_reads(transaction);
+    set_back_cluster(transaction);
     super::operator::history::set_back(transaction);
-    transaction.edit_monitoring(|monitoring| {
-        monitoring.findings.values_mut().for_each(|finding| limit(&mut [&mut finding.since_ms]));
-        monitoring.backups.iter_mut().for_each(|backup| limit(&mut [&mut backup.at_ms]));
-        monitoring.former_operators.iter_mut().for_each(|former| limit(&mut [&mut former.removed_at_ms]));
-        monitoring.backup_schedule.iter_mut().for_each(|schedule| limit(&mut [&mut schedule.since_ms]));
-    });
+    set_back_monitoring(transaction);
+
     transaction.emit_change(ObjectKey::Cluster);
-    let back = format_duration(ahead_ms - ahead_ms % 1_000);
-    transaction.audit("cluster.time", transaction.cluster_name(), format!("{back} back, because a clock was wrong"));
+    let whole_seconds = format_duration(ahead_ms - ahead_ms % 1_000);
+    transaction.audit(
+        "cluster.time",
+        transaction.cluster_name(),
+        format!("{whole_seconds} back, because a clock was wrong"),
+    );
 }
 
-/// Changes the objects for which `edit` makes a difference.
-fn edit_changed<I: Id<Object: PartialEq>>(transaction: &mut Transaction<'_>, edit: impl Fn(&mut I::Object)) {
-    let is_changed = |object: &I::Object| {
-        let mut edited = object.clone();
-        edit(&mut edited);
-        edited != *object
-    };
-    let changed = I::objects(&transaction.state.base).iter().filter(|(_, object)| is_changed(object));
-    for id in changed.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+/// Sets a time that is in the future to the present.
+fn clamp_to_now(time_ms: &mut i64, now_ms: i64) {
+    *time_ms = now_ms.min(*time_ms);
+}
+
+/// Sets back the times in nodes, secrets, services, tasks, rotations and file records.
+fn set_back_objects(transaction: &mut Transaction<'_>) {
+    let now_ms = transaction.now_ms;
+    edit_all::<NodeId>(transaction, |node| {
+        clamp_to_now(&mut node.created_at_ms, now_ms);
+        clamp_to_now(&mut node.state_since_ms, now_ms);
+    });
+    edit_all::<SecretId>(transaction, |secret| {
+        clamp_to_now(&mut secret.created_at_ms, now_ms);
+        clamp_to_now(&mut secret.updated_at_ms, now_ms);
+        for version in secret.versions.values_mut() {
+            clamp_to_now(&mut version.created_at_ms, now_ms);
+            clamp_to_now(&mut version.state_since_ms, now_ms);
+        }
+        if let Some((failed_at_ms, _)) = secret.schedule_failure.as_deref_mut() {
+            clamp_to_now(failed_at_ms, now_ms);
+        }
+    });
+    edit_all::<ServiceId>(transaction, |service| {
+        clamp_to_now(&mut service.created_at_ms, now_ms);
+        clamp_to_now(&mut service.updated_at_ms, now_ms);
+        if let Some(update) = &mut service.update_status {
+            clamp_to_now(&mut update.started_at_ms, now_ms);
+            clamp_to_now(&mut update.completed_at_ms, now_ms);
+        }
+    });
+    edit_all::<TaskId>(transaction, |task| {
+        clamp_to_now(&mut task.created_at_ms, now_ms);
+        clamp_to_now(&mut task.status.since_ms, now_ms);
+        clamp_to_now(&mut task.status.running_since_ms, now_ms);
+    });
+    edit_all::<RotationId>(transaction, |rotation| {
+        clamp_to_now(&mut rotation.started_at_ms, now_ms);
+        clamp_to_now(&mut rotation.finished_at_ms, now_ms);
+    });
+    edit_all::<FileRecordKey>(transaction, |file_record| clamp_to_now(&mut file_record.since_ms, now_ms));
+}
+
+/// Sets back the times at which programs have read their files.
+fn set_back_reads(transaction: &mut Transaction<'_>) {
+    let now_ms = transaction.now_ms;
+    let reads = transaction.state.format4.reads.iter();
+    let future_reads = reads.filter(|(_, reading)| matches!(reading, Reading::Read(at_ms) if *at_ms > now_ms));
+    let keys: Vec<FileRecordKey> = future_reads.map(|(key, _)| key.clone()).collect();
+    for key in keys {
+        transaction.set_reading(&key, Some(Reading::Read(now_ms)));
+    }
+}
+
+/// Sets back the times of a restore, of the refusal of runners, of networks and of suspect machines.
+fn set_back_cluster(transaction: &mut Transaction<'_>) {
+    let now_ms = transaction.now_ms;
+    transaction.edit_part(
+        |state| &mut state.format5.outside_held_since_ms,
+        |since_ms| *since_ms = since_ms.map(|since_ms| since_ms.min(now_ms)),
+    );
+    transaction.edit_part(
+        |state| &mut state.format5.runners_refused_since_ms,
+        |since_ms| *since_ms = since_ms.map(|since_ms| since_ms.min(now_ms)),
+    );
+
+    let future_networks: Vec<Network> =
+        transaction.state.networks().values().filter(|network| network.created_at_ms > now_ms).cloned().collect();
+    for network in future_networks {
+        set_network(transaction, &network.name, Some(Network { created_at_ms: now_ms, ..network.clone() }));
+    }
+
+    let future_machines = transaction.state.suspect_machines().iter().filter(|(_, machine)| machine.since_ms > now_ms);
+    let future_machines: Vec<_> = future_machines.map(|(id, machine)| (id.clone(), machine.clone())).collect();
+    for (id, mut machine) in future_machines {
+        machine.since_ms = now_ms;
+        super::suspect_machine::store(transaction, &id, Some(machine));
+    }
+}
+
+fn set_back_monitoring(transaction: &mut Transaction<'_>) {
+    let now_ms = transaction.now_ms;
+    transaction.edit_monitoring(|monitoring| {
+        for finding in monitoring.findings.values_mut() {
+            clamp_to_now(&mut finding.since_ms, now_ms);
+        }
+        for backup in &mut monitoring.backups {
+            clamp_to_now(&mut backup.at_ms, now_ms);
+        }
+        for operator in &mut monitoring.former_operators {
+            clamp_to_now(&mut operator.removed_at_ms, now_ms);
+        }
+        if let Some(schedule) = &mut monitoring.backup_schedule {
+            clamp_to_now(&mut schedule.since_ms, now_ms);
+        }
+    });
+}
+
+/// Applies `edit` to all objects of one kind. Objects that it would not change are not written, and get no event.
+fn edit_all<I: Id<Object: PartialEq>>(transaction: &mut Transaction<'_>, edit: impl Fn(&mut I::Object)) {
+    let mut changed_ids = Vec::new();
+    for (id, object) in I::objects(&transaction.state.base) {
+        let mut trial = object.clone();
+        edit(&mut trial);
+        if trial != *object {
+            changed_ids.push(id.clone());
+        }
+    }
+    for id in changed_ids {
         transaction.edit(&id, &edit);
     }
 }

@@ -1,5 +1,8 @@
-//! Makes every write of one command, and keeps its indexes, events and undo information. All writes of `apply` go
-//! through this file, so that a change can be undone.
+//! Performs the writes of one command. Each write also updates the indexes and the hash, records an event, and records
+//! how to undo it.
+//!
+//! Handlers read through `Transaction::state`, but write through the methods of [`Transaction`]. A direct write would
+//! bypass the hash, the events and the undo log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,22 +18,30 @@ use crate::model::keys::ClusterKeys;
 use crate::model::node::Tombstone;
 use crate::model::unconfirmed_copy::Syncing;
 use crate::store::State;
-use crate::store::indexes::{ERASE_OLD, Id, NODE_INFO, READS, REMOVED, SYNCING, hash_part};
+use crate::store::indexes::{ERASE_OLD, Id, IndexChange, NODE_INFO, READS, REMOVED, SYNCING, hash_part};
 
-/// Restores what one change replaced.
-type Restore = Box<dyn FnOnce(&mut State)>;
+/// Reverts one write.
+type UndoAction = Box<dyn FnOnce(&mut State)>;
+
+/// What has happened to an object in a transaction.
+enum ObjectChange {
+    /// The object was added or changed.
+    Put,
+    Removed,
+}
 
 /// The state while one command is applied to it.
 pub(super) struct Transaction<'a> {
     pub(super) state: &'a mut State,
+    /// The Raft index of the command.
     pub(super) index: u64,
-    /// The proposal's time, or the newest earlier time if that is later and is not being set back.
+    /// The time of the command. It is never earlier than the state's time, except for [`Command::SetTimeBack`].
     pub(super) now_ms: i64,
     pub(super) actor: &'a Actor,
-    /// How to undo each change, in their order. Set only while changes may have to be undone.
-    pub(super) undo: Option<Vec<Restore>>,
-    /// The changed objects: `true` if added or changed, `false` if removed. The last change of an object counts.
-    changed: BTreeMap<ObjectKey, bool>,
+    /// The actions that revert the writes so far, oldest first. `None` unless [`Self::start_undo_log`] was called.
+    undo_log: Option<Vec<UndoAction>>,
+    /// The last change of each object, from which [`Self::finish`] builds the events.
+    changed: BTreeMap<ObjectKey, ObjectChange>,
 }
 
 impl<'a> Transaction<'a> {
@@ -39,7 +50,7 @@ impl<'a> Transaction<'a> {
             Command::SetTimeBack => proposal.at_ms,
             _ => proposal.at_ms.max(state.base.at_ms),
         };
-        Self { state, index, now_ms, actor: &proposal.actor, undo: None, changed: BTreeMap::new() }
+        Self { state, index, now_ms, actor: &proposal.actor, undo_log: None, changed: BTreeMap::new() }
     }
 
     pub(super) fn is_untouched(&self) -> bool {
@@ -51,74 +62,90 @@ impl<'a> Transaction<'a> {
         self.changed.keys()
     }
 
+    /// Returns the events. If anything has changed, also sets the state's time to that of the command.
     pub(super) fn finish(self) -> Vec<Event> {
         if !self.changed.is_empty() {
             self.state.base.at_ms = self.now_ms;
         }
-        let event = |(key, put)| if put { Event::Put(key) } else { Event::Removed(key) };
-        self.changed.into_iter().map(event).collect()
+        self.changed
+            .into_iter()
+            .map(|(key, change)| match change {
+                ObjectChange::Put => Event::Put(key),
+                ObjectChange::Removed => Event::Removed(key),
+            })
+            .collect()
     }
 
-    /// Names a changed object in the events.
+    /// Adds an event that tells subscribers to read this object again.
     pub(super) fn emit_change(&mut self, key: ObjectKey) {
-        self.changed.insert(key, true);
+        self.changed.insert(key, ObjectChange::Put);
     }
 
-    /// Records how to undo a change. The cost depends on the size of the change.
-    pub(super) fn on_undo(&mut self, restore: impl FnOnce(&mut State) + 'static) {
-        if let Some(undo) = &mut self.undo {
-            undo.push(Box::new(restore));
+    /// Starts to record writes, so that [`Self::undo`] can revert them.
+    pub(super) fn start_undo_log(&mut self) {
+        self.undo_log = Some(Vec::new());
+    }
+
+    /// Records how to revert a write. Does nothing unless the undo log was started.
+    pub(super) fn on_undo(&mut self, action: impl FnOnce(&mut State) + 'static) {
+        if let Some(undo_log) = &mut self.undo_log {
+            undo_log.push(Box::new(action));
         }
     }
 
-    /// Restores the state from when `undo` was set, and drops the events since.
+    /// Reverts all writes since [`Self::start_undo_log`], newest first, and drops all events.
     pub(super) fn undo(&mut self) {
-        for restore in self.undo.take().unwrap_or_default().into_iter().rev() {
-            restore(self.state);
+        let undo_log = self.undo_log.take().unwrap_or_default();
+        for action in undo_log.into_iter().rev() {
+            action(self.state);
         }
         self.changed.clear();
     }
 
-    /// Records an object for undo before it is changed.
-    fn remember<I: Id>(&mut self, id: &I) {
-        if self.undo.is_some() {
+    /// Saves an object in the undo log. Must be called before the object is changed.
+    fn save_for_undo<I: Id>(&mut self, id: &I) {
+        if self.undo_log.is_some() {
             let old = I::objects(&self.state.base).shared(id).cloned();
             let id = id.clone();
             self.on_undo(move |state| drop(state.replace(&id, old)));
         }
     }
 
+    /// Adds an object, or replaces the one with this id.
     pub(super) fn insert<I: Id>(&mut self, id: I, mut object: I::Object) {
-        self.remember(&id);
+        self.save_for_undo(&id);
         I::mark_changed(&mut object, self.index, self.now_ms);
         self.state.replace(&id, Some(Arc::new(object)));
-        self.emit_change(id.key());
+        self.emit_change(id.object_key());
     }
 
-    /// Changes an object, if it exists.
+    /// Changes an object and updates its `version_index`. Does nothing if the object does not exist.
     pub(super) fn edit<I: Id>(&mut self, id: &I, edit: impl FnOnce(&mut I::Object)) {
-        self.remember(id);
-        let index = self.index;
-        let now_ms = self.now_ms;
-        let edit = |object: &mut I::Object| {
+        self.save_for_undo(id);
+        let exists = self.state.edit(id, |object| {
             edit(object);
-            I::mark_changed(object, index, now_ms);
-        };
-        if self.state.edit(id, edit) {
-            self.emit_change(id.clone().key());
+            I::mark_changed(object, self.index, self.now_ms);
+        });
+        if exists {
+            self.emit_change(id.clone().object_key());
         }
     }
 
-    /// Removes an object, but nothing that belongs to it. Nodes, operators, tasks, holdings and rotations have
-    /// functions of their own.
+    /// Updates an object's `version_index` and emits its event, after a change of data that is stored beside it.
+    pub(super) fn touch<I: Id>(&mut self, id: &I) {
+        self.edit(id, |_| {});
+    }
+
+    /// Removes an object, but not the data that belongs to it. For nodes, operators, tasks, file records and rotations,
+    /// use the `remove_*` methods instead, which also clean up that data.
     pub(super) fn remove<I: Id>(&mut self, id: &I) -> Option<I::Object> {
-        self.remember(id);
+        self.save_for_undo(id);
         let old = self.state.replace(id, None)?;
-        self.changed.insert(id.clone().key(), false);
+        self.changed.insert(id.clone().object_key(), ObjectChange::Removed);
         Some(Arc::unwrap_or_clone(old))
     }
 
-    /// Removes a node for good. Its id is refused from now on, and its Raft id is never reused.
+    /// Removes a node permanently. Neither its id nor its Raft id can be used again.
     pub(super) fn remove_node(&mut self, id: &NodeId) {
         self.set_node_info(id, &BTreeMap::new());
         if let Some(node) = self.remove(id) {
@@ -127,7 +154,7 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Marks a Raft id as used. The caller changes the node that had it.
+    /// Prevents a Raft id from being used again. The caller must change or remove the node that had it.
     pub(super) fn retire_raft_id(&mut self, raft_id: u64) {
         if raft_id != 0 && self.state.base.retired_raft_ids.insert(raft_id) {
             self.on_undo(move |state| {
@@ -136,6 +163,7 @@ impl<'a> Transaction<'a> {
         }
     }
 
+    /// Removes an operator permanently. Its id cannot be used again.
     pub(super) fn remove_operator(&mut self, id: &OperatorId) {
         if let Some(operator) = self.remove(id) {
             self.add_tombstone(id.as_str(), operator.name, 0);
@@ -147,6 +175,7 @@ impl<'a> Transaction<'a> {
         self.set_entry(REMOVED, |state| &mut state.base.removed, &id.to_owned(), Some(tombstone));
     }
 
+    /// Changes the cluster's settings and updates its `version_index`.
     pub(super) fn edit_cluster(&mut self, edit: impl FnOnce(&mut Cluster)) {
         let index = self.index;
         self.edit_cluster_unversioned(|cluster| {
@@ -155,7 +184,8 @@ impl<'a> Transaction<'a> {
         });
     }
 
-    /// Changes cluster data other than settings, so `version_index` stays the same.
+    /// Changes the cluster without updating its `version_index`. This is for data that is not a setting, such as the
+    /// number of uses of a join token.
     pub(super) fn edit_cluster_unversioned(&mut self, edit: impl FnOnce(&mut Cluster)) {
         self.edit_part(
             |state| &mut state.base.cluster,
@@ -167,14 +197,16 @@ impl<'a> Transaction<'a> {
         );
     }
 
-    /// Changes the record of the managers' keys. `version_index` stays the same because no setting changes.
+    /// Changes the record of the managers' keys. The cluster's `version_index` stays the same, because no setting
+    /// changes.
     pub(super) fn edit_keys(&mut self, edit: impl FnOnce(&mut ClusterKeys)) {
         self.edit_part(|state| &mut state.base.keys, edit);
     }
 
-    /// Changes a part of the state that clients see in the cluster.
+    /// Changes the field of the state that `part` selects, and emits an event for the cluster. The field must not be
+    /// part of the incremental hash; for those, use [`Self::set_part`].
     pub(super) fn edit_part<T: Clone + 'static>(&mut self, part: fn(&mut State) -> &mut T, edit: impl FnOnce(&mut T)) {
-        if self.undo.is_some() {
+        if self.undo_log.is_some() {
             let old = part(self.state).clone();
             self.on_undo(move |state| *part(state) = old);
         }
@@ -182,7 +214,8 @@ impl<'a> Transaction<'a> {
         self.emit_change(ObjectKey::Cluster);
     }
 
-    /// Replaces a part of the state that is one object for clients, if the new one differs.
+    /// Replaces the field of the state that `part` selects, and emits an event for `key`. Does nothing if the value is
+    /// the same. `name` identifies the field in the incremental hash.
     pub(super) fn set_part<T: Default + PartialEq + Serialize + 'static>(
         &mut self,
         name: &'static str,
@@ -193,18 +226,13 @@ impl<'a> Transaction<'a> {
         if *part(self.state) == new {
             return;
         }
-        let set = move |state: &mut State, new: T| {
-            hash_part(&mut state.indexes.hash, name, &new, true);
-            let old = std::mem::replace(part(state), new);
-            hash_part(&mut state.indexes.hash, name, &old, false);
-            old
-        };
-        let old = set(self.state, new);
-        self.on_undo(move |state| drop(set(state, old)));
+        let old = replace_hashed_part(self.state, name, part, new);
+        self.on_undo(move |state| drop(replace_hashed_part(state, name, part, old)));
         self.emit_change(key);
     }
 
-    /// Sets an entry of a map that has no index, or removes it with `None`. The caller records the event.
+    /// Sets an entry of the map that `map` selects, or removes the entry if `new` is `None`. `name` identifies the map
+    /// in the incremental hash. The caller must emit the event.
     pub(super) fn set_entry<K: Ord + Clone + Serialize + 'static, V: Serialize + 'static>(
         &mut self,
         name: &'static str,
@@ -212,32 +240,20 @@ impl<'a> Transaction<'a> {
         key: &K,
         new: Option<V>,
     ) {
-        let set = move |state: &mut State, key: K, value: Option<V>| {
-            if let Some(value) = &value {
-                state.indexes.hash_entry(name, &key, value, true);
-            }
-            let old = match value {
-                Some(value) => map(state).insert(key.clone(), value),
-                None => map(state).remove(&key),
-            };
-            if let Some(old) = &old {
-                state.indexes.hash_entry(name, &key, old, false);
-            }
-            old
-        };
-        let old = set(self.state, key.clone(), new);
+        let old = replace_hashed_entry(self.state, name, map, key, new);
         let key = key.clone();
-        self.on_undo(move |state| drop(set(state, key, old)));
+        self.on_undo(move |state| drop(replace_hashed_entry(state, name, map, &key, old)));
     }
 
+    /// Records which secrets a task is still syncing into its Docker Swarm.
     pub(super) fn set_syncing(&mut self, task: &TaskId, syncing: Option<Syncing>) {
         if self.state.syncing(task) != syncing.as_ref() {
             self.set_entry(SYNCING, |state| &mut state.format8.syncing, task, syncing);
-            self.emit_change(task.clone().key());
+            self.emit_change(ObjectKey::Task(task.clone()));
         }
     }
 
-    /// Removes a task with its holdings.
+    /// Removes a task with its file records.
     pub(super) fn remove_task(&mut self, id: &TaskId) {
         self.set_syncing(id, None);
         for key in self.file_record_keys_of(id) {
@@ -248,29 +264,31 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Deletes run specs that no task uses any more. Callers cannot see the difference, so `version_index` stays the
-    /// same.
+    /// Deletes the service's earlier run specs that no task uses any more. Clients cannot see these, so there is no
+    /// event and `version_index` stays the same.
     pub(super) fn remove_unused_run_specs(&mut self, id: &ServiceId) {
-        if self.state.services().get(id).is_none_or(|service| service.earlier.is_empty()) {
+        let Some(service) = self.state.services().get(id) else { return };
+        if service.earlier.is_empty() {
             return;
         }
-        self.remember(id);
-        let used: BTreeSet<u64> = self.state.tasks_of(id).map(|task| task.generation).collect();
-        self.state.edit(id, |service| service.earlier.retain(|generation, _| used.contains(generation)));
+        self.save_for_undo(id);
+        let used_generations: BTreeSet<u64> = self.state.tasks_of(id).map(|task| task.generation).collect();
+        self.state.edit(id, |service| service.earlier.retain(|generation, _| used_generations.contains(generation)));
     }
 
+    /// Changes a file record, and updates its `since_ms` if its state has changed.
     pub(super) fn edit_file_record(&mut self, key: &FileRecordKey, edit: impl FnOnce(&mut FileRecord)) {
         let now_ms = self.now_ms;
         self.edit(key, |file_record| {
-            let state = file_record.state;
+            let old_state = file_record.state;
             edit(file_record);
-            if file_record.state != state {
+            if file_record.state != old_state {
                 file_record.since_ms = now_ms;
             }
         });
     }
 
-    /// Records whether a program has read a file for which a holding exists.
+    /// Records whether a program has read a file; `None` means unknown. The file record must exist.
     pub(super) fn set_reading(&mut self, key: &FileRecordKey, reading: Option<Reading>) {
         if self.state.has_format_4() && self.state.reading(key) != reading {
             self.set_entry(READS, |state| &mut state.format4.reads, key, reading);
@@ -278,7 +296,8 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Removes a holding, unless it is an open copy: whatever else is removed, that record stays until it is closed.
+    /// Removes a file record, unless it belongs to an unconfirmed copy. Such a record must stay until the copy is
+    /// closed, even if its task or secret is removed.
     pub(super) fn remove_file_record(&mut self, key: &FileRecordKey) {
         if self.state.unconfirmed_copy(key).is_none() {
             self.set_reading(key, None);
@@ -290,30 +309,27 @@ impl<'a> Transaction<'a> {
         self.state.file_records_of_task(task).map(|(key, _)| key.clone()).collect()
     }
 
-    /// Does nothing if the rotation does not exist.
-    pub(super) fn set_erase_old(&mut self, id: &RotationId, wanted: bool) {
-        let is_known = self.state.has_format_4() && self.state.rotations().contains_key(id);
-        if !is_known || self.state.erases_old(id) == wanted {
+    /// Sets whether a rotation destroys the previous version once it is done. Does nothing if the rotation does not
+    /// exist.
+    pub(super) fn set_erase_old(&mut self, id: &RotationId, erase_old: bool) {
+        if !self.state.has_format_4() || !self.state.rotations().contains_key(id) {
             return;
         }
-        let set = |state: &mut State, id: RotationId, wanted: bool| {
-            state.indexes.hash_entry(ERASE_OLD, &id, &(), wanted);
-            let erase_old = &mut state.format4.erase_old;
-            if wanted { erase_old.insert(id) } else { erase_old.remove(&id) }
-        };
-        set(self.state, id.clone(), wanted);
+        if self.state.erases_old(id) == erase_old {
+            return;
+        }
+        write_erase_old(self.state, id.clone(), erase_old);
         self.emit_change(ObjectKey::Rotation(id.clone()));
         let id = id.clone();
-        self.on_undo(move |state| {
-            set(state, id, !wanted);
-        });
+        self.on_undo(move |state| write_erase_old(state, id, !erase_old));
     }
 
+    /// Replaces what a node has reported about its platform and engine.
     pub(super) fn set_node_info(&mut self, id: &NodeId, info: &BTreeMap<String, String>) {
         if self.state.has_format_4() && self.state.node_facts(id) != info {
-            // Without an entry for empty info, equal states have equal encodings.
-            let info = Some(info.clone()).filter(|info| !info.is_empty());
-            self.set_entry(NODE_INFO, |state| &mut state.format4.node_info, id, info);
+            // An empty map is stored as no entry, so that equal states have equal encodings.
+            let entry = if info.is_empty() { None } else { Some(info.clone()) };
+            self.set_entry(NODE_INFO, |state| &mut state.format4.node_info, id, entry);
             self.emit_change(ObjectKey::Node(id.clone()));
         }
     }
@@ -321,5 +337,50 @@ impl<'a> Transaction<'a> {
     pub(super) fn remove_rotation(&mut self, id: &RotationId) {
         self.set_erase_old(id, false);
         self.remove(id);
+    }
+}
+
+/// Replaces a field of the state, updates the incremental hash, and returns the old value.
+fn replace_hashed_part<T: Default + PartialEq + Serialize>(
+    state: &mut State,
+    name: &str,
+    part: fn(&mut State) -> &mut T,
+    new: T,
+) -> T {
+    hash_part(&mut state.indexes.hash, name, &new, IndexChange::Add);
+    let old = std::mem::replace(part(state), new);
+    hash_part(&mut state.indexes.hash, name, &old, IndexChange::Remove);
+    old
+}
+
+/// Sets or removes an entry of a map, updates the incremental hash, and returns the old value.
+fn replace_hashed_entry<K: Ord + Clone + Serialize, V: Serialize>(
+    state: &mut State,
+    name: &str,
+    map: fn(&mut State) -> &mut BTreeMap<K, V>,
+    key: &K,
+    new: Option<V>,
+) -> Option<V> {
+    let old = match new {
+        Some(new) => {
+            state.indexes.hash_entry(name, key, &new, IndexChange::Add);
+            map(state).insert(key.clone(), new)
+        }
+        None => map(state).remove(key),
+    };
+    if let Some(old) = &old {
+        state.indexes.hash_entry(name, key, old, IndexChange::Remove);
+    }
+    old
+}
+
+/// Adds a rotation to those that destroy the previous version, or removes it, and updates the incremental hash.
+fn write_erase_old(state: &mut State, id: RotationId, erase_old: bool) {
+    if erase_old {
+        state.indexes.hash_entry(ERASE_OLD, &id, &(), IndexChange::Add);
+        state.format4.erase_old.insert(id);
+    } else {
+        state.indexes.hash_entry(ERASE_OLD, &id, &(), IndexChange::Remove);
+        state.format4.erase_old.remove(&id);
     }
 }

@@ -1,167 +1,63 @@
-//! Destroys the value of a version when it is no longer needed. A revoked version is destroyed with the last erasure
-//! receipt. Others are destroyed when the secret keeps enough newer ones and nothing uses them.
+//! Decides when the value of a version is destroyed. A destroyed value cannot be recovered from the state.
+//!
+//! # Guarantees
+//!
+//! - A superseded or failed version is pruned, or destroyed on request, only if [`State::reason_to_keep`] finds no
+//!   reason. It is not current, the running rotation cannot return to it, no service pins it, no live task is assigned
+//!   it, no worker has its file, and its credential does not wait to be withdrawn. Otherwise a rollback or a restarted
+//!   task could need a value that is gone.
+//! - A revoked version has already lost its value (see `revoke`). It becomes `Destroyed` only once no erasure is
+//!   pending and its retire hook no longer needs a copy of the value, so `Revoked` means that wardroom still waits.
+//! - If a worker reports a file of a destroyed version, the version goes back to `Revoked` until that file is erased.
+//! - Every change to `Destroyed` writes an audit record.
+//!
+//! # Assumptions
+//!
+//! - Every file that a worker may have has a live file record (see `file_record`).
+//! - Unconfirmed copies do not keep a version, because no receipt will ever arrive for them. They stay on record after
+//!   the version is destroyed, so `Destroyed` alone does not prove that the value is erased everywhere.
+//! - [`destroy_with_file_records`] checks nothing. Its callers must have established that the version is unused.
 
 use std::collections::BTreeSet;
 
 use wardroom_records::audit::{Event, Versions};
 
-use super::audit::counted;
+use super::audit::{counted, shorten};
 use super::secret::credential;
 use super::transaction::Transaction;
 use crate::model::credential::{Credential, Kind};
 use crate::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use crate::model::ids::{NodeId, SecretId, VersionId};
-use crate::model::secret::{Secret, ValueEnd, VersionState};
-use crate::model::service::ServiceSpec;
+use crate::model::secret::{Secret, ValueEnd, Version, VersionState};
 use crate::model::task::Task;
 use crate::refusal::Refusal;
 use crate::store::State;
 use crate::store::indexes::{SAME_VALUES, VALUE_EXPIRIES};
 
-/// The most destroyed versions that a secret lists. They are kept to recognise a value that comes back.
+/// The maximum number of destroyed versions that a secret lists. Their fingerprints show when an old value is used
+/// again.
 const DESTROYED_KEPT: usize = if cfg!(test) { 20 } else { 500 };
 
 impl Secret {
-    /// Changes the state of a version, if it exists. Deletes the sealed value if the new state has none.
+    /// Changes the state of a version, if it exists. `Revoked` and `Destroyed` also delete its encrypted value.
     pub(super) fn set_version_state(&mut self, number: u32, state: VersionState, now_ms: i64) {
         if let Some(version) = self.versions.get_mut(number) {
-            if matches!(state, VersionState::Revoked | VersionState::Destroyed) {
+            if state.is_without_value() {
                 version.encrypted = None;
             }
             version.state = state;
             version.state_since_ms = now_ms;
         }
     }
-}
 
-/// Sets when the value of a version ends, and forgets the ends of the values that are gone.
-pub(super) fn set_expiry(
-    transaction: &mut Transaction<'_>,
-    id: &SecretId,
-    version: &VersionId,
-    end: Option<&ValueEnd>,
-) -> Result<(), Refusal> {
-    let secret = transaction.state.require(id)?;
-    let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
-    let number = version.number;
-    if transaction.state.format() < 6 || transaction.state.value_end(id, number) == end {
-        return Ok(());
+    /// Returns the version with this id. If there is none, the proposer has planned with an outdated state.
+    pub(super) fn require_version(&self, id: &VersionId) -> Result<&Version, Refusal> {
+        self.versions.values().find(|version| version.id == *id).ok_or(Refusal::OutOfSequence)
     }
-    // The record of a version that this entry has created says enough.
-    let is_new = secret.version_index == transaction.index && version.created_at_ms == transaction.now_ms;
-    let name = secret.name.to_string();
-    let mut ends = transaction.state.format6.value_expiries.get(id).cloned().unwrap_or_default();
-    ends.retain(|kept, _| *kept != number && secret.versions.get(kept).is_some_and(|kept| kept.encrypted.is_some()));
-    ends.extend(end.map(|end| (number, end.clone())));
-    transaction.set_entry(
-        VALUE_EXPIRIES,
-        |state| &mut state.format6.value_expiries,
-        id,
-        (!ends.is_empty()).then_some(ends),
-    );
-    transaction.edit(id, |_| {});
-    if !is_new {
-        let change = if end.is_some() { "a new end" } else { "no end" };
-        transaction.audit("secret.update", name, format!("{change} for v{number}"));
-    }
-    Ok(())
-}
-
-/// Also forgets the versions that are no longer listed.
-pub(super) fn note_same_value(
-    transaction: &mut Transaction<'_>,
-    id: &SecretId,
-    version: &VersionId,
-    fingerprint: [u8; 32],
-) -> Result<(), Refusal> {
-    let secret = transaction.state.require(id)?;
-    let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
-    let mut same = transaction.state.format8.same_values.get(id).cloned().unwrap_or_default();
-    same.retain(|number, _| secret.versions.contains_key(number));
-    same.insert(version.number, fingerprint);
-    transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, Some(same));
-    transaction.edit(id, |_| {});
-    Ok(())
-}
-
-/// Forgets what is recorded about the values of a secret that is removed.
-pub(super) fn forget_value_metadata(transaction: &mut Transaction<'_>, id: &SecretId) {
-    transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
-    transaction.set_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, None);
-}
-
-/// Destroys the version if it is no longer needed. Called after a receipt, or after a reference to the version is
-/// removed.
-pub(super) fn destroy_if_unneeded(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
-    match transaction.state.version(secret, number).map(|version| version.state) {
-        Some(VersionState::Revoked) => finish_revocation(transaction, secret, number),
-        Some(VersionState::Superseded | VersionState::Failed) => destroy_surplus_versions(transaction, secret),
-        _ => {}
-    }
-}
-
-/// Destroys a revoked version once every erasure is confirmed, and its retire hook no longer needs the value.
-pub(super) fn finish_revocation(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
-    let file_records = || transaction.state.file_records_of_version(secret, number);
-    if file_records().any(|(_, file_record)| file_record.erasure_pending)
-        || transaction.state.retains_revoked_value(secret, number)
-    {
-        return;
-    }
-    let unconfirmed = file_records().filter(|(_, file_record)| file_record.state == FileRecordState::Unconfirmed);
-    let why = match unconfirmed.count() {
-        0 => "revoked, and no worker holds it".to_owned(),
-        count if transaction.state.format() >= 6 => format!("revoked; {} not confirmed", counted(count, "erasure")),
-        count => format!("revoked; {} never came: node removed", counted(count, "erasure receipt")),
-    };
-    destroy(transaction, secret, number, &why);
-}
-
-/// Reverts [`finish_revocation`], because an erasure is unconfirmed again.
-pub(super) fn reopen_revocation(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) {
-    if transaction.state.version(id, number).is_some_and(|version| version.state == VersionState::Destroyed) {
-        let now_ms = transaction.now_ms;
-        transaction.edit(id, |secret| secret.set_version_state(number, VersionState::Revoked, now_ms));
-    }
-}
-
-/// Destroys superseded and failed versions that exceed the number to keep, unless they are still needed.
-pub(super) fn destroy_surplus_versions(transaction: &mut Transaction<'_>, id: &SecretId) {
-    let Some(secret) = transaction.state.secrets().get(id) else {
-        return;
-    };
-    let keep = usize::try_from(secret.keep_versions).unwrap_or(usize::MAX);
-    let old = secret.versions.values().rev().filter(|version| version.is_old());
-    for number in old.skip(keep).map(|version| version.number).collect::<Vec<u32>>() {
-        if transaction.state.reason_to_keep(id, number).is_none() {
-            destroy_with_file_records(transaction, id, number, &format!("older than the newest {keep} kept"));
-        }
-    }
-}
-
-/// Removes the oldest destroyed versions past the limit, unless something still refers to them. Since format 6.
-pub(super) fn forget_oldest(transaction: &mut Transaction<'_>, id: &SecretId) {
-    let Some(secret) = transaction.state.secrets().get(id).filter(|_| transaction.state.format() >= 6) else {
-        return;
-    };
-    let destroyed = secret.versions.values().rev().filter(|version| version.state == VersionState::Destroyed);
-    let surplus = destroyed.skip(DESTROYED_KEPT).map(|version| version.number);
-    let surplus: BTreeSet<u32> = surplus.filter(|number| !transaction.state.is_referred_to(id, *number)).collect();
-    if !surplus.is_empty() {
-        transaction.edit(id, |secret| secret.versions.retain(|version| !surplus.contains(&version.number)));
-        credential::forget(transaction, id, |key, _| surplus.contains(&key.version));
-    }
-}
-
-fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
-    let now_ms = transaction.now_ms;
-    transaction.edit(id, |secret| secret.set_version_state(number, VersionState::Destroyed, now_ms));
-    let name = transaction.state.secret_name(id).to_owned();
-    transaction.audit_event(&Event::Destroyed { versions: Versions::one(&name, number), note: why });
 }
 
 impl State {
-    /// Why the version's value is still needed; `None` if it can be destroyed.
+    /// Returns why the version's value is still needed, or `None` if it can be destroyed.
     pub fn reason_to_keep(&self, id: &SecretId, number: u32) -> Option<String> {
         if let Some(reason) = self.reason_in_use(id, number) {
             return Some(reason);
@@ -175,76 +71,259 @@ impl State {
         Some("its retire hook has not retired it".to_owned())
     }
 
-    /// What uses the version, or may return to it.
+    /// Describes the first thing in the cluster that uses the version or may return to it. `None` if there is nothing.
     pub(super) fn reason_in_use(&self, id: &SecretId, number: u32) -> Option<String> {
-        if self.secrets().get(id).is_some_and(|secret| secret.current == Some(number)) {
+        if self.current_version_number(id) == Some(number) {
             return Some("it is the current version".to_owned());
         }
         if self.running_rotation(id).is_some_and(|rotation| rotation.from == Some(number)) {
             return Some("the running rotation may return to it".to_owned());
         }
-        self.pins(id, number).or_else(|| self.assignments(id, number)).or_else(|| self.holders(id, number))
+        if let Some(pin) = self.describe_pin(id, number) {
+            return Some(pin);
+        }
+
+        let task_count = self.tasks_with(id).filter(|task| task.is_live() && task.has_version(id, number)).count();
+        if task_count > 0 {
+            return Some(format!("in use by {}", counted(task_count, "task")));
+        }
+
+        let live_files = self.file_records_of_version(id, number).filter(|(_, file_record)| file_record.is_live());
+        let workers: BTreeSet<&NodeId> = live_files.map(|(key, _)| &key.node).collect();
+        if !workers.is_empty() {
+            return Some(format!("still held by {}", counted(workers.len(), "worker")));
+        }
+        None
     }
 
-    fn is_referred_to(&self, id: &SecretId, number: u32) -> bool {
-        let has_file = |task: &Task| task.files.iter().any(|file| file.secret == *id && file.version == number);
-        self.pins(id, number).is_some()
-            || self.file_records_of_version(id, number).next().is_some()
-            || self.tasks_with(id).any(has_file)
-            || self.rotations_of(id).any(|rotation| rotation.from == Some(number) || rotation.to == number)
-    }
-
-    fn pins(&self, id: &SecretId, number: u32) -> Option<String> {
-        let pins = |spec: &ServiceSpec| {
-            let mut grants = spec.grants.iter();
-            grants.any(|grant| grant.secret == *id && grant.pinned == Some(number))
-        };
-        self.services_with(id).find_map(|service| {
+    /// Describes the first service whose current or previous spec pins the version.
+    fn describe_pin(&self, id: &SecretId, number: u32) -> Option<String> {
+        for service in self.services_with(id) {
             let name = &service.spec.name;
-            if pins(&service.spec) {
-                Some(format!("service {name} pins it"))
-            } else if service.previous.as_ref().is_some_and(pins) {
-                Some(format!("a rollback of service {name} would return to it"))
-            } else {
-                None
+            if service.spec.pins_version(id, number) {
+                return Some(format!("service {name} pins it"));
             }
-        })
+            if service.previous.as_ref().is_some_and(|previous| previous.pins_version(id, number)) {
+                return Some(format!("a rollback of service {name} would return to it"));
+            }
+        }
+        None
     }
 
-    fn assignments(&self, id: &SecretId, number: u32) -> Option<String> {
-        let has_it = |task: &&Task| {
-            let mut files = task.files.iter();
-            task.is_live() && files.any(|file| file.secret == *id && file.version == number)
-        };
-        let tasks = self.tasks_with(id).filter(has_it).count();
-        (tasks > 0).then(|| format!("in use by {}", counted(tasks, "task")))
-    }
-
-    fn holders(&self, id: &SecretId, number: u32) -> Option<String> {
-        let held = self.file_records_of_version(id, number);
-        let workers: BTreeSet<&NodeId> =
-            held.filter(|(_, file_record)| file_record.is_live()).map(|(key, _)| &key.node).collect();
-        (!workers.is_empty()).then(|| format!("still held by {}", counted(workers.len(), "worker")))
+    /// Whether any service, file record, task or rotation refers to the version, including finished ones.
+    fn is_version_referenced(&self, id: &SecretId, number: u32) -> bool {
+        self.describe_pin(id, number).is_some()
+            || self.file_records_of_version(id, number).next().is_some()
+            || self.tasks_with(id).any(|task| task.has_version(id, number))
+            || self.rotations_of(id).any(|rotation| rotation.involves(number))
     }
 }
 
-/// Deletes the version's value, and the records of its erased files, so that they do not accumulate with every
-/// rotation. The audit chain still has them. A record stays if it was the last version that a running program has read,
-/// because the program still has that value in memory.
-pub(super) fn destroy_with_file_records(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
-    destroy(transaction, id, number, why);
-    let file_records = transaction.state.file_records_of_version(id, number).map(|(key, _)| key);
-    for key in file_records.filter(|key| !is_last_read(transaction.state, key)).cloned().collect::<Vec<_>>() {
+/// Destroys the listed versions. If one of them cannot be destroyed, refuses the command and destroys none.
+pub(super) fn destroy_all_or_none(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    versions: &[u32],
+    reason: &str,
+) -> Result<(), Refusal> {
+    let secret = transaction.state.require(id)?;
+    for number in versions {
+        check_can_destroy(transaction.state, secret, *number)?;
+    }
+
+    let reason = shorten(reason, 200);
+    for number in versions {
+        // A version that is listed twice has no value the second time.
+        if transaction.state.version_with_value(id, *number).is_some() {
+            destroy_with_file_records(transaction, id, *number, &reason);
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the version exists, still has its value, and is not needed.
+fn check_can_destroy(state: &State, secret: &Secret, number: u32) -> Result<(), Refusal> {
+    let name = secret.name.to_string();
+    let Some(version) = secret.versions.get(&number) else {
+        return Err(Refusal::VersionNotFound { secret: name, version: number });
+    };
+    if version.encrypted.is_none() {
+        return Err(Refusal::VersionGone { secret: name, version: number });
+    }
+    if let Some(need) = state.reason_to_keep(&secret.id, number) {
+        return Err(Refusal::VersionNeeded { secret: name, version: number, need });
+    }
+    Ok(())
+}
+
+/// Destroys what is no longer needed after a file of this version has stopped waiting for a receipt: the version itself
+/// if it is revoked, or else the secret's surplus old versions.
+pub(super) fn destroy_if_unneeded(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
+    let Some(version) = transaction.state.version(secret, number) else { return };
+    match version.state {
+        VersionState::Revoked => finish_revocation(transaction, secret, number),
+        VersionState::Superseded | VersionState::Failed => destroy_surplus_versions(transaction, secret),
+        VersionState::Current | VersionState::Destroyed => {}
+    }
+}
+
+/// Marks a revoked version as destroyed, unless an erasure is pending or its retire hook still needs the value.
+pub(super) fn finish_revocation(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
+    let state = &*transaction.state;
+    if state.has_pending_erasure(secret, number) || state.retains_revoked_value(secret, number) {
+        return;
+    }
+
+    let unconfirmed_count = state
+        .file_records_of_version(secret, number)
+        .filter(|(_, file_record)| file_record.state == FileRecordState::Unconfirmed)
+        .count();
+    let reason = if unconfirmed_count == 0 {
+        "revoked, and no worker holds it".to_owned()
+    } else if state.format() >= 6 {
+        format!("revoked; {} not confirmed", counted(unconfirmed_count, "erasure"))
+    } else {
+        format!("revoked; {} never came: node removed", counted(unconfirmed_count, "erasure receipt"))
+    };
+    destroy(transaction, secret, number, &reason);
+}
+
+/// Changes a destroyed version back to revoked, because a worker has reported a file that must still be erased.
+pub(super) fn reopen_revocation(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) {
+    if transaction.state.version(id, number).is_some_and(|version| version.state == VersionState::Destroyed) {
+        let now_ms = transaction.now_ms;
+        transaction.edit(id, |secret| secret.set_version_state(number, VersionState::Revoked, now_ms));
+    }
+}
+
+/// Destroys the superseded and failed versions beyond the newest `keep_versions`, except those that are still needed.
+pub(super) fn destroy_surplus_versions(transaction: &mut Transaction<'_>, id: &SecretId) {
+    let Some(secret) = transaction.state.secrets().get(id) else {
+        return;
+    };
+    let keep_count = usize::try_from(secret.keep_versions).unwrap_or(usize::MAX);
+    let newest_first = secret.versions.values().rev().filter(|version| version.is_old());
+    let surplus: Vec<u32> = newest_first.skip(keep_count).map(|version| version.number).collect();
+
+    for number in surplus {
+        if transaction.state.reason_to_keep(id, number).is_none() {
+            destroy_with_file_records(transaction, id, number, &format!("older than the newest {keep_count} kept"));
+        }
+    }
+}
+
+/// Destroys a version that the caller has found to be unused, and deletes its file records so that they do not
+/// accumulate with every rotation. The audit log still has their history.
+///
+/// A record stays if a running program has read this version last, because the program may have the value in memory.
+pub(super) fn destroy_with_file_records(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, reason: &str) {
+    destroy(transaction, id, number, reason);
+
+    let keys = transaction.state.file_records_of_version(id, number).map(|(key, _)| key);
+    let obsolete_keys: Vec<FileRecordKey> =
+        keys.filter(|key| !is_last_read_of_live_task(transaction.state, key)).cloned().collect();
+    for key in obsolete_keys {
         transaction.remove_file_record(&key);
     }
 }
 
-fn is_last_read(state: &State, key: &FileRecordKey) -> bool {
-    let Some(Reading::Read(at_ms)) = state.reading(key) else {
+/// Deletes the version's value, marks it as destroyed, and writes the audit record.
+fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, reason: &str) {
+    let now_ms = transaction.now_ms;
+    transaction.edit(id, |secret| secret.set_version_state(number, VersionState::Destroyed, now_ms));
+    let name = transaction.state.secret_name(id).to_owned();
+    transaction.audit_event(&Event::Destroyed { versions: Versions::one(&name, number), note: reason });
+}
+
+/// Whether the task is live, and its program has read this file and has read nothing at the same target since.
+fn is_last_read_of_live_task(state: &State, key: &FileRecordKey) -> bool {
+    let Some(Reading::Read(read_at_ms)) = state.reading(key) else {
         return false;
     };
-    let is_later =
-        |other: &FileRecordKey| matches!(state.reading(other), Some(Reading::Read(other_ms)) if other_ms > at_ms);
-    let mut others = state.file_records_of_task(&key.task).filter(|(other, _)| other.target == key.target);
-    state.tasks().get(&key.task).is_some_and(Task::is_live) && !others.any(|(other, _)| is_later(other))
+    if !state.tasks().get(&key.task).is_some_and(Task::is_live) {
+        return false;
+    }
+    state.reads_at_same_target(key).all(|(_, other_read_at_ms)| other_read_at_ms <= read_at_ms)
+}
+
+/// Stops listing the destroyed versions beyond the newest [`DESTROYED_KEPT`], except those that something still refers
+/// to. Does nothing before format 6.
+pub(super) fn forget_oldest_destroyed(transaction: &mut Transaction<'_>, id: &SecretId) {
+    if transaction.state.format() < 6 {
+        return;
+    }
+    let Some(secret) = transaction.state.secrets().get(id) else {
+        return;
+    };
+
+    let newest_first = secret.versions.values().rev().filter(|version| version.state == VersionState::Destroyed);
+    let surplus: BTreeSet<u32> = newest_first
+        .skip(DESTROYED_KEPT)
+        .map(|version| version.number)
+        .filter(|number| !transaction.state.is_version_referenced(id, *number))
+        .collect();
+    if !surplus.is_empty() {
+        transaction.edit(id, |secret| secret.versions.retain(|version| !surplus.contains(&version.number)));
+        credential::forget(transaction, id, |key, _| surplus.contains(&key.version));
+    }
+}
+
+/// Sets or clears the expiry date of a version's value. Also drops the expiry dates of versions without a value.
+pub(super) fn set_expiry(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    version_id: &VersionId,
+    expiry: Option<&ValueEnd>,
+) -> Result<(), Refusal> {
+    let secret = transaction.state.require(id)?;
+    let version = secret.require_version(version_id)?;
+    let number = version.number;
+    if transaction.state.format() < 6 || transaction.state.value_end(id, number) == expiry {
+        return Ok(());
+    }
+    let is_created_by_this_entry =
+        secret.version_index == transaction.index && version.created_at_ms == transaction.now_ms;
+    let name = secret.name.to_string();
+
+    let mut expiries = transaction.state.format6.value_expiries.get(id).cloned().unwrap_or_default();
+    expiries.remove(&number);
+    expiries.retain(|other, _| transaction.state.version_with_value(id, *other).is_some());
+    if let Some(expiry) = expiry {
+        expiries.insert(number, expiry.clone());
+    }
+    let entry = if expiries.is_empty() { None } else { Some(expiries) };
+    transaction.set_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, entry);
+    transaction.touch(id);
+
+    // The creation of the version has its own audit record, so its first expiry date needs none.
+    if !is_created_by_this_entry {
+        let change = if expiry.is_some() { "a new end" } else { "no end" };
+        transaction.audit("secret.update", name, format!("{change} for v{number}"));
+    }
+    Ok(())
+}
+
+/// Records that a version has the same value as the earlier one with this fingerprint, apart from what `--trim`
+/// removes. Also drops such entries for versions that the secret no longer lists.
+pub(super) fn note_same_value(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    version_id: &VersionId,
+    fingerprint: [u8; 32],
+) -> Result<(), Refusal> {
+    let secret = transaction.state.require(id)?;
+    let version = secret.require_version(version_id)?;
+
+    let mut fingerprints = transaction.state.format8.same_values.get(id).cloned().unwrap_or_default();
+    fingerprints.retain(|number, _| secret.versions.contains_key(number));
+    fingerprints.insert(version.number, fingerprint);
+    transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, Some(fingerprints));
+    transaction.touch(id);
+    Ok(())
+}
+
+/// Deletes the expiry dates and the same-value fingerprints of a secret that is being removed.
+pub(super) fn forget_value_metadata(transaction: &mut Transaction<'_>, id: &SecretId) {
+    transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
+    transaction.set_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, None);
 }

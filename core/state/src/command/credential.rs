@@ -9,66 +9,37 @@ use crate::model::ids::{SecretId, VersionId};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CredentialChange {
-    /// Starts the record of a version, unless it has one. Only the leader can read the value to identify it.
-    Track {
-        secret: SecretId,
-        version: VersionId,
-        identity: Identity,
-    },
-    /// Records that a version differs from earlier ones only in what `--trim` removes, so that a leak concerns them
-    /// all. `fingerprint` is that of the first of them.
-    NoteSameValue {
-        secret: SecretId,
-        version: VersionId,
-        fingerprint: [u8; 32],
-    },
-    /// Refuses the change that it is a part of if the key with this [`Identity::Key`] was retired.
-    CheckNotRetired {
-        secret: SecretId,
-        key: [u8; 32],
-    },
-    /// Records why the next step waits.
-    Wait {
-        key: CredentialKey,
-        uses: Vec<Use>,
-    },
+    /// Creates the record of a version's credential, unless it exists. The leader supplies the identity, because the
+    /// state cannot decrypt the value.
+    Track { secret: SecretId, version: VersionId, identity: Identity },
+    /// Records that a version differs from earlier ones only in what `--trim` removes, so that a leak of one counts for
+    /// all. `fingerprint` is that of the earliest of them.
+    NoteSameValue { secret: SecretId, version: VersionId, fingerprint: [u8; 32] },
+    /// Changes nothing, but refuses its group of commands if the key with this [`Identity::Key`] was retired.
+    CheckNotRetired { secret: SecretId, key: [u8; 32] },
+    /// Records what still uses the credential and delays its next step.
+    Wait { key: CredentialKey, uses: Vec<Use> },
     /// The leader is about to withdraw the credential. Refused while a task or a service has the version.
-    Begin {
-        key: CredentialKey,
-    },
-    End {
-        key: CredentialKey,
-        result: StepResult,
-    },
-    /// Ends the waits after the failures of the secret's credentials. For a revoked secret, also takes up the accounts
-    /// that were written off.
-    Retry {
-        secret: SecretId,
-    },
+    Begin { key: CredentialKey },
+    /// Records the result of the step that `Begin` announced.
+    End { key: CredentialKey, result: StepResult },
+    /// Lets the leader retry the secret's failed steps at once. If the secret has no current version, also resumes the
+    /// withdrawal of accounts that were written off.
+    Retry { secret: SecretId },
     /// Gives up on the remaining steps.
-    WriteOff {
-        keys: Vec<CredentialKey>,
-        reason: String,
-    },
+    WriteOff { keys: Vec<CredentialKey>, reason: String },
 }
 
-/// By account, the statement with which an admin can do a step.
+/// For each account, the SQL with which an admin can perform a step by hand.
 pub type Statements = BTreeMap<String, String>;
 
-/// How far one attempt has come.
+/// The result of one attempt to withdraw a credential.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StepResult {
     /// The hook has failed, or the account could not be disabled.
-    StillWorks {
-        error: String,
-        sql: Statements,
-    },
+    StillWorks { error: String, sql: Statements },
     /// The account is disabled, but its sessions could not be ended.
-    SessionsRemain {
-        error: String,
-        sql: Statements,
-    },
-    Closed {
-        sessions: u32,
-    },
+    SessionsRemain { error: String, sql: Statements },
+    /// The hook has succeeded, or the account is disabled and this many of its sessions were ended.
+    Closed { sessions: u32 },
 }

@@ -3,7 +3,8 @@
 use crate::command::MonitoringChange;
 use crate::command::{Command, NewVersion, Proposal, TaskChange};
 use crate::encoding::{
-    Damage, DecodeError, OLDEST_FORMAT, TYPICAL_ENCODED_SIZE, check_end, check_format, damaged, encode,
+    Damage, DecodeError, OLDEST_FORMAT, TYPICAL_ENCODED_SIZE, check_format, check_no_trailing_bytes, damaged, encode,
+    malformed,
 };
 use crate::model::constraint::Constraint;
 use crate::model::monitoring::Delivery;
@@ -23,9 +24,9 @@ pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, DecodeError> {
     const WHAT: &str = "log entry";
     let (&format, body) = bytes.split_first().ok_or(DecodeError::Empty { what: WHAT })?;
     check_format(WHAT, format)?;
-    let (proposal, rest) =
-        postcard::take_from_bytes::<Proposal>(body).map_err(|error| damaged(WHAT, Damage::Malformed(error)))?;
-    check_end(WHAT, rest.len())?;
+    let (proposal, trailing_bytes) =
+        postcard::take_from_bytes::<Proposal>(body).map_err(|error| malformed(WHAT, error))?;
+    check_no_trailing_bytes(WHAT, trailing_bytes.len())?;
     if proposal.command.format() > format {
         return Err(damaged(WHAT, Damage::CommandOfNewerFormat));
     }
@@ -35,72 +36,83 @@ pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, DecodeError> {
 impl Command {
     /// The oldest format that can encode the command.
     pub fn format(&self) -> u8 {
-        let follows = |schedule: Option<&Schedule>| matches!(schedule, Some(Schedule::Follow { .. }));
-        let auto_file = |files: &[SecretFile]| files.iter().any(|file| file.on_change == OnChange::Auto);
-        // Managers of an earlier format would refuse such a large config.
-        let is_large = |version: &NewVersion| version.size as usize >= SECRET_SIZE_LIMIT;
-        let needs_4 = match self {
-            Self::Credential(_) | Self::SetRotateHours { .. } | Self::ReportWithSyncing { .. } => return 8,
+        match self {
+            Self::Credential(_) | Self::SetRotateHours { .. } | Self::ReportWithSyncing { .. } => 8,
             Self::WriteOffMachines { .. }
             | Self::ReportWithSwarms { .. }
             | Self::Retire { .. }
-            | Self::Monitoring(MonitoringChange::NoteDelivery { delivery: Delivery::Refused { .. }, .. }) => return 7,
+            | Self::Monitoring(MonitoringChange::NoteDelivery { delivery: Delivery::Refused { .. }, .. }) => 7,
             Self::CloseCopies { .. }
             | Self::SetIssuerCa { .. }
             | Self::SetValueEnd { .. }
             | Self::Monitoring(_)
-            | Self::Team(_) => {
-                return 6;
-            }
-            Self::CreateSecret(new) if is_large(&new.version) => return 5,
-            Self::RotateSecret(new) if is_large(&new.version) => return 5,
+            | Self::Team(_) => 6,
+            Self::CreateSecret(new) if is_large_config(&new.version) => 5,
+            Self::RotateSecret(new) if is_large_config(&new.version) => 5,
             Self::SetTimeBack
             | Self::CreateNetwork { .. }
             | Self::RemoveNetwork { .. }
             | Self::AllowOperatorsOnManagers { .. }
             | Self::ConfirmOldClusterGone
             | Self::AddRunner { .. }
-            | Self::AllowRunners { .. } => return 5,
-            Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => return format_of(spec),
+            | Self::AllowRunners { .. } => 5,
+            Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => format_of_spec(spec),
             Self::UpdateServices { updates } => {
-                return updates.iter().map(|update| format_of(&update.spec)).fold(OLDEST_FORMAT, u8::max);
+                updates.iter().map(|update| format_of_spec(&update.spec)).fold(OLDEST_FORMAT, u8::max)
             }
-            Self::RaiseFormat { format } => return (*format).max(4),
-            Self::All(commands) => return commands.iter().map(Self::format).fold(4, u8::max),
+            Self::RaiseFormat { format } => (*format).max(4),
+            Self::All(commands) => commands.iter().map(Self::format).fold(4, u8::max),
+            _ if self.needs_format_4() => 4,
+            _ => OLDEST_FORMAT,
+        }
+    }
+
+    /// Whether the command uses something that format 4 added. It is called only for commands that need no later
+    /// format.
+    fn needs_format_4(&self) -> bool {
+        match self {
             Self::ReportWithReads { .. } | Self::EraseOld { .. } | Self::SetNodeFacts { .. } => true,
             Self::CreateSecret(new) => {
-                new.name.starts_with(CONFIG) || new.name.starts_with(SOURCE) || follows(new.schedule.as_ref())
+                new.name.starts_with(CONFIG)
+                    || new.name.starts_with(SOURCE)
+                    || matches!(new.schedule, Some(Schedule::Follow { .. }))
             }
-            Self::UpdateRetention(new) => follows(new.schedule.as_ref().and_then(Option::as_ref)),
+            Self::UpdateRetention(new) => matches!(new.schedule, Some(Some(Schedule::Follow { .. }))),
             Self::RotateSecret(new) => new.cause == RotationCause::Source,
-            // An empty reason clears the last failure, which only format 4 can do.
+            // An empty reason clears the last failure, which format 3 cannot do.
             Self::NoteScheduleFailure { reason, .. } => reason.is_empty(),
-            Self::CreateTasks { tasks } => tasks.iter().any(|task| auto_file(&task.files)),
-            Self::ChangeTasks { changes } => {
-                changes.iter().any(|change| matches!(change, TaskChange::Files { files, .. } if auto_file(files)))
-            }
+            Self::CreateTasks { tasks } => tasks.iter().any(|task| has_auto_on_change(&task.files)),
+            Self::ChangeTasks { changes } => changes
+                .iter()
+                .any(|change| matches!(change, TaskChange::Files { files, .. } if has_auto_on_change(files))),
             _ => false,
-        };
-        if needs_4 { 4 } else { OLDEST_FORMAT }
+        }
     }
 }
 
+/// Whether the value exceeds the size limit of secrets. Only configs may be that large, and only since format 5.
+fn is_large_config(version: &NewVersion) -> bool {
+    version.size as usize >= SECRET_SIZE_LIMIT
+}
+
+fn has_auto_on_change(files: &[SecretFile]) -> bool {
+    files.iter().any(|file| file.on_change == OnChange::Auto)
+}
+
 /// The oldest format that can encode the spec.
-fn format_of(spec: &ServiceSpec) -> u8 {
-    let needs_4 = spec.grants.iter().any(|grant| grant.on_change == OnChange::Auto)
+fn format_of_spec(spec: &ServiceSpec) -> u8 {
+    if spec.run.executor.is_swarm() {
+        return 7;
+    }
+    if !spec.constraints.iter().all(Constraint::is_normalized) {
+        return 5;
+    }
+    let needs_format_4 = spec.grants.iter().any(|grant| grant.on_change == OnChange::Auto)
         || matches!(spec.run.executor, Executor::ContainerWith(_))
         || spec.constraints.iter().any(Constraint::is_on_node_info)
         || spec.run.hostname.contains(TEMPLATE)
         || spec.run.mounts.iter().any(|mount| mount.source.contains(TEMPLATE));
-    if spec.run.executor.is_swarm() {
-        7
-    } else if !spec.constraints.iter().all(Constraint::is_normalized) {
-        5
-    } else if needs_4 {
-        4
-    } else {
-        OLDEST_FORMAT
-    }
+    if needs_format_4 { 4 } else { OLDEST_FORMAT }
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Decodes the commands of [`Command::All`] with a limit on their nesting. Each level takes two bytes of an entry and a
-//! frame of the stack, so an entry of a few kilobytes could end every manager that reads it.
+//! Decodes the commands of [`Command::All`] with a limit on their nesting. Each level costs only two bytes in a log
+//! entry but a whole stack frame, so without the limit a small entry could crash every manager that reads it.
 
 use std::cell::Cell;
 
@@ -8,22 +8,23 @@ use serde::{Deserialize, Deserializer};
 
 use crate::command::Command;
 
-/// A group within a group is refused when it is applied, so a log may contain one.
+/// The maximum nesting of groups. It is more than 1 because a nested group is refused only when it is applied, so a
+/// valid log may contain one.
 const DEPTH_MAX: u8 = 8;
 
 thread_local! {
-    /// The groups that this thread is decoding. serde passes no context on.
+    /// How many nested groups this thread is decoding. This is thread-local because serde cannot pass a context down.
     static DEPTH: Cell<u8> = const { Cell::new(0) };
 }
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Command>, D::Error> {
-    let outer = DEPTH.get();
-    if outer == DEPTH_MAX {
+    let outer_depth = DEPTH.get();
+    if outer_depth == DEPTH_MAX {
         return Err(D::Error::custom("the commands are nested too deeply"));
     }
-    DEPTH.set(outer + 1);
+    DEPTH.set(outer_depth + 1);
     let commands = Vec::deserialize(deserializer);
-    DEPTH.set(outer);
+    DEPTH.set(outer_depth);
     commands
 }
 

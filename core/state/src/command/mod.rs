@@ -45,7 +45,11 @@ pub struct Actor {
     pub from: String,
 }
 
-/// Old variants never change their meaning. A new meaning is a new variant at the end.
+/// A change of the state. Commands are encoded by their position, so a variant never moves or changes its meaning, and
+/// new variants go at the end.
+///
+/// A field named `expected` holds the `version_index` that the caller has seen. If the object has changed since, the
+/// command is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Creates the cluster. Always the first command.
@@ -54,7 +58,8 @@ pub enum Command {
     CreateSecret(CreateSecret),
     /// Adds a version, makes it current and starts a rotation.
     RotateSecret(RotateSecret),
-    /// Removes files and deletes the sealed value. `version: None` revokes every version, and removes the grants too.
+    /// Deletes a version's value and orders the erasure of its files. Without a version, revokes all of them and also
+    /// removes the secret's grants.
     RevokeSecret { secret: SecretId, version: Option<u32>, expected: Option<u64> },
     /// Removes a secret that no service uses.
     RemoveSecret { secret: SecretId },
@@ -70,15 +75,15 @@ pub enum Command {
     ChangeTasks { changes: Vec<TaskChange> },
     /// A worker's report about its tasks and files. The worker is identified by its certificate.
     Report { node: NodeId, tasks: Vec<TaskReport>, receipts: Vec<Receipt>, inventory: bool },
-    /// Records whether a node answers, as the leader has found.
+    /// Records whether the leader can reach a node.
     SetNodeState { node: NodeId, state: NodeState, message: String },
-    /// Sets whether a node gets new tasks and keeps its own.
+    /// Sets whether a node is active, paused or drained.
     SetAvailability { node: NodeId, availability: Availability },
     /// Records the certificate that a node has received.
     SetCertificate { node: NodeId, certificate: Certificate },
     /// Records the progress of a rotation. Proposed by the leader's reconcile loop.
     AdvanceRotation { rotation: RotationId, phase: RotationPhase, progress: Vec<RotationProgress>, message: String },
-    /// Records a refused call in the audit chain.
+    /// Records a refused call in the audit log.
     NoteRefusal { method: String, reason: String },
     /// Admits a node with a join token. A node whose key is known rejoins under its old id. It then updates its
     /// hostname, address, version, certificate and `runs_tasks`, keeps everything else including its Raft id, and does
@@ -90,11 +95,11 @@ pub enum Command {
     UpdateCluster(UpdateCluster),
     /// Replaces the root. The old root retires, and its key is deleted.
     RotateRoot(RotateRoot),
-    /// Stops trusting a root from which no valid certificate is left.
+    /// Stops trusting an old root, once none of its certificates is valid any more.
     RetireRoot { fingerprint: String },
     /// Changes the role that a node should have. A promotion needs a Raft id that was never used; a demotion has 0.
     SetDesiredRole { node: NodeId, role: Role, raft_id: u64 },
-    /// Records that Raft's membership matches the desired role. A worker's Raft id is never reused.
+    /// Completes a promotion or demotion, once Raft's membership matches the desired role.
     SetRole { node: NodeId, role: Role, certificate: Option<Certificate> },
     /// Records the address at which other nodes reach a manager.
     SetNodeAddress { node: NodeId, address: String },
@@ -126,14 +131,14 @@ pub enum Command {
         /// The cluster's `version_index`.
         expected: Option<u64>,
     },
-    /// Orders every manager to write under a new DEK and to destroy the old one.
+    /// Orders every manager to switch to a new DEK and to destroy the previous one.
     OrderDek,
     /// Revokes like [`Command::RevokeSecret`], and orders new DEKs so that the value is unreadable in every old record.
     /// For a revoked value, only orders the DEKs.
     ShredSecret { secret: SecretId, version: Option<u32>, expected: Option<u64> },
     /// Records one manager's keys, as that manager reported them.
     RecordKeys { node: NodeId, keys: ManagerKeys },
-    /// Records an action in the audit chain that changes nothing else: an unlock key, a join token or a backup was
+    /// Records an action in the audit log that changes nothing else: an unlock key, a join token or a backup was
     /// read, a manager was locked or unlocked, or text was searched for values.
     NoteAccess {
         /// `unlock-key.read`, `join-token.read`, `backup.read`, `swarm.unlock`, `swarm.lock`, `secret.scan`.
@@ -143,6 +148,7 @@ pub enum Command {
     },
     /// Confirms that an operator has stored the current unlock key safely. From then on the managers' disks need it.
     /// Orders a new DEK.
+    // RENAME: ConfirmUnlockKey
     KeepUnlockKey { epoch: u32 },
     /// Restores the previous spec. As in Docker, the current spec becomes the previous one.
     RollbackService { id: ServiceId, expected: Option<u64> },
@@ -159,9 +165,9 @@ pub enum Command {
     UpdateRetention(UpdateRetention),
     /// Records why a scheduled rotation could not start.
     NoteScheduleFailure { secret: SecretId, reason: String },
-    /// Sets whether secrets in environments are refused.
+    /// Sets whether the cluster refuses to pass secrets in environment variables.
     SetPolicy { refuse_env: bool },
-    /// The place of a removed command. It must stay, because the encoding numbers commands by position.
+    /// Occupies the position of a removed command, because commands are encoded by their position.
     Vacant(Never),
     /// The commands from here on belong to format 4. They are proposed only once every manager supports it.
     ///
@@ -180,11 +186,16 @@ pub enum Command {
     /// Destroys the previous version once that rotation is done.
     EraseOld { rotation: RotationId },
     /// Replaces the data that a node's agent reports about its platform and engine.
-    SetNodeFacts { node: NodeId, facts: BTreeMap<String, String> },
+    // RENAME: SetNodeInfo
+    SetNodeFacts {
+        node: NodeId,
+        // RENAME: info
+        facts: BTreeMap<String, String>,
+    },
     /// The commands from here on belong to format 5. They are proposed only once every manager supports it.
     ///
-    /// Sets the state's time back to that of the proposal, after a wrong clock has moved it ahead. Waits that began
-    /// later begin again.
+    /// Sets the state's time back to that of the proposal, after a wrong clock has moved it ahead. Timeouts that
+    /// started in the future start again now.
     SetTimeBack,
     /// Creates a network for the services of several stacks.
     CreateNetwork {
@@ -194,31 +205,38 @@ pub enum Command {
     },
     /// Removes a network that no service uses.
     RemoveNetwork { name: String },
-    /// Allows or refuses programs of operators with access to the machine on managers.
+    /// Sets whether operators who are not admins may run programs with access to the machine on managers.
     AllowOperatorsOnManagers { allowed: bool },
-    /// Confirms that the cluster from before a restore does not run any more, so that sources and hooks may change
-    /// something outside again.
+    /// Confirms that the cluster from before a restore no longer runs, so that sources and hooks may make changes at
+    /// other systems again.
     ConfirmOldClusterGone,
-    /// Adds an operator with the role runner. An operator of that name whose token has ended makes way. The token then
-    /// admits workers with [`Command::AdmitNode`].
+    /// Adds an operator with the role runner, and replaces a runner of that name whose token has expired. The token
+    /// then admits workers with [`Command::AdmitNode`].
     AddRunner { operator: Operator, runner: Runner },
-    /// Admits or refuses runners. Refused ones that are running end.
+    /// Sets whether the cluster allows runners. If it does not, running ones lose their access.
     AllowRunners { allowed: bool },
     /// The commands from here on belong to format 6. They are proposed only once every manager supports it.
     ///
     /// Closes the records of copies whose erasure no worker will confirm.
     CloseCopies { copies: Vec<FileRecordKey>, closure: Closure },
-    /// Sets the certificates, in PEM, that managers also trust when they read the keys of a runner's issuer.
+    /// Sets the extra CA certificates, in PEM format, that managers trust when they fetch the keys of a runner's
+    /// identity issuer.
     SetIssuerCa { operator: OperatorId, pem: String },
-    /// Sets when the value of a version stops working, or that this is not known.
-    SetValueEnd { secret: SecretId, version: VersionId, end: Option<ValueEnd> },
+    /// Sets or clears the expiry date of a version's value.
+    // RENAME: SetValueExpiry
+    SetValueEnd {
+        secret: SecretId,
+        version: VersionId,
+        // RENAME: expiry
+        end: Option<ValueEnd>,
+    },
     /// Changes the record of findings, alerts and backups.
     Monitoring(MonitoringChange),
     /// Changes teams, their members, or the roles of Unix users.
     Team(TeamChange),
     /// The commands from here on belong to format 7. They are proposed only once every manager supports it.
     ///
-    /// Stops suspecting these machines of having the values, or any value.
+    /// Writes off these suspect machines for the given values, or entirely if `values` is `None`.
     WriteOffMachines { nodes: Vec<NodeId>, values: Option<SecretValues>, reason: String },
     /// A worker's report, with what its tasks of the swarm executor have found in their Docker Swarms.
     ReportWithSwarms {
@@ -251,7 +269,8 @@ pub enum Command {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RetireChange {
-    /// Sets the hook and forgets its failures. `None` removes it, and gives up what it has not retired.
+    /// Sets the hook and clears its failures. `None` removes the hook, and gives up on the values that it has not
+    /// retired.
     SetHook(Option<String>),
     /// The leader is about to run the hook. Refused while anything may use the value.
     Begin { version: u32 },
@@ -264,9 +283,10 @@ pub enum RetireChange {
 pub struct SwarmReport {
     pub task: TaskId,
     pub swarm_id: String,
-    /// By secret and version.
+    /// The copies in the Swarm, by secret and version.
     pub copies: BTreeMap<(SecretId, u32), SwarmCopy>,
-    /// Whether a value that is not listed is not there, and is not being written.
+    /// Whether the list is complete, so that a value that is not listed is neither in the Swarm nor being written to
+    /// it.
     pub is_complete: bool,
 }
 
@@ -301,13 +321,13 @@ pub struct UpdateCluster {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RotateRoot {
-    /// PEM.
+    /// The new root certificate in PEM format.
     pub root_certificate: String,
     pub root_fingerprint: String,
     pub root_key_id: String,
     pub root_not_after_ms: i64,
     pub encrypted_root_key: Vec<u8>,
-    /// PEM: the new root's key, signed by the old root.
+    /// A certificate for the new root's key, signed by the old root, in PEM format.
     pub cross_signed: String,
     pub worker_token: JoinToken,
     pub manager_token: JoinToken,
@@ -347,7 +367,7 @@ pub struct ServiceUpdate {
     pub expected: Option<u64>,
 }
 
-/// A new unlock key, already sealed.
+/// A new unlock key, already encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewUnlockKey {
     /// The epoch after the current one.
@@ -357,7 +377,7 @@ pub struct NewUnlockKey {
     pub encrypted: EncryptedUnlockKey,
 }
 
-/// A new version, already sealed and with all its random values.
+/// A new version. The proposer has already encrypted the value and chosen the id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewVersion {
     pub id: VersionId,
@@ -412,12 +432,12 @@ pub struct Receipt {
     pub version: u32,
     pub target: String,
     pub state: FileRecordState,
-    /// HMAC-SHA256 of the bytes read back from the file, with `Present`.
+    /// For a `Present` file, the HMAC-SHA256 of the bytes that the worker has read back from it.
     pub digest: Option<[u8; 32]>,
     pub message: String,
 }
 
-/// A worker's report about whether a program has read one file. `None`: the worker can no longer determine it.
+/// A worker's report about whether a program has read one file. `reading` is `None` if the worker can no longer tell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadReceipt {
     pub task: TaskId,

@@ -6,11 +6,11 @@ use crate::model::monitoring::{
     Backup, BackupFile, BackupSchedule, Delivery, Destination, Finding, FormerOperator, Message, MonitoringSettings,
 };
 
-/// As with commands, a new meaning is a new variant at the end.
+/// A change of the monitoring data. Variants are encoded by their position, so new ones go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MonitoringChange {
     Configure(MonitoringSettings),
-    /// Stores what the leader has found, together with the messages about it.
+    /// Stores the leader's findings, together with the messages about them.
     RecordFindings(FindingChanges),
     Mute {
         name: String,
@@ -20,7 +20,7 @@ pub enum MonitoringChange {
     Unmute {
         name: String,
     },
-    /// Adds a receiver, which is then told of the open findings.
+    /// Adds a receiver, which is then notified of the open findings.
     AddReceiver {
         name: String,
         destination: Destination,
@@ -55,9 +55,9 @@ pub enum MonitoringChange {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindingChanges {
-    /// New or changed.
+    /// The findings that are new or have changed.
     pub open: Vec<Finding>,
-    /// By name.
+    /// The names of the findings that are resolved.
     pub ended: Vec<String>,
     pub messages: Vec<Message>,
 }

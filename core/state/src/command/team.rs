@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::ids::OperatorId;
 use crate::model::operator::OperatorRole;
 
-/// As with commands, a new meaning is a new variant at the end.
+/// A change of teams or Unix users. Variants are encoded by their position, so new ones go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TeamChange {
     /// Creates a team.
@@ -14,12 +14,12 @@ pub enum TeamChange {
     Update { name: String, add: Vec<String>, remove: Vec<String> },
     /// Removes a team without members.
     Remove { name: String },
-    /// Puts an operator into a team, or into none.
+    /// Moves an operator into a team, or out of its team.
     SetTeam { operator: OperatorId, team: Option<String> },
-    /// Lets a Unix user be this operator at the managers' sockets.
+    /// Lets a Unix user act as this operator at the managers' local sockets.
     SetUnixUser { operator: OperatorId, user: String },
     /// Changes the role of a Unix user. The role of any other operator is in its certificate.
     SetRole { operator: OperatorId, role: OperatorRole },
-    /// Sets whether users of the socket's group are admins unless an operator names them.
+    /// Sets whether members of the socket's Unix group are admins if they have no role of their own.
     AllowGroupAdmins { allowed: bool },
 }

@@ -1,5 +1,4 @@
-//! Serializes long byte strings in one piece instead of byte by byte. The encoding is the same, but needs only one
-//! call.
+//! Serializes a byte string with one call instead of byte by byte. The encoding is the same, but this is faster.
 
 use std::fmt;
 

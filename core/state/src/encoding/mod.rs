@@ -11,7 +11,7 @@
 //! Format 6 added `Command::CloseCopies` and the commands after it, and [`crate::store::Format6`].
 //!
 //! Format 7 added `Command::WriteOffMachines` and the commands after it, `Delivery::Refused`, `Executor::Swarm`, the
-//! holdings of values that templates insert, and [`crate::store::Format7`].
+//! file records of values that templates insert, and [`crate::store::Format7`].
 //!
 //! Format 8 added `Command::Credential` and the commands after it, and [`crate::store::Format8`].
 
@@ -48,7 +48,7 @@ pub enum Damage {
     TrailingBytes(usize),
 }
 
-/// Most objects and proposals take no more bytes. A vector that has to grow copies what it has.
+/// The initial capacity of an encoding buffer. Most objects and proposals fit, so the buffer rarely has to grow.
 pub(crate) const TYPICAL_ENCODED_SIZE: usize = 1 << 10;
 
 /// Appends the encoding to `bytes`.
@@ -65,9 +65,12 @@ pub(crate) fn check_format(what: &'static str, format: u8) -> Result<(), DecodeE
     }
 }
 
-/// Checks that no bytes follow what was decoded.
-pub(crate) fn check_end(what: &'static str, rest: usize) -> Result<(), DecodeError> {
-    if rest == 0 { Ok(()) } else { Err(damaged(what, Damage::TrailingBytes(rest))) }
+pub(crate) fn check_no_trailing_bytes(what: &'static str, trailing_bytes: usize) -> Result<(), DecodeError> {
+    if trailing_bytes == 0 { Ok(()) } else { Err(damaged(what, Damage::TrailingBytes(trailing_bytes))) }
+}
+
+pub(crate) fn malformed(what: &'static str, error: postcard::Error) -> DecodeError {
+    damaged(what, Damage::Malformed(error))
 }
 
 pub(crate) fn damaged(what: &'static str, detail: Damage) -> DecodeError {

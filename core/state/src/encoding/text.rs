@@ -1,4 +1,5 @@
-//! Decodes a text directly into its type. The texts of a state are decoded from pieces, which nothing can borrow from.
+//! Decodes a string directly into a type such as `Arc<str>`, without an intermediate `String`. It does not borrow from
+//! the input, because a state is decoded from pieces that are freed.
 
 use std::fmt;
 use std::marker::PhantomData;

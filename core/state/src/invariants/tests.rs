@@ -1,4 +1,4 @@
-//! Tests that `State::check` finds every broken invariant, with one defect at a time.
+//! Tests that the invariant check finds every broken invariant, with one defect at a time.
 
 use super::*;
 use crate::model::cluster::{Cluster, RetiringRoot};
@@ -6,7 +6,7 @@ use crate::model::ids::{NodeId, OperatorId, SecretId, TaskId};
 use crate::model::keys::ManagerKeys;
 use crate::model::node::{Certificate, Node, Role, Tombstone};
 use crate::model::operator::{Operator, OperatorRole};
-use crate::model::service::{RunSpec, UpdateStatus};
+use crate::model::service::{RunSpec, UpdateState, UpdateStatus};
 use crate::store::BaseState;
 use crate::store::objects::Objects;
 use crate::testing::{Script, keep, lock, record, secret, service_id};

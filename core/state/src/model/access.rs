@@ -9,22 +9,22 @@ use crate::model::operator::OperatorRole;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessHistory {
-    /// The periods that last. Has no subject without one.
+    /// The periods that have not ended. A subject without any has no entry.
     pub open: BTreeMap<Subject, Vec<Period>>,
-    /// Numbered in the order of their ends.
+    /// The periods that have ended, numbered in the order in which they ended.
     pub ended: BTreeMap<u64, Period>,
-    /// Periods that ended until then may be missing. 0 if none is.
+    /// Periods that ended before this time may be missing. 0 if the history is complete.
     pub complete_since_ms: i64,
 }
 
-/// The object from which an access follows.
+/// The operator or service that gives somebody access.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
     Operator(OperatorId),
     Service(ServiceId),
 }
 
-/// A time in which an access did not change.
+/// A span of time during which an access stayed the same.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Period {
     pub access: Access,
@@ -38,21 +38,21 @@ pub enum Access {
     Share(Share),
 }
 
-/// All that decides what an operator can read, except for the shares of its team.
+/// Everything that determines what an operator can read, except for the secrets that are shared with its team.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rights {
     pub name: String,
     pub role: OperatorRole,
     /// The name and the patterns of its team.
     pub team: Option<(String, Vec<String>)>,
-    /// The patterns of a runner's token.
+    /// For a runner, the patterns of the secrets that its token allows.
     pub secrets: Vec<String>,
-    /// When its certificate or token ends.
+    /// When its certificate or token expires; `None` if it never does.
     pub expires_ms: Option<i64>,
 }
 
-/// The grant of a secret to the service of a team that does not own the secret. All three are names, which still say
-/// something after their objects are removed.
+/// The grant of a secret to a service whose team does not own that secret. It stores names instead of ids, so that it
+/// stays readable after the objects are removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
     pub team: String,

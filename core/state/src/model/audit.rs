@@ -5,32 +5,34 @@ use sha2::{Digest, Sha256};
 
 pub use crate::model::audit_records::AuditRecords;
 
-/// The number of newest audit records to keep, and of [`EarlierChanges`]. Older ones are deleted, but their hash stays
-/// in the chain.
+/// How many of the newest audit records are kept, and also how many [`EarlierChanges`]. Older records are deleted, but
+/// the chain stays verifiable, because each record contains the hash of the previous one.
 pub const AUDIT_KEPT: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRecord {
-    /// From 1, without gaps.
+    /// The number of the record. Numbers start at 1 and have no gaps.
     pub sequence: u64,
-    /// Raft index.
+    /// The Raft index of the command that wrote the record.
     pub index: u64,
     pub at_ms: i64,
     pub actor: String,
-    /// `local` or an address.
+    /// Where the call came from: `local` or a network address.
     pub from: String,
-    /// `secret.create`, `secret.rotate`, `secret.deliver`, `access.refuse` ...
+    /// What was done, such as `secret.create`, `secret.deliver` or `access.refuse`.
     pub action: String,
     pub object: String,
     /// `ok`, `denied` or `failed`.
     pub outcome: String,
     pub detail: String,
+    /// The hash of the previous record.
     pub previous: [u8; 32],
     pub hash: [u8; 32],
 }
 
 impl AuditRecord {
-    /// The correct value of `hash`: SHA-256 over the previous hash and every field, with the length before each text.
+    /// Computes the correct value of `hash`: SHA-256 over the previous hash and every field. Each string is preceded by
+    /// its length.
     pub fn expected_hash(&self) -> [u8; 32] {
         let mut hasher = Sha256::new();
         hasher.update(b"wardroom audit 1");
@@ -46,15 +48,17 @@ impl AuditRecord {
     }
 
     /// Whether an operator made the change, and not a worker or the cluster itself. Refused calls do not count, because
-    /// anybody can make any number of them.
+    /// anybody could use them to push real changes out of the archive.
     fn is_change_by_operator(&self) -> bool {
-        const OPERATORS: [&str; 3] = ["admin:", "remote-admin:", "operator:"];
-        self.outcome != "denied" && OPERATORS.iter().any(|role| self.actor.starts_with(role))
+        const OPERATOR_PREFIXES: [&str; 3] = ["admin:", "remote-admin:", "operator:"];
+        self.outcome != "denied" && OPERATOR_PREFIXES.iter().any(|prefix| self.actor.starts_with(prefix))
     }
 }
 
-/// Operators' changes that are no longer among the newest records. They outlive the deliveries and reads around them,
-/// and therefore have a chain of their own: its hash after a record is that of the hash before it and the record's.
+/// An archive of operators' changes that have dropped out of the newest audit records.
+///
+/// The deliveries and reads between them are deleted, which breaks the main hash chain, so the archive has a hash chain
+/// of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlierChanges {
     /// Oldest first, at most [`AUDIT_KEPT`].
@@ -65,16 +69,17 @@ pub struct EarlierChanges {
     pub head: [u8; 32],
 }
 
-/// What [`EarlierChanges::take`] replaced.
-pub(crate) struct Taken {
+/// The data that is needed to undo one call of [`EarlierChanges::archive`].
+pub(crate) struct ArchiveUndo {
     base: [u8; 32],
     head: [u8; 32],
     deleted: Option<AuditRecord>,
 }
 
 impl EarlierChanges {
-    /// Takes over a record that is deleted from the newest ones, if an operator made that change.
-    pub(crate) fn take(&mut self, record: &AuditRecord) -> Option<Taken> {
+    /// Adds a record that has dropped out of the newest ones, if it describes an operator's change. Returns `None` if
+    /// the record is not added.
+    pub(crate) fn archive(&mut self, record: &AuditRecord) -> Option<ArchiveUndo> {
         if !record.is_change_by_operator() {
             return None;
         }
@@ -86,23 +91,23 @@ impl EarlierChanges {
         }
         self.head = chain_hash(&self.head, record);
         self.records.push_back(record);
-        Some(Taken { base, head, deleted })
+        Some(ArchiveUndo { base, head, deleted })
     }
 
-    /// Undoes the last [`Self::take`].
-    pub(crate) fn give_back(&mut self, taken: Taken) {
+    /// Undoes the last call of [`Self::archive`].
+    pub(crate) fn undo_archive(&mut self, undo: ArchiveUndo) {
         self.records.pop_back();
-        if let Some(deleted) = taken.deleted {
+        if let Some(deleted) = undo.deleted {
             self.records.push_front(&deleted);
         }
-        self.base = taken.base;
-        self.head = taken.head;
+        self.base = undo.base;
+        self.head = undo.head;
     }
 }
 
-/// The hash of the earlier changes after this one: SHA-256 over the hash before it and the record's own.
-pub(crate) fn chain_hash(before: &[u8; 32], record: &AuditRecord) -> [u8; 32] {
-    Sha256::new().chain_update(b"earlier change 1").chain_update(before).chain_update(record.hash).finalize().into()
+/// Extends the archive's hash chain by one record: SHA-256 over the previous hash and the record's own hash.
+pub(crate) fn chain_hash(previous: &[u8; 32], record: &AuditRecord) -> [u8; 32] {
+    Sha256::new().chain_update(b"earlier change 1").chain_update(previous).chain_update(record.hash).finalize().into()
 }
 
 #[cfg(test)]
@@ -174,18 +179,18 @@ mod tests {
         let records = chain(u64::try_from(AUDIT_KEPT).unwrap() + 3);
         let denied = AuditRecord { outcome: "denied".into(), ..records[0].clone() };
         let delivered = AuditRecord { actor: "worker:n1".into(), ..records[0].clone() };
-        assert!(earlier.take(&denied).is_none() && earlier.take(&delivered).is_none());
+        assert!(earlier.archive(&denied).is_none() && earlier.archive(&delivered).is_none());
         let (last, first) = records.split_last().unwrap();
         for record in first {
-            earlier.take(record);
+            earlier.archive(record);
         }
         assert_eq!((earlier.records.len(), earlier.records.get(0).unwrap().sequence), (AUDIT_KEPT, 3));
         assert!(earlier.is_unbroken());
 
         let before = earlier.clone();
-        let taken = earlier.take(last).unwrap();
+        let undo = earlier.archive(last).unwrap();
         assert!(earlier.is_unbroken() && earlier != before);
-        earlier.give_back(taken);
+        earlier.undo_archive(undo);
         assert_eq!(earlier, before);
 
         let tampered = |change: fn(&mut Vec<AuditRecord>)| {

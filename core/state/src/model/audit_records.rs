@@ -1,5 +1,5 @@
-//! Stores audit records in their encoding, many in one block of memory. That takes a third of the memory. There are
-//! thousands of them, and they are rarely read.
+//! Stores audit records in encoded form, in blocks of consecutive records. There are thousands of them and they are
+//! rarely read, and this form needs only a third of the memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,35 +13,44 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::encoding::encode;
 use crate::model::audit::AuditRecord;
 
-/// The most records in a block.
-const BLOCK: usize = 64;
+/// The maximum number of records in a block.
+const BLOCK_CAPACITY: usize = 64;
 
-/// Oldest first. Encoded like a sequence of records. Copies share their blocks.
+/// A queue of audit records, oldest first. It is encoded like a `Vec` of records, and clones share their blocks.
 #[derive(Clone, Debug, Default)]
 pub struct AuditRecords {
     /// All blocks but the first and the last are full, and none is empty.
     blocks: VecDeque<Arc<Block>>,
 }
 
-/// Consecutive records.
+/// The encodings of consecutive records, one after the other.
 #[derive(Clone, Debug, Default)]
 struct Block {
     bytes: Vec<u8>,
-    /// Where each record ends.
-    ends: Vec<usize>,
+    /// The offset in `bytes` at which each record ends.
+    end_offsets: Vec<usize>,
 }
 
 impl Block {
-    fn record(&self, place: usize) -> Option<&[u8]> {
-        let end = *self.ends.get(place)?;
-        let start = place.checked_sub(1).map_or(0, |before| self.ends[before]);
+    fn len(&self) -> usize {
+        self.end_offsets.len()
+    }
+
+    fn is_full(&self) -> bool {
+        self.len() == BLOCK_CAPACITY
+    }
+
+    /// The encoding of the record at this position in the block.
+    fn record(&self, position: usize) -> Option<&[u8]> {
+        let end = *self.end_offsets.get(position)?;
+        let start = if position == 0 { 0 } else { self.end_offsets[position - 1] };
         Some(&self.bytes[start..end])
     }
 
     fn push_back(&mut self, record: &impl Serialize) {
         self.bytes = encode(record, mem::take(&mut self.bytes));
-        self.ends.push(self.bytes.len());
-        if self.ends.len() == BLOCK {
+        self.end_offsets.push(self.bytes.len());
+        if self.is_full() {
             self.bytes.shrink_to_fit();
         }
     }
@@ -49,28 +58,33 @@ impl Block {
     fn push_front(&mut self, record: &AuditRecord) {
         let record = encode(record, Vec::new());
         self.bytes.splice(..0, record.iter().copied());
-        self.ends.insert(0, 0);
-        self.ends.iter_mut().for_each(|end| *end += record.len());
+        self.end_offsets.insert(0, 0);
+        for end in &mut self.end_offsets {
+            *end += record.len();
+        }
     }
 
     fn pop_back(&mut self) {
-        self.ends.pop();
-        self.bytes.truncate(self.ends.last().copied().unwrap_or(0));
+        self.end_offsets.pop();
+        self.bytes.truncate(self.end_offsets.last().copied().unwrap_or(0));
     }
 
     fn pop_front(&mut self) {
-        let length = self.ends.remove(0);
+        let length = self.end_offsets.remove(0);
         self.bytes.drain(..length);
-        self.ends.iter_mut().for_each(|end| *end -= length);
+        for end in &mut self.end_offsets {
+            *end -= length;
+        }
     }
 }
 
 impl AuditRecords {
     pub fn len(&self) -> usize {
-        let outer = |block: Option<&Arc<Block>>| block.map_or(0, |block| block.ends.len());
         match self.blocks.len() {
-            0 | 1 => outer(self.blocks.front()),
-            blocks => outer(self.blocks.front()) + (blocks - 2) * BLOCK + outer(self.blocks.back()),
+            0 => 0,
+            1 => self.blocks[0].len(),
+            // The blocks between the first and the last are full.
+            count => self.blocks[0].len() + (count - 2) * BLOCK_CAPACITY + self.blocks[count - 1].len(),
         }
     }
 
@@ -78,46 +92,52 @@ impl AuditRecords {
         self.blocks.is_empty()
     }
 
-    fn encoded(&self, place: usize) -> Option<&[u8]> {
-        let first = self.blocks.front()?;
-        match place.checked_sub(first.ends.len()) {
-            None => first.record(place),
-            Some(after) => self.blocks.get(1 + after / BLOCK)?.record(after % BLOCK),
+    /// The encoding of the record at this position, where 0 is the oldest.
+    fn encoded(&self, position: usize) -> Option<&[u8]> {
+        let first_block = self.blocks.front()?;
+        if position < first_block.len() {
+            return first_block.record(position);
         }
+        let offset = position - first_block.len();
+        self.blocks.get(1 + offset / BLOCK_CAPACITY)?.record(offset % BLOCK_CAPACITY)
     }
 
-    pub fn get(&self, place: usize) -> Option<AuditRecord> {
-        let encoded = self.encoded(place)?;
+    /// Decodes the record at this position, where 0 is the oldest.
+    pub fn get(&self, position: usize) -> Option<AuditRecord> {
+        let encoded = self.encoded(position)?;
         Some(postcard::from_bytes(encoded).expect("only records are encoded here"))
     }
 
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = AuditRecord> + ExactSizeIterator {
-        (0..self.len()).map(|place| self.get(place).expect("a place below the length"))
+        (0..self.len()).map(|position| self.get(position).expect("a place below the length"))
     }
 
     pub(crate) fn push_back(&mut self, record: &AuditRecord) {
-        self.add(record);
+        self.append(record);
     }
 
-    fn add(&mut self, record: &impl Serialize) {
-        if self.blocks.back().is_none_or(|last| last.ends.len() == BLOCK) {
+    /// Appends a record of any type that has the same encoding as [`AuditRecord`].
+    fn append(&mut self, record: &impl Serialize) {
+        if self.blocks.back().is_none_or(|last| last.is_full()) {
             self.blocks.push_back(Arc::default());
         }
-        self.blocks.back_mut().map(Arc::make_mut).expect("just added").push_back(record);
+        let last = self.blocks.back_mut().expect("just added");
+        Arc::make_mut(last).push_back(record);
     }
 
     pub(crate) fn push_front(&mut self, record: &AuditRecord) {
-        if self.blocks.front().is_none_or(|first| first.ends.len() == BLOCK) {
+        if self.blocks.front().is_none_or(|first| first.is_full()) {
             self.blocks.push_front(Arc::default());
         }
-        self.blocks.front_mut().map(Arc::make_mut).expect("just added").push_front(record);
+        let first = self.blocks.front_mut().expect("just added");
+        Arc::make_mut(first).push_front(record);
     }
 
     pub(crate) fn pop_front(&mut self) -> Option<AuditRecord> {
         let record = self.get(0)?;
         let first = Arc::make_mut(self.blocks.front_mut()?);
         first.pop_front();
-        if first.ends.is_empty() {
+        if first.end_offsets.is_empty() {
             self.blocks.pop_front();
         }
         Some(record)
@@ -127,17 +147,17 @@ impl AuditRecords {
         let record = self.get(self.len().checked_sub(1)?)?;
         let last = Arc::make_mut(self.blocks.back_mut()?);
         last.pop_back();
-        if last.ends.is_empty() {
+        if last.end_offsets.is_empty() {
             self.blocks.pop_back();
         }
         Some(record)
     }
 }
 
-/// Equal records may be in different blocks.
+/// Compares record by record, because equal queues may be divided into blocks differently.
 impl PartialEq for AuditRecords {
     fn eq(&self, other: &Self) -> bool {
-        self.len() == other.len() && (0..self.len()).all(|place| self.encoded(place) == other.encoded(place))
+        self.len() == other.len() && (0..self.len()).all(|position| self.encoded(position) == other.encoded(position))
     }
 }
 
@@ -146,17 +166,17 @@ impl Eq for AuditRecords {}
 impl Serialize for AuditRecords {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut records = serializer.serialize_seq(Some(self.len()))?;
-        (0..self.len())
-            .filter_map(|place| self.encoded(place))
-            .try_for_each(|record| records.serialize_element(&Encoded(record)))?;
+        for record in (0..self.len()).filter_map(|position| self.encoded(position)) {
+            records.serialize_element(&RawBytes(record))?;
+        }
         records.end()
     }
 }
 
-/// Has the encoding of an [`AuditRecord`]. Most of its texts need no memory of their own, so thousands are decoded
-/// quickly.
+/// A type with the same encoding as [`AuditRecord`] that stores short strings inline. It is used to read thousands of
+/// records from a snapshot with few allocations.
 #[derive(Serialize, Deserialize)]
-struct Decoded {
+struct CompactRecord {
     sequence: u64,
     index: u64,
     at_ms: i64,
@@ -167,13 +187,15 @@ struct Decoded {
 #[derive(Serialize, Deserialize)]
 struct Text(#[serde(deserialize_with = "crate::encoding::text::deserialize")] CompactString);
 
-/// Writes the bytes as they are. A tuple has no length in the encoding.
-struct Encoded<'a>(&'a [u8]);
+/// Bytes that are written unchanged. They are serialized as a tuple, because postcard writes no length for a tuple.
+struct RawBytes<'a>(&'a [u8]);
 
-impl Serialize for Encoded<'_> {
+impl Serialize for RawBytes<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut bytes = serializer.serialize_tuple(self.0.len())?;
-        self.0.iter().try_for_each(|byte| bytes.serialize_element(byte))?;
+        for byte in self.0 {
+            bytes.serialize_element(byte)?;
+        }
         bytes.end()
     }
 }
@@ -191,8 +213,8 @@ impl<'de> Deserialize<'de> for AuditRecords {
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<AuditRecords, A::Error> {
                 let mut records = AuditRecords::default();
-                while let Some(record) = sequence.next_element::<Decoded>()? {
-                    records.add(&record);
+                while let Some(record) = sequence.next_element::<CompactRecord>()? {
+                    records.append(&record);
                 }
                 Ok(records)
             }

@@ -12,14 +12,14 @@ pub struct Cluster {
     pub id: ClusterId,
     pub name: String,
     pub created_at_ms: i64,
-    /// PEM.
+    /// The root certificate in PEM format.
     pub root_certificate: String,
-    /// sha256 of the root certificate's DER form, hex.
+    /// The SHA-256 hash of the root certificate's DER form, in hex.
     pub root_fingerprint: String,
     /// The root's subject key identifier, hex. Certificates name it as their issuer.
     pub root_key_id: String,
     pub root_not_after_ms: i64,
-    /// The root's signing key, sealed under the cluster's sealing root.
+    /// The root's signing key, encrypted with the cluster's master key.
     pub encrypted_root_key: Vec<u8>,
     /// Earlier roots that may have issued certificates still in use, oldest first.
     pub retiring: Vec<RetiringRoot>,
@@ -27,16 +27,16 @@ pub struct Cluster {
     pub certificate_lifetime_ms: u64,
     pub worker_token: JoinToken,
     pub manager_token: JoinToken,
-    /// Check value of the sealing root, to detect a manager with a wrong one.
+    /// A check value of the master key, which detects a manager that has the wrong one.
     pub master_key_check: [u8; 4],
     pub autolock: bool,
-    /// Period of the workers' heartbeats.
+    /// The time between two heartbeats of a worker.
     pub heartbeat_ms: u64,
-    /// Finished tasks to keep per slot.
+    /// How many finished tasks are kept for each slot.
     pub task_history: u32,
-    /// Applied entries between two snapshots of a manager's log.
+    /// How many log entries a manager applies between two snapshots.
     pub snapshot_every: u64,
-    /// Whether secrets in environments (`wardroom run --env`) are refused.
+    /// Whether the cluster refuses to pass secrets in environment variables (`wardroom run --env`).
     pub refuse_env: bool,
     pub version_index: u64,
 }
@@ -61,37 +61,38 @@ impl Cluster {
 /// needs it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetiringRoot {
-    /// PEM.
+    /// The certificate in PEM format.
     pub certificate: String,
-    /// sha256 of the certificate's DER form, hex.
+    /// The SHA-256 hash of the certificate's DER form, in hex.
     pub fingerprint: String,
     /// Its subject key identifier, hex.
     pub key_id: String,
-    /// PEM: the next root's key, signed by this root. With it, clients that trust only this root accept certificates of
-    /// the next one.
+    /// A certificate for the next root's key, signed by this root, in PEM format. It lets clients that trust only this
+    /// root accept certificates from the next one.
     pub cross_signed: String,
     /// When the next root replaced it.
     pub since_ms: i64,
 }
 
-/// A join token for one role. The secret itself is sealed. `Default` admits no node.
+/// A join token for one role. The secret itself is encrypted. `Default` admits no node.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
-    /// The token's secret, sealed under the cluster's sealing root.
+    /// The token's secret, encrypted with the cluster's master key.
     pub encrypted_secret: Vec<u8>,
-    /// Digest of the secret, to compare a joining node's token. All zeros match no token.
+    /// The digest of the secret, which is compared with that of a joining node's token. All zeros match no token.
     pub digest: [u8; 32],
     pub created_at_ms: i64,
     /// When the token expires; 0: never.
     pub expires_at_ms: i64,
-    /// The most nodes that may join with it; 0: any number.
+    /// How many nodes may join with it; 0 means any number.
     pub max_uses: u32,
     /// The number of nodes that have joined with it.
     pub uses: u32,
 }
 
 impl JoinToken {
-    /// Whether this token has that digest. Never true for all zeros.
+    /// Whether this token has the given digest. A digest of all zeros never matches.
+    // RENAME: has_digest
     pub fn is(&self, digest: &[u8; 32]) -> bool {
         self.digest == *digest && *digest != [0; 32]
     }
@@ -105,7 +106,7 @@ impl JoinToken {
     }
 }
 
-/// Hides the sealed secret and its digest from logs.
+/// Hides the encrypted secret and its digest from logs.
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("JoinToken")

@@ -9,24 +9,24 @@ use wardroom_text::patterns::glob;
 
 use crate::model::node::Node;
 
-pub(crate) const LABEL: &str = "node.labels.";
-pub(crate) const ENGINE_LABEL: &str = "engine.labels.";
-pub(crate) const ROLE: &str = "node.role";
-const ARCHITECTURE: &str = "node.platform.arch";
-const FACTS: [&str; 2] = ["node.platform.os", ARCHITECTURE];
-/// Names of the same architecture. Docker's images use the first one, and the kernel the second.
-const ARCHITECTURES: [[&str; 2]; 2] = [["amd64", "x86_64"], ["arm64", "aarch64"]];
+pub(crate) const LABEL_PREFIX: &str = "node.labels.";
+pub(crate) const ENGINE_LABEL_PREFIX: &str = "engine.labels.";
+pub(crate) const ROLE_KEY: &str = "node.role";
+const ARCHITECTURE_KEY: &str = "node.platform.arch";
+const PLATFORM_KEYS: [&str; 2] = ["node.platform.os", ARCHITECTURE_KEY];
+/// Pairs of names for the same architecture. Docker's images use the first name, and the kernel uses the second.
+const ARCHITECTURE_ALIASES: [[&str; 2]; 2] = [["amd64", "x86_64"], ["arm64", "aarch64"]];
 
-/// One condition on a node, in the notation of its user. As in Docker, blanks around both sides do not count, and only
-/// the names of labels are case-sensitive. `Display` writes the form that [`Constraint::parse`] reads.
+/// One condition on a node, stored as the user wrote it. As in Docker, spaces around the key and the value are ignored,
+/// and only the names of labels are case-sensitive. `Display` writes the form that [`Constraint::parse`] reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constraint {
-    /// `node.id`, `node.hostname`, `node.role`, `node.labels.<key>`, or a fact: `node.platform.os`,
-    /// `node.platform.arch`, `engine.labels.<key>`.
+    /// One of `node.id`, `node.hostname`, `node.role`, `node.labels.<key>`, `node.platform.os`, `node.platform.arch`
+    /// and `engine.labels.<key>`.
     pub key: String,
-    /// `==`; otherwise `!=`.
+    /// True for the operator `==`, and false for `!=`.
     pub equal: bool,
-    /// `*` matches any text.
+    /// A pattern in which `*` matches any text.
     pub value: String,
 }
 
@@ -34,26 +34,30 @@ impl Constraint {
     /// Whether the constraint is on data that nodes report about themselves. Since format 4.
     pub fn is_on_node_info(&self) -> bool {
         let key = self.normalized_key();
-        FACTS.contains(&key.as_str()) || key.starts_with(ENGINE_LABEL)
+        PLATFORM_KEYS.contains(&key.as_str()) || key.starts_with(ENGINE_LABEL_PREFIX)
     }
 
-    /// The key without blanks, in lower case except for the name of a label.
+    /// The key without surrounding spaces, and in lower case except for the name of a label.
     pub(crate) fn normalized_key(&self) -> String {
         let key = self.key.trim();
-        let begins = |start: &&str| key.get(..start.len()).is_some_and(|text| text.eq_ignore_ascii_case(start));
-        match [LABEL, ENGINE_LABEL].into_iter().find(begins) {
-            Some(start) => format!("{start}{}", &key[start.len()..]),
-            None => key.to_lowercase(),
+        for prefix in [LABEL_PREFIX, ENGINE_LABEL_PREFIX] {
+            if let Some((start, label)) = key.split_at_checked(prefix.len())
+                && start.eq_ignore_ascii_case(prefix)
+            {
+                return format!("{prefix}{label}");
+            }
         }
+        key.to_lowercase()
     }
 
-    /// The same condition in the only notation that earlier formats know.
+    /// The same condition with a normalized key and a trimmed value. Formats before 5 support only this notation.
     #[must_use]
+    // RENAME: normalized
     pub fn plain(&self) -> Self {
         Self { key: self.normalized_key(), equal: self.equal, value: self.value.trim().to_owned() }
     }
 
-    /// Whether the constraint is in that notation.
+    /// Whether the constraint is already written in its normalized form.
     pub fn is_normalized(&self) -> bool {
         *self == self.plain()
     }
@@ -61,38 +65,46 @@ impl Constraint {
     /// Whether the constraint allows only workers.
     pub fn is_for_workers(&self) -> bool {
         let role = if self.equal { "worker" } else { "manager" };
-        self.normalized_key() == ROLE && self.value.trim().eq_ignore_ascii_case(role)
+        self.normalized_key() == ROLE_KEY && self.value.trim().eq_ignore_ascii_case(role)
     }
 
-    /// Allows only workers.
+    /// Returns the constraint `node.role==worker`.
     pub fn for_workers() -> Self {
-        Self { key: ROLE.to_owned(), equal: true, value: "worker".to_owned() }
+        Self { key: ROLE_KEY.to_owned(), equal: true, value: "worker".to_owned() }
     }
 
-    /// Whether the node matches. A label or fact that the node does not have counts as empty.
+    /// Whether the node satisfies the constraint. `node_info` is what the node has reported about itself.
     pub fn matches(&self, node: &Node, node_info: &BTreeMap<String, String>) -> bool {
         let key = self.normalized_key();
-        let actual = match key.as_str() {
-            "node.id" => node.id.as_str(),
-            "node.hostname" => node.hostname.as_str(),
-            ROLE => node.role.as_str(),
-            key if self.is_on_node_info() => {
-                let fact = node_info.get(key.strip_prefix("node.").unwrap_or(key));
-                fact.map_or("", String::as_str)
-            }
-            key => {
-                let label = key.strip_prefix(LABEL).and_then(|label| node.labels.get(label));
-                label.map_or("", String::as_str)
-            }
-        };
         let pattern = self.value.trim().to_lowercase();
-        let actual = actual.to_lowercase();
-        let same = ARCHITECTURES.iter().find(|names| key == ARCHITECTURE && names.contains(&actual.as_str()));
-        let fits = match same {
-            Some(names) => names.iter().any(|name| glob(&pattern, name)),
-            None => glob(&pattern, &actual),
+        // A missing label counts as empty.
+        let node_value = self.node_value(&key, node, node_info).unwrap_or("").to_lowercase();
+
+        let is_match = if key == ARCHITECTURE_KEY {
+            architecture_matches(&pattern, &node_value)
+        } else {
+            glob(&pattern, &node_value)
         };
-        fits == self.equal
+        is_match == self.equal
+    }
+
+    /// Looks up the node's value for this constraint's normalized `key`.
+    fn node_value<'a>(&self, key: &str, node: &'a Node, node_info: &'a BTreeMap<String, String>) -> Option<&'a str> {
+        match key {
+            "node.id" => Some(node.id.as_str()),
+            "node.hostname" => Some(&node.hostname),
+            ROLE_KEY => Some(node.role.as_str()),
+            _ if self.is_on_node_info() => node_info.get(key.strip_prefix("node.").unwrap_or(key)).map(String::as_str),
+            _ => node.labels.get(key.strip_prefix(LABEL_PREFIX)?).map(String::as_str),
+        }
+    }
+}
+
+/// Whether the pattern matches the architecture under any of its names.
+fn architecture_matches(pattern: &str, architecture: &str) -> bool {
+    match ARCHITECTURE_ALIASES.iter().find(|names| names.contains(&architecture)) {
+        Some(names) => names.iter().any(|name| glob(pattern, name)),
+        None => glob(pattern, architecture),
     }
 }
 
@@ -138,7 +150,7 @@ mod tests {
             let node_info = [("platform.arch".to_owned(), actual.to_owned())].into();
             Constraint::parse(text).unwrap().matches(&node, &node_info)
         };
-        for [docker, kernel] in ARCHITECTURES {
+        for [docker, kernel] in ARCHITECTURE_ALIASES {
             for (actual, wanted) in [(docker, kernel), (kernel, docker), (docker, docker), (kernel, kernel)] {
                 assert!(fits(actual, &format!("node.platform.arch=={wanted}")), "{actual} is {wanted}");
                 assert!(!fits(actual, &format!("node.platform.arch!={wanted}")), "{actual} is {wanted}");

@@ -1,4 +1,4 @@
-//! Defines holdings: a worker's last report about one version at one target.
+//! Defines file records. Each holds the last known state of one version of a secret at one target of one task.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,38 +22,54 @@ impl FileRecordKey {
         Self { secret, version, node, task, target: target.to_owned() }
     }
 
-    /// Whether the holding is about this file of its task.
+    /// Whether the key has the secret, version and target of this file. The task is not compared.
+    // RENAME: matches_file
     pub fn is_of(&self, file: &SecretFile) -> bool {
-        (&self.secret, self.version, &self.target) == (&file.secret, file.version, &file.target)
+        self.secret == file.secret && self.version == file.version && self.target == file.target
     }
 
-    /// `Some` if the holding is about a value inside the file of a template. Since format 7.
+    /// Whether both keys refer to the same version of the same secret.
+    pub(crate) fn has_same_version(&self, other: &Self) -> bool {
+        self.secret == other.secret && self.version == other.version
+    }
+
+    /// Returns the two targets if the key refers to a value that a template has inserted into its file. Such keys exist
+    /// since format 7.
     pub fn insertion(&self) -> Option<Insertion<'_>> {
-        // No target of a file contains `..`.
+        // The target has the form `TEMPLATE/../INPUT`, which is unambiguous because no real target contains `..`.
         let (template, input) = self.target.split_once("/../")?;
         Some(Insertion { template, input })
     }
 
-    /// The target of the file that contains the value.
+    /// The target of the file that contains the value. For an inserted value, that is the template's target.
     pub fn file_target(&self) -> &str {
-        self.insertion().map_or(&self.target, |insertion| insertion.template)
+        match self.insertion() {
+            Some(insertion) => insertion.template,
+            None => &self.target,
+        }
     }
 
-    /// Whether the task should have what the holding is about.
+    /// Whether the task is live and should have this file. For an inserted value, the task must have both the value and
+    /// the template.
     pub(crate) fn is_needed_by(&self, task: &Task) -> bool {
-        let has = |target: &str| {
-            let mut files = task.files.iter();
-            files.any(|file| file.target == target && file.secret == self.secret && file.version == self.version)
-        };
-        task.is_live()
-            && match self.insertion() {
-                None => has(&self.target),
-                Some(Insertion { template, input }) => has(input) && task.file_at(template).is_some(),
-            }
+        if !task.is_live() {
+            return false;
+        }
+        match self.insertion() {
+            None => self.is_version_at(task, &self.target),
+            Some(Insertion { template, input }) => self.is_version_at(task, input) && task.file_at(template).is_some(),
+        }
+    }
+
+    /// Whether the task has this key's version at `target`.
+    fn is_version_at(&self, task: &Task, target: &str) -> bool {
+        task.files
+            .iter()
+            .any(|file| file.target == target && file.secret == self.secret && file.version == self.version)
     }
 }
 
-/// A value that a template has inserted into its file. It is not assigned: the worker reports it.
+/// A value that a template has inserted into its file. The leader does not assign insertions; the worker reports them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Insertion<'a> {
     /// The target of the template.
@@ -81,16 +97,16 @@ pub enum FileRecordState {
     Present,
     Erased,
     Failed,
-    /// The node was removed before it confirmed the erasure, so no confirmation will come.
+    /// No worker will confirm the erasure, because the node was removed or the copy is outside wardroom's files.
     Unconfirmed,
 }
 
-/// Whether a program has read a delivered file. Without this value, that cannot be determined.
+/// Whether a program has read a delivered file. If a file has no reading, that is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reading {
     /// The worker watches the file, and the task's own program has not read it.
     Watched,
-    /// When the program first read it, Unix milliseconds by the leader's clock.
+    /// The program first read the file at this time, in Unix milliseconds by the leader's clock.
     Read(i64),
 }
 
@@ -98,5 +114,10 @@ impl FileRecord {
     /// Whether the file may still exist, on a node that can still confirm its erasure.
     pub fn is_live(&self) -> bool {
         !matches!(self.state, FileRecordState::Erased | FileRecordState::Unconfirmed)
+    }
+
+    /// Whether the file is assigned, and has neither a receipt nor a pending erasure.
+    pub(crate) fn is_on_its_way(&self) -> bool {
+        self.state == FileRecordState::Pending && !self.erasure_pending
     }
 }

@@ -1,6 +1,7 @@
-//! Defines one type for each kind of id, so that they cannot be mixed up. Copies of an id share its text, because every
-//! index and event has one. Those of secrets and versions are stored in place: most are stored only once or twice, and
-//! a search that follows no pointers is faster.
+//! Defines one type for each kind of id, so that they cannot be mixed up.
+//!
+//! Most ids are reference-counted, because indexes and events hold many copies of them. The ids of secrets and versions
+//! are stored inline instead: they have few copies, and a search that follows no pointers is faster.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -68,7 +69,7 @@ id! {
     ClusterId(Arc<str>),
     /// A node; also the common name of its certificate.
     NodeId(Arc<str>),
-    /// A secret, whatever its versions.
+    /// A secret. The id stays the same when the secret is rotated.
     SecretId(ShortText),
     /// One immutable version of a secret.
     VersionId(ShortText),
@@ -82,22 +83,22 @@ id! {
     OperatorId(Arc<str>),
 }
 
-/// The longest text that [`ShortText`] stores in place.
-const SHORT: usize = 30;
+/// The maximum number of bytes that [`ShortText`] stores inline.
+const INLINE_CAPACITY: usize = 30;
 
-/// A text that takes no memory of its own if it is as short as an id.
+/// A string that needs no heap allocation if it is about as short as an id.
 #[derive(Clone)]
 pub(crate) enum ShortText {
-    Short { length: u8, bytes: [u8; SHORT] },
+    Short { length: u8, bytes: [u8; INLINE_CAPACITY] },
     Long(Box<str>),
 }
 
 impl From<&str> for ShortText {
     fn from(text: &str) -> Self {
-        let mut bytes = [0; SHORT];
-        match (bytes.get_mut(..text.len()), u8::try_from(text.len())) {
-            (Some(place), Ok(length)) => {
-                place.copy_from_slice(text.as_bytes());
+        match u8::try_from(text.len()) {
+            Ok(length) if text.len() <= INLINE_CAPACITY => {
+                let mut bytes = [0; INLINE_CAPACITY];
+                bytes[..text.len()].copy_from_slice(text.as_bytes());
                 Self::Short { length, bytes }
             }
             _ => Self::Long(text.into()),
@@ -169,18 +170,23 @@ impl Hash for ShortText {
 /// Formats 17 random bytes as an id like Docker's: base 36, with the high bit set and the first digit dropped.
 pub fn id_from_entropy(mut entropy: [u8; 17]) -> String {
     entropy[0] |= 0x80;
-    let mut digits = Vec::with_capacity(27);
-    let mut number = entropy.to_vec();
-    while number.iter().any(|&byte| byte != 0) {
-        let mut remainder = 0u32;
-        for byte in &mut number {
-            let value = remainder << 8 | u32::from(*byte);
-            *byte = u8::try_from(value / 36).expect("remainder < 36 keeps the quotient in a byte");
-            remainder = value % 36;
-        }
-        digits.push(char::from_digit(remainder, 36).expect("a digit below 36"));
+    let mut digits_lowest_first = Vec::with_capacity(27);
+    while entropy.iter().any(|&byte| byte != 0) {
+        let remainder = divide_by_36(&mut entropy);
+        digits_lowest_first.push(char::from_digit(remainder, 36).expect("a digit below 36"));
     }
-    digits.iter().rev().skip(1).take(ID_LENGTH).collect()
+    digits_lowest_first.iter().rev().skip(1).take(ID_LENGTH).collect()
+}
+
+/// Divides a big-endian number by 36 in place, and returns the remainder.
+fn divide_by_36(number: &mut [u8]) -> u32 {
+    let mut remainder = 0u32;
+    for byte in number {
+        let value = remainder << 8 | u32::from(*byte);
+        *byte = u8::try_from(value / 36).expect("remainder < 36 keeps the quotient in a byte");
+        remainder = value % 36;
+    }
+    remainder
 }
 
 #[cfg(test)]
@@ -189,7 +195,7 @@ mod tests {
 
     #[test]
     fn short_and_long_texts_are_sorted_together() {
-        let texts = ["", "a", &"a".repeat(SHORT), &"a".repeat(SHORT + 1), "b", "ä"];
+        let texts = ["", "a", &"a".repeat(INLINE_CAPACITY), &"a".repeat(INLINE_CAPACITY + 1), "b", "ä"];
         let ids = texts.map(VersionId::new);
         assert!(ids.is_sorted());
         assert_eq!(ids.each_ref().map(VersionId::as_str), texts);

@@ -1,5 +1,6 @@
-//! Defines what the state knows of the managers' keys: unlock keys, DEK orders and progress. It has no plain keys.
-//! Unlock keys are sealed, and the rest are numbers and check values.
+//! Defines what the state records about the managers' keys: unlock keys, DEK orders, and each manager's progress.
+//!
+//! There are no plain keys here. Unlock keys are encrypted, and everything else is a number or a check value.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -9,25 +10,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{NodeId, SecretId};
 
-/// Epoch of the cluster's first unlock key. Managers store this key in clear on their disks, so unlocking does not need
-/// it.
+/// The epoch of the cluster's first unlock key. Managers store this key unencrypted on their disks, so they start
+/// without asking for it.
 pub const FIRST_UNLOCK_KEY: u32 = 1;
-/// The number of finished orders to keep, newest first.
+/// How many of the newest finished DEK orders are kept.
 pub const FINISHED_ORDERS_KEPT: usize = 16;
-/// The most unfinished orders. More are refused until the missing managers return or are removed.
+/// The maximum number of unfinished DEK orders. More are refused until the missing managers return or are removed.
 pub const UNFINISHED_ORDERS_MAX: usize = 256;
 
 /// The cluster's record of its managers' keys. `Default` is a cluster without autolock and without a rotation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterKeys {
-    /// `None`: the first unlock key.
+    /// The current unlock key; `None` while the cluster still has its first one.
     pub unlock_key: Option<UnlockKeyRecord>,
-    /// Confirmed unlock keys of earlier epochs that a manager's disk may still need. A key that was replaced before its
-    /// confirmation was never used on a disk.
+    /// Earlier unlock keys that a manager's disk may still need, by epoch. Keys that were never confirmed are not kept,
+    /// because no disk has used them.
+    // RENAME: earlier_unlock_keys
     pub earlier: BTreeMap<u32, EncryptedUnlockKey>,
-    /// Number of the newest order; 0 before the first.
+    /// The number of the newest DEK order; 0 before the first.
+    // RENAME: last_dek_order
     pub last_order: u64,
-    /// Oldest first. Has all unfinished orders, and the newest [`FINISHED_ORDERS_KEPT`] finished ones.
+    /// All unfinished DEK orders and the newest [`FINISHED_ORDERS_KEPT`] finished ones, oldest first.
+    // RENAME: dek_orders
     pub orders: VecDeque<DekOrder>,
     /// The keys that each manager last reported. A manager that has just joined has no entry.
     pub managers: BTreeMap<NodeId, ManagerKeys>,
@@ -45,18 +49,21 @@ pub struct UnlockKeyRecord {
     pub by: String,
     /// Whether autolock was turned on with this key.
     pub enables_autolock: bool,
-    /// When an operator confirmed that they have the key; 0 before. Disks do not need the key until then, because a key
-    /// that no operator has would lock every manager for good.
+    /// When an operator confirmed that they have the key; 0 until then. Disks switch to the key only after that,
+    /// because a key that no operator has would lock every manager permanently.
+    // RENAME: confirmed_at_ms
     pub kept_at_ms: i64,
 }
 
 impl UnlockKeyRecord {
+    /// Whether an operator has confirmed that they have the key.
+    // RENAME: is_confirmed
     pub fn is_kept(&self) -> bool {
         self.kept_at_ms != 0
     }
 }
 
-/// An unlock key, sealed under the cluster's sealing root. `wardroom-keys` seals and opens it.
+/// An unlock key, encrypted with the cluster's master key. `wardroom-keys` encrypts and decrypts it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EncryptedUnlockKey(#[serde(with = "crate::encoding::bytes")] Vec<u8>);
 
@@ -74,25 +81,25 @@ impl Deref for EncryptedUnlockKey {
     }
 }
 
-/// Hides the bytes from logs, although they are sealed.
+/// Hides the bytes from logs, although they are encrypted.
 impl fmt::Debug for EncryptedUnlockKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "SealedUnlockKey({} bytes)", self.0.len())
     }
 }
 
-/// An order to every manager to write under a new DEK and to destroy the old one.
+/// A request that every manager switch to a new DEK and destroy the previous one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DekOrder {
-    /// From 1. A manager that has fulfilled an order has also fulfilled all earlier ones.
+    /// Orders are numbered from 1. A manager that has fulfilled an order has also fulfilled all earlier ones.
     pub number: u64,
     pub reason: DekOrderReason,
     pub at_ms: i64,
-    /// Raft index of the order. The records that should become unreadable come before it.
+    /// The Raft index of the order. The log entries that must become unreadable come before it.
     pub index: u64,
     /// The actor who gave the order.
     pub by: String,
-    /// The managers that have fulfilled the order, and when the cluster learnt it.
+    /// The managers that have fulfilled the order, and when the cluster learned it.
     pub done: BTreeMap<NodeId, i64>,
     /// When the last manager fulfilled the order; 0 before. Managers that join later need not fulfil it.
     pub finished_at_ms: i64,
@@ -104,19 +111,19 @@ impl DekOrder {
     }
 }
 
-/// The reason for an order.
+/// Why the managers must switch to new DEKs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DekOrderReason {
-    /// Autolock was turned on. The old DEK could be opened with a key that was on the disk in clear.
+    /// Autolock was turned on. The old DEK could be decrypted with a key that was stored unencrypted on the disk.
     Autolock,
-    /// The unlock key was rotated. An old copy of the keyring and the old unlock key would open the old DEK.
+    /// The unlock key was rotated. The old DEK could be decrypted with the old unlock key and a copy of the keyring.
     UnlockKey,
-    /// The values of these versions must become unreadable in every old record.
+    /// The values of these versions must become unreadable in old log entries and snapshots.
     Shred {
         secret: SecretId,
         /// The name when the order was given. The secret may no longer exist.
         name: String,
-        /// Ascending.
+        /// The version numbers, in ascending order.
         versions: Vec<u32>,
     },
     /// An operator asked for it.
@@ -134,7 +141,7 @@ impl fmt::Display for DekOrderReason {
     }
 }
 
-/// `v1, v2`.
+/// Formats version numbers as `v1, v2`.
 pub(crate) fn version_list(numbers: &[u32]) -> String {
     let names: Vec<String> = numbers.iter().map(|number| format!("v{number}")).collect();
     names.join(", ")
@@ -143,46 +150,66 @@ pub(crate) fn version_list(numbers: &[u32]) -> String {
 /// The keys that one manager reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManagerKeys {
-    /// Epoch of the unlock key that opens its keyring.
+    /// The epoch of the unlock key that decrypts the manager's keyring.
     pub kek_epoch: u32,
-    /// Whether its disk needs the unlock key, because the key is not stored on it.
+    /// Whether the manager must be unlocked after a restart, because its unlock key is not stored on its disk.
+    // RENAME: needs_unlock_key
     pub locks: bool,
     pub dek_epoch: u32,
     pub dek_check: [u8; 4],
     pub dek_created_at_ms: i64,
-    /// The newest order that the manager has fulfilled; 0: none.
+    /// The number of the newest DEK order that the manager has fulfilled; 0 if there is none.
+    // RENAME: dek_order
     pub order: u64,
-    /// When the cluster learnt it.
+    /// When this report was recorded.
     pub at_ms: i64,
 }
 
 impl ClusterKeys {
-    /// Epoch of the current unlock key.
+    /// The epoch of the current unlock key, whether or not it is confirmed.
     pub fn unlock_epoch(&self) -> u32 {
-        self.unlock_key.as_ref().map_or(FIRST_UNLOCK_KEY, |record| record.epoch)
+        match &self.unlock_key {
+            Some(record) => record.epoch,
+            None => FIRST_UNLOCK_KEY,
+        }
     }
 
-    /// The newest confirmed unlock key and its epoch, which should open the managers' disks. `None` is the first unlock
-    /// key.
+    /// The epoch of the newest confirmed unlock key, which the managers' disks should use, and that key. The key is
+    /// `None` for the first epoch, because the state does not store it.
+    // RENAME: confirmed_unlock_key
     pub fn kept_unlock_key(&self) -> (u32, Option<&EncryptedUnlockKey>) {
-        let newest = self.unlock_key.as_ref().filter(|record| record.is_kept());
-        let newest = newest.map(|record| (record.epoch, &record.encrypted));
-        let before = || self.earlier.last_key_value().map(|(epoch, encrypted)| (*epoch, encrypted));
-        newest.or_else(before).map_or((FIRST_UNLOCK_KEY, None), |(epoch, encrypted)| (epoch, Some(encrypted)))
+        if let Some(current) = &self.unlock_key
+            && current.is_kept()
+        {
+            return (current.epoch, Some(&current.encrypted));
+        }
+        match self.earlier.last_key_value() {
+            Some((epoch, encrypted)) => (*epoch, Some(encrypted)),
+            None => (FIRST_UNLOCK_KEY, None),
+        }
+    }
+
+    /// Whether autolock was turned on with the current unlock key, and no operator has confirmed that key yet.
+    pub(crate) fn is_autolock_unconfirmed(&self) -> bool {
+        self.unlock_key.as_ref().is_some_and(|record| record.enables_autolock && !record.is_kept())
     }
 
     /// The unlock key of that epoch, if it is the current one or an earlier one that may still be needed.
     pub fn encrypted_unlock_key(&self, epoch: u32) -> Option<&EncryptedUnlockKey> {
-        let current = self.unlock_key.as_ref().filter(|record| record.epoch == epoch);
-        current.map(|record| &record.encrypted).or_else(|| self.earlier.get(&epoch))
+        match &self.unlock_key {
+            Some(current) if current.epoch == epoch => Some(&current.encrypted),
+            _ => self.earlier.get(&epoch),
+        }
     }
 
-    /// The order with that number, while it is kept.
+    /// The DEK order with this number, unless it has been deleted.
+    // RENAME: dek_order
     pub fn order(&self, number: u64) -> Option<&DekOrder> {
-        let place = self.orders.binary_search_by_key(&number, |order| order.number).ok()?;
-        self.orders.get(place)
+        let position = self.orders.binary_search_by_key(&number, |dek_order| dek_order.number).ok()?;
+        self.orders.get(position)
     }
 
+    /// The DEK orders that some manager has not fulfilled yet, oldest first.
     pub fn unfinished_orders(&self) -> impl Iterator<Item = &DekOrder> {
         self.orders.iter().filter(|order| !order.is_finished())
     }

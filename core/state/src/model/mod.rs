@@ -1,4 +1,4 @@
-//! Defines the objects that the state holds, one file for each kind. Nothing here knows the state itself.
+//! Defines the objects that the state holds, one file for each kind. No module here depends on [`crate::State`].
 //!
 //! These types are stored with postcard, so the order of their fields and variants must not change.
 

@@ -24,11 +24,11 @@ pub struct Node {
     pub state_since_ms: i64,
     /// `host:port` of a manager's TLS port; empty for workers.
     pub address: String,
-    /// Never reused. 0 for workers that are not part of Raft.
+    /// The node's id in Raft, which is never reused; 0 for a node that is not part of Raft.
     pub raft_id: u64,
     /// Whether the node runs an agent.
     pub runs_tasks: bool,
-    /// The version of its program, as the node reported it.
+    /// The version of wardroom that the node has reported.
     pub version: String,
     pub labels: BTreeMap<String, String>,
     pub certificate: Certificate,
@@ -39,17 +39,18 @@ pub struct Node {
 /// The cluster's record of a node's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
-    /// sha256 of the DER form, hex.
+    /// The SHA-256 hash of the certificate's DER form, in hex.
     pub fingerprint: String,
-    /// sha256 of the public key's DER form, hex. Stays the same when the certificate is renewed with the same key.
+    /// The SHA-256 hash of the public key's DER form, in hex. It does not change if a renewal keeps the key.
     pub key_fingerprint: String,
-    /// Key identifier of the root that issued it, hex.
+    /// The key identifier of the root that issued the certificate, in hex.
     pub issuer: String,
     pub not_before_ms: i64,
     pub not_after_ms: i64,
 }
 
-/// The newest format that a program of that version supports. Every later release supports at least the current one.
+/// The newest format that the given version of wardroom supports. An unknown version is assumed to support the current
+/// format.
 pub fn newest_format(version: &str) -> u8 {
     match version {
         "0.1.0" => 3,
@@ -71,15 +72,20 @@ impl Node {
     pub fn is_in_raft(&self) -> bool {
         self.raft_id != 0
     }
+
+    /// Whether the node is a manager and is not being demoted. A node that is still being promoted does not count.
+    pub(crate) fn is_settled_manager(&self) -> bool {
+        self.role == Role::Manager && self.desired_role == Role::Manager
+    }
 }
 
 /// The record of a removed node or operator, whose id is refused forever.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tombstone {
     pub id: String,
-    /// Hostname, or the operator's name.
+    /// The node's hostname, or the operator's name.
     pub name: String,
-    /// 0 unless it was a manager when it was removed.
+    /// The node's Raft id if it was a manager when it was removed, and 0 otherwise.
     pub raft_id: u64,
     pub removed_at_ms: i64,
 }

@@ -8,7 +8,7 @@ use crate::model::node::Certificate;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operator {
     pub id: OperatorId,
-    /// Unique, regardless of case.
+    /// The name, which is unique regardless of letter case.
     pub name: String,
     pub role: OperatorRole,
     pub certificate: Certificate,
@@ -17,7 +17,7 @@ pub struct Operator {
     pub version_index: u64,
 }
 
-/// The rights of an operator. Each role but the last includes the previous one.
+/// The rights of an operator. `Admin` includes those of `Operator`, which includes those of `Viewer`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperatorRole {
     Viewer,

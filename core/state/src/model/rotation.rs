@@ -9,30 +9,37 @@ use crate::model::ids::{RotationId, SecretId, ServiceId};
 pub struct Rotation {
     pub id: RotationId,
     pub secret: SecretId,
-    /// `None` if the secret had no current version.
+    /// The version that was current before the rotation; `None` if there was none.
     pub from: Option<u32>,
     pub to: u32,
     pub phase: RotationPhase,
     /// Whether the rotation is paused. No more tasks are changed until it is resumed.
     pub paused: bool,
     pub cause: RotationCause,
-    /// Per service, by service id.
+    /// The progress in each affected service, sorted by service id.
     pub progress: Vec<RotationProgress>,
     pub actor: String,
     pub message: String,
     pub started_at_ms: i64,
-    /// 0 while the rotation runs.
+    /// When the rotation finished; 0 while it runs.
     pub finished_at_ms: i64,
     pub version_index: u64,
+}
+
+impl Rotation {
+    /// Whether the rotation is from or to this version.
+    pub(crate) fn involves(&self, version: u32) -> bool {
+        self.from == Some(version) || self.to == version
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RotationProgress {
     pub service: ServiceId,
     pub tasks: u32,
-    /// Tasks whose receipt proves the new bytes.
+    /// The number of tasks whose receipts match the new version.
     pub verified: u32,
-    /// Proven tasks that have run without failure for their service's monitor time.
+    /// The number of verified tasks that have run without failure for their service's monitor time.
     pub settled: u32,
 }
 

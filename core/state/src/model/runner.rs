@@ -10,34 +10,43 @@ use wardroom_text::patterns::{any_matches, glob};
 pub struct Runner {
     /// Patterns for the names of secrets, in which `*` stands for any text.
     pub secrets: Vec<String>,
-    /// When the token ends, and with it every runner that it has admitted.
+    /// When the token expires. All runners that it has admitted lose their access at that time.
+    // RENAME: expires_at_ms
     pub ends_at_ms: i64,
-    /// Digest of the token's secret.
+    /// The digest of the token's secret.
     pub token_digest: [u8; 32],
-    /// What a job has to prove besides the token, which then is no secret.
+    /// The identity that a CI job must prove in addition to the token. If this is set, the token need not be secret.
     pub identity: Option<JobIdentity>,
 }
 
 /// The CI jobs that may use a token: those whose identity token is from this issuer and has these claims.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobIdentity {
-    /// An address: `https://gitlab.com`.
+    /// The URL of the issuer, such as `https://gitlab.com`.
     pub issuer: String,
     pub audience: String,
-    /// By name, patterns in which `*` stands for any text.
+    /// The required claims by name. Each value is a pattern in which `*` matches any text.
     pub claims: BTreeMap<String, String>,
 }
 
 impl JobIdentity {
-    /// The name of a claim that the job lacks. If a claim has several values, one of them has to match.
-    pub fn missing(&self, claims: &BTreeMap<String, Vec<String>>) -> Option<&str> {
-        let has = |name: &str, pattern: &str| claims.get(name).into_iter().flatten().any(|value| glob(pattern, value));
-        self.claims.iter().find(|(name, pattern)| !has(name, pattern)).map(|(name, _)| name.as_str())
+    /// Returns the name of the first required claim that the job's claims do not satisfy. If a claim has several
+    /// values, one of them must match.
+    // RENAME: missing_claim
+    pub fn missing(&self, job_claims: &BTreeMap<String, Vec<String>>) -> Option<&str> {
+        for (name, pattern) in &self.claims {
+            let is_satisfied =
+                job_claims.get(name).is_some_and(|values| values.iter().any(|value| glob(pattern, value)));
+            if !is_satisfied {
+                return Some(name);
+            }
+        }
+        None
     }
 }
 
 impl Runner {
-    /// Whether its programs may get the secret with this name. Names are compared in any case, as everywhere.
+    /// Whether the token allows access to the secret with this name. Letter case is ignored.
     pub fn allows(&self, secret: &str) -> bool {
         any_matches(&self.secrets, secret)
     }

@@ -11,11 +11,12 @@ use crate::model::ids::{SecretId, ServiceId};
 pub struct Service {
     pub id: ServiceId,
     pub spec: ServiceSpec,
-    /// The spec that a rollback restores. The secrets in it cannot be removed.
+    /// The spec that a rollback restores. Its secrets cannot be removed while an update is unfinished.
     pub previous: Option<ServiceSpec>,
-    /// The number of changes of `spec.run`, from 1. Tasks of an earlier generation are outdated.
+    /// Starts at 1 and increases with each change of `spec.run`. Tasks of an earlier generation are outdated.
     pub generation: u64,
     /// The run specs of earlier generations that still have tasks.
+    // RENAME: earlier_run_specs
     pub earlier: BTreeMap<u64, RunSpec>,
     /// The state of the last update or rollback; `None` before the first.
     pub update_status: Option<UpdateStatus>,
@@ -25,9 +26,23 @@ pub struct Service {
 }
 
 impl Service {
-    /// The run spec of that generation.
+    /// The run spec of this generation, unless it is an earlier one that no task uses any more.
+    // RENAME: run_spec_of
     pub fn run_of(&self, generation: u64) -> Option<&RunSpec> {
         if generation == self.generation { Some(&self.spec.run) } else { self.earlier.get(&generation) }
+    }
+
+    /// The grants of the spec that a rollback would restore. Empty if there is no such spec.
+    pub(crate) fn previous_grants(&self) -> &[Grant] {
+        match &self.previous {
+            Some(previous) => &previous.grants,
+            None => &[],
+        }
+    }
+
+    /// Whether an update or a rollback is running or paused, so that the previous spec may still be needed.
+    pub(crate) fn has_unfinished_update(&self) -> bool {
+        self.update_status.as_ref().is_some_and(|status| !status.state.is_finished())
     }
 }
 
@@ -37,17 +52,27 @@ pub struct ServiceSpec {
     pub labels: BTreeMap<String, String>,
     pub run: RunSpec,
     pub mode: Mode,
-    /// Sorted by target, because the encoding is canonical.
+    /// The grants, sorted by target so that equal specs have equal encodings.
     pub grants: Vec<Grant>,
-    /// All of them must match the node.
+    /// A node must satisfy all of these to run a task of the service.
     pub constraints: Vec<Constraint>,
-    /// The most tasks of the service on one node; 0: any number.
+    /// The maximum number of the service's tasks on one node; 0 means any number.
     pub max_per_node: u32,
     pub restart: RestartPolicy,
     pub update: RollSettings,
     pub rollback: RollSettings,
     /// The service is removed once its task has ended, as with `wardroom run`.
     pub one_off: bool,
+}
+
+impl ServiceSpec {
+    pub(crate) fn grants_secret(&self, secret: &SecretId) -> bool {
+        self.grants.iter().any(|grant| grant.secret == *secret)
+    }
+
+    pub(crate) fn pins_version(&self, secret: &SecretId, version: u32) -> bool {
+        self.grants.iter().any(|grant| grant.secret == *secret && grant.pinned == Some(version))
+    }
 }
 
 impl Default for ServiceSpec {
@@ -78,33 +103,34 @@ pub struct RunSpec {
     pub executor: Executor,
     /// The image of a container.
     pub image: String,
-    /// The entrypoint of a container; empty: the image's own.
+    /// The entrypoint of a container. If it is empty, the image's entrypoint is used.
     pub entrypoint: Vec<String>,
-    /// Program and arguments of a process, arguments of a container; empty for [`Executor::Files`].
+    /// The program and arguments of a process, or the arguments of a container. Empty for [`Executor::Files`].
     pub command: Vec<String>,
-    /// `NAME=value`, in the order given. Not for secrets.
+    /// Environment variables as `NAME=value`, in the user's order. They are not encrypted, so they must not hold
+    /// secrets.
     pub env: Vec<String>,
-    /// `user`, `uid`, `user:group` or `uid:gid`; empty: the image's, or the worker's own.
+    /// `user`, `uid`, `user:group` or `uid:gid`. If it is empty, the image's user or the worker's own is used.
     pub user: String,
-    /// Further groups, by name or number.
+    /// Supplementary groups, by name or number.
     pub groups: Vec<String>,
-    /// Working directory; empty: the image's, or `/`.
+    /// The working directory. If it is empty, the image's directory or `/` is used.
     pub dir: String,
-    /// The hostname of a container; empty: the engine's choice.
+    /// The hostname of a container. If it is empty, the engine chooses one.
     pub hostname: String,
     /// Whether to run an init process inside the container.
     pub init: bool,
     /// Whether the container's root file system is read-only.
     pub read_only: bool,
-    /// Names of the engine's networks; empty: its default one.
+    /// The names of the networks to connect to. If there are none, the engine's default network is used.
     pub networks: Vec<String>,
     pub mounts: Vec<Mount>,
     /// Ports published on the node that runs the container.
     pub ports: Vec<Port>,
     pub container_labels: BTreeMap<String, String>,
-    /// Signal name, e.g. `SIGTERM`; empty: the image's, or SIGTERM.
+    /// The name of the signal that stops the task. If it is empty, the image's signal or SIGTERM is used.
     pub stop_signal: String,
-    /// Time between the stop signal and the kill; `None`: ten seconds.
+    /// The time between the stop signal and SIGKILL. The default is ten seconds.
     pub stop_grace_ms: Option<u64>,
     pub health: Option<HealthCheck>,
     /// How programs on the host learn that the files have changed, with [`Executor::Files`].
@@ -124,12 +150,22 @@ pub enum Executor {
     ContainerWith(Vec<u8>),
     /// Keeps the task's files in a Docker Swarm, as its secrets and configs. Since format 7.
     Swarm {
-        /// Whether that includes those which exist in the Swarm already.
+        /// Whether the task also manages secrets and configs that already exist in the Swarm.
         take_over: bool,
     },
 }
 
 impl Executor {
+    /// The name of the executor in messages and audit records.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Process => "process",
+            Self::Files => "files",
+            Self::Swarm { .. } => "swarm",
+            Self::Container | Self::ContainerWith(_) => "container",
+        }
+    }
+
     pub fn is_swarm(&self) -> bool {
         matches!(self, Self::Swarm { .. })
     }
@@ -176,16 +212,16 @@ pub enum Protocol {
 /// a row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthCheck {
-    /// `["CMD", program, args...]`, `["CMD-SHELL", line]`, or `["NONE"]` to disable the image's check too. Empty: the
-    /// image's.
+    /// `["CMD", program, args...]`, `["CMD-SHELL", line]`, or `["NONE"]`, which also disables the image's check. If it
+    /// is empty, the image's check is used.
     pub test: Vec<String>,
-    /// 0: 30 s.
+    /// The time between two checks; 0 means 30 seconds.
     pub interval_ms: u64,
-    /// 0: 30 s.
+    /// How long one check may take; 0 means 30 seconds.
     pub timeout_ms: u64,
-    /// Failures in this period do not count.
+    /// Failures do not count for this long after the task has started.
     pub start_period_ms: u64,
-    /// 0: 3.
+    /// How many checks must fail in a row; 0 means three.
     pub retries: u32,
 }
 
@@ -203,12 +239,12 @@ pub enum Reload {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
     pub condition: RestartCondition,
-    /// Delay before each restart. Without a limit of attempts it doubles with each failure in a row, up to a minute or
-    /// to this delay, if that is longer.
+    /// The delay before each restart. If the attempts are unlimited, it doubles with each consecutive failure, up to a
+    /// minute. A delay that is already longer stays the same.
     pub delay_ms: u64,
-    /// The most restarts of one slot within the window before its last end; 0: any number.
+    /// The maximum number of restarts of one slot within the window; 0 means any number.
     pub max_attempts: u64,
-    /// 0: unlimited.
+    /// How far back restarts are counted, from the slot's last exit; 0 means without a limit.
     pub window_ms: u64,
 }
 
@@ -235,7 +271,7 @@ pub struct RollSettings {
     /// How long a new task must run before it counts as successful.
     pub monitor_ms: u64,
     pub on_failure: FailureAction,
-    /// Share of replaced tasks that may fail, in millionths.
+    /// The fraction of replaced tasks that may fail, in parts per million.
     pub max_failure_ppm: u32,
     pub order: RollOrder,
 }
@@ -257,7 +293,7 @@ impl Default for RollSettings {
 pub enum FailureAction {
     Pause,
     Continue,
-    /// Not allowed for a rollback.
+    /// Rolls the update back. A rollback itself cannot have this action.
     Rollback,
 }
 
@@ -268,12 +304,12 @@ pub enum RollOrder {
     StartFirst,
 }
 
-/// State of an update, with Docker's states.
+/// The progress of a service's last update or rollback.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateStatus {
     pub state: UpdateState,
     pub started_at_ms: i64,
-    /// 0 while it runs.
+    /// When the update or rollback completed; 0 until then.
     pub completed_at_ms: i64,
     pub message: String,
 }
@@ -286,6 +322,13 @@ pub enum UpdateState {
     RollbackStarted,
     RollbackPaused,
     RollbackCompleted,
+}
+
+impl UpdateState {
+    /// Whether the update or the rollback has completed.
+    pub(crate) fn is_finished(self) -> bool {
+        matches!(self, Self::Completed | Self::RollbackCompleted)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,13 +10,13 @@ use crate::model::service::OnChange;
 pub struct Task {
     pub id: TaskId,
     pub service: ServiceId,
-    /// `web.1`; for a global service `web.<node id>`.
+    /// A name such as `web.1`, or `web.<node id>` for a global service.
     pub name: String,
-    /// From 1; 0 for a global service.
+    /// Slots are numbered from 1. The tasks of a global service have slot 0.
     pub slot: u32,
     /// Generation of the service's run spec when the task was created.
     pub generation: u64,
-    /// `None` until a node is found.
+    /// The node that runs the task; `None` until the task is placed.
     pub node: Option<NodeId>,
     pub desired: TaskState,
     pub status: TaskStatus,
@@ -35,16 +35,16 @@ pub struct TaskStatus {
     pub message: String,
     pub error: String,
     pub exit_code: i32,
-    /// 0 when there is none.
+    /// The id of the task's process; 0 if it has none.
     pub pid: u32,
-    /// Folder of the task's files on the worker's host.
+    /// Directory of the task's files on the worker's host.
     pub secrets_dir: String,
     /// `starting`, `healthy`, or the failure. Empty without a health check.
     pub health: String,
 }
 
 impl TaskStatus {
-    /// How far the task is in passing on a change of its files, if its worker has reported that.
+    /// What the task is doing about a change of its files, if its worker has reported that in the message.
     pub fn activity(&self) -> Option<TaskActivity<'_>> {
         TaskActivity::parse(&self.message)
     }
@@ -63,7 +63,7 @@ pub struct SecretFile {
     pub on_change: OnChange,
 }
 
-/// Swarm's states in Swarm's order. The order matters, because all states above `Running` are final.
+/// Docker Swarm's task states, in Swarm's order. The order matters, because all states after `Running` are final.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TaskState {
     #[default]
@@ -98,6 +98,11 @@ impl Task {
 
     pub fn is_placed_and_live(&self) -> bool {
         self.node.is_some() && self.is_live()
+    }
+
+    /// Whether one of the task's files has this version of the secret.
+    pub(crate) fn has_version(&self, secret: &SecretId, version: u32) -> bool {
+        self.files.iter().any(|file| file.secret == *secret && file.version == version)
     }
 
     pub fn file_at(&self, target: &str) -> Option<&SecretFile> {

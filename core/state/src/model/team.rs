@@ -9,22 +9,28 @@ use crate::model::ids::OperatorId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Teams {
-    /// By the name of the team. No name matches patterns of two teams.
+    /// The patterns of each team, by team name. The patterns of two teams never overlap.
     pub patterns: BTreeMap<String, Vec<String>>,
     /// The team of each operator that has one.
     pub members: BTreeMap<OperatorId, String>,
-    /// An entry outlasts its operator, so that a removed person does not become an admin by the socket's group.
+    /// The operator that each Unix user acts as. An entry stays after its operator is removed, because the user would
+    /// otherwise become an admin through the socket's group.
     pub unix_users: BTreeMap<String, OperatorId>,
+    /// Whether membership in the socket's Unix group no longer makes a user an admin.
     pub refuses_group_admins: bool,
 }
 
-/// The start of the subject of a Unix user who is an admin only by the socket's group. No id has a colon.
+/// The prefix of the subject of a Unix user who is an admin only through the socket's group. No id contains a colon, so
+/// such a subject cannot be mistaken for one.
+// RENAME: GROUP_ADMIN_PREFIX
 pub const GROUP_ADMIN: &str = "unix:";
-/// What stands before the number of a Unix user whose name the machine does not know. No name has a blank.
+/// The prefix of the uid that stands for a Unix user without a name. No real name contains a space.
+// RENAME: NAMELESS_USER_PREFIX
 pub const NAMELESS: &str = "uid ";
 
 impl Teams {
     /// The name and the patterns of the operator's team.
+    // RENAME: team_of
     pub fn of(&self, operator: &OperatorId) -> Option<(&str, &[String])> {
         let name = self.members.get(operator)?;
         Some((name, self.patterns.get(name)?))
@@ -34,49 +40,62 @@ impl Teams {
     pub fn owner(&self, name: &str) -> Option<&str> {
         let name = name.to_lowercase();
         let name = name.strip_prefix("config/").unwrap_or(&name);
-        let owns = |pattern: &String| !pattern.contains(':') && glob(&pattern.to_lowercase(), name);
-        self.patterns.iter().find(|(_, patterns)| patterns.iter().any(owns)).map(|(team, _)| team.as_str())
+        for (team, patterns) in &self.patterns {
+            let mut name_patterns = patterns.iter().filter(|pattern| !is_source_pattern(pattern));
+            if name_patterns.any(|pattern| glob(&pattern.to_lowercase(), name)) {
+                return Some(team);
+            }
+        }
+        None
     }
 
     pub fn unix_user_of(&self, operator: &OperatorId) -> Option<&str> {
         self.unix_users.iter().find(|(_, id)| *id == operator).map(|(user, _)| user.as_str())
     }
 
-    /// Whether the socket's group makes that user an admin.
+    /// Whether this member of the socket's Unix group is an admin because of that membership.
     pub fn is_group_admin(&self, user: &str) -> bool {
-        // No operator can name a user without a name, who may well be one with a role.
-        let is_nameless = user.starts_with(NAMELESS) && self.restricts_group_admins();
-        !self.refuses_group_admins && !self.unix_users.contains_key(user) && !is_nameless
+        // A user whose name cannot be resolved might be one who has a lesser role, and so must not become an admin.
+        let may_have_other_role = user.starts_with(NAMELESS) && self.limits_group();
+        !self.refuses_group_admins && !self.unix_users.contains_key(user) && !may_have_other_role
     }
 
-    /// Whether some users of the socket's group are no admins by it.
-    pub fn restricts_group_admins(&self) -> bool {
+    /// Whether some members of the socket's Unix group are not admins.
+    // RENAME: restricts_group_admins
+    pub fn limits_group(&self) -> bool {
         self.refuses_group_admins || !self.unix_users.is_empty()
     }
 }
 
-/// Whether a text matches both patterns, in any letter case. If both have a `*`, it takes what the other one needs in
-/// between, so only their beginnings and ends can differ.
-pub(crate) fn overlap(one: &str, other: &str) -> bool {
-    // A pattern with a colon is for paths at sources, and one without it for names.
-    if one.contains(':') != other.contains(':') {
+/// Whether the pattern matches paths at sources, such as `vault:kv/shop/*`, instead of names.
+pub(crate) fn is_source_pattern(pattern: &str) -> bool {
+    pattern.contains(':')
+}
+
+/// Whether any name matches both patterns, ignoring letter case.
+pub(crate) fn patterns_overlap(one: &str, other: &str) -> bool {
+    if is_source_pattern(one) != is_source_pattern(other) {
         return false;
     }
     let one = one.to_lowercase();
     let other = other.to_lowercase();
-    match (ends(&one), ends(&other)) {
+    match (prefix_and_suffix(&one), prefix_and_suffix(&other)) {
         (None, _) => glob(&other, &one),
         (_, None) => glob(&one, &other),
-        (Some((start, end)), Some((other_start, other_end))) => {
-            (start.starts_with(other_start) || other_start.starts_with(start))
-                && (end.ends_with(other_end) || other_end.ends_with(end))
+        // Each pattern has a `*` that can match the middle of the other, so only the prefixes and suffixes can
+        // conflict.
+        (Some((prefix, suffix)), Some((other_prefix, other_suffix))) => {
+            (prefix.starts_with(other_prefix) || other_prefix.starts_with(prefix))
+                && (suffix.ends_with(other_suffix) || other_suffix.ends_with(suffix))
         }
     }
 }
 
-/// The text before the first `*`, and that after the last.
-fn ends(pattern: &str) -> Option<(&str, &str)> {
-    Some((pattern.split_once('*')?.0, pattern.rsplit_once('*')?.1))
+/// The text before the first `*` and the text after the last one. `None` if the pattern has no `*`.
+fn prefix_and_suffix(pattern: &str) -> Option<(&str, &str)> {
+    let (prefix, _) = pattern.split_once('*')?;
+    let (_, suffix) = pattern.rsplit_once('*')?;
+    Some((prefix, suffix))
 }
 
 #[cfg(test)]
@@ -100,7 +119,7 @@ mod tests {
         for one in &patterns {
             for other in &patterns {
                 let has_common = names.iter().any(|name| glob(one, name) && glob(other, name));
-                assert_eq!(overlap(&one.to_uppercase(), other), has_common, "{one} and {other}");
+                assert_eq!(patterns_overlap(&one.to_uppercase(), other), has_common, "{one} and {other}");
             }
         }
     }

@@ -1,7 +1,7 @@
-//! Defines open copies: values that went to a place whose worker will never confirm their erasure. Since format 6.
+//! Defines unconfirmed copies, which are copies of values whose erasure no worker will ever confirm. Since format 6.
 //!
-//! An open copy is an unconfirmed holding that outlives its task, its version and its secret. It stays until the one
-//! who made it confirms the erasure, or an admin writes it off.
+//! Each has a file record in the state `Unconfirmed`, and outlives its task, its version and its secret. It stays until
+//! the program that made the copy confirms the erasure, or an admin writes it off.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,12 @@ use crate::model::ids::SecretId;
 
 /// The label of a service whose program renders its secrets into other files. The value lists those files.
 pub const RENDERED_FILES_LABEL: &str = "wardroom.render";
-/// The most copies of one version that have a record of their own. Jobs that are killed in a loop must not fill the
-/// state.
+/// How many copies of one version get a record of their own. Further copies are only counted, so that jobs that are
+/// killed in a loop cannot fill the state.
 pub(crate) const NAMED_COPIES_MAX: usize = if cfg!(test) { 3 } else { 100 };
 
-/// Has the names of the objects, because they may be removed before the copy is closed.
+/// The record of one unconfirmed copy. It stores names instead of ids, because the objects may be removed before the
+/// copy is closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnconfirmedCopy {
     pub secret_name: String,
@@ -26,6 +27,7 @@ pub struct UnconfirmedCopy {
     pub holder: Holder,
 }
 
+/// The machine, file or system that holds an unconfirmed copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Holder {
     RemovedNode,
@@ -36,29 +38,30 @@ pub enum Holder {
     RenderedFiles {
         paths: String,
     },
-    /// The copies past the limit for one version. The audit chain has their deliveries.
+    /// All copies of one version beyond the limit of named ones. The audit log lists their deliveries.
     Others {
         count: u64,
     },
-    /// Since format 7.
+    /// A Docker Swarm. Since format 7.
     Swarm(SwarmCopy),
 }
 
 /// A value that a service of the swarm executor has put into a Docker Swarm, as Docker reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmCopy {
-    /// The name of that service. Another service of this name continues its work.
+    /// The name of the sync service. If that service is recreated under the same name, the new one takes over the copy.
     pub service: String,
-    /// Empty from the assignment of the value until the first report about it.
+    /// Docker's id of the Swarm. It is empty until the first report about the copy.
     pub swarm_id: String,
     /// The secrets and configs in Docker's store that contain the value.
     pub names: Vec<String>,
-    /// Docker's ids of those, and of removed ones.
+    /// Docker's ids of these secrets and configs, including removed ones.
     pub ids: Vec<String>,
     pub services: Vec<SwarmService>,
     /// The nodes that may still have the value. Each is a [`wardroom_records::swarm::LostSwarmNode`].
     pub unreachable: Vec<String>,
-    /// Only a revoked value is taken away from the Swarm's services. A destroyed one stays while they use it.
+    /// Whether the value was revoked, and must be taken away from the Swarm's services. A value that is merely
+    /// destroyed stays for as long as they use it.
     pub revoked: bool,
 }
 
@@ -66,21 +69,21 @@ pub struct SwarmCopy {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmService {
     pub name: String,
-    /// Its containers with the value, on nodes that respond.
+    /// The number of its containers that have the value, on reachable nodes.
     pub tasks: u32,
     pub hostnames: Vec<String>,
-    /// When it was last found with an earlier version, and moved forward; 0: never.
+    /// When the service was last found to have reverted to an earlier version, and was updated again; 0 means never.
     pub reverted_at_ms: i64,
-    /// Why it keeps a revoked value, or could not get a new one now.
+    /// Why the service still has a revoked value, or cannot be given a new one.
     pub problem: String,
 }
 
 /// What the new value of a secret waits for in a Docker Swarm. Since format 8.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmProgress {
-    /// May be empty.
+    /// A description of what the sync waits for. May be empty.
     pub text: String,
-    /// Whether nothing more happens until somebody acts.
+    /// Whether the sync cannot continue until an operator acts.
     pub needs_operator: bool,
 }
 
@@ -93,8 +96,8 @@ impl SwarmCopy {
         self.services.iter().find(|service| service.tasks > 0).map(|service| service.name.as_str())
     }
 
-    /// Such as `the Docker Swarm (stored as db_v2, service shop_app)`.
-    fn place(&self) -> String {
+    /// Describes where the copy is, such as `the Docker Swarm (stored as db_v2, service shop_app)`.
+    fn location(&self) -> String {
         let stored = self.names.iter().map(|name| format!("stored as {name}"));
         let services = self.services.iter().map(|service| format!("service {}", service.name));
         let nodes = self.unreachable.iter().map(|hostname| format!("unreachable node {hostname}"));
@@ -107,7 +110,7 @@ impl SwarmCopy {
     }
 }
 
-/// A machine that may have a copy of every value that was created until some time. Since format 7.
+/// A machine that may have a copy of every value that was created up to `since_ms`. Since format 7.
 ///
 /// The record stays until the machine has shown that it has none, or an admin writes it off.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,11 +124,12 @@ pub struct SuspectMachine {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Suspicion {
-    /// It has not deleted the state that it had as a manager.
+    /// The machine has not deleted the state that it had as a manager.
     FormerManager,
-    /// The state comes from a backup or from one survivor, so it may lack deliveries to this worker.
+    /// The cluster was restored from a backup or from a single manager, so the state may lack deliveries to this
+    /// worker.
     NotReported,
-    /// The worker has reported these files, of which that state knows nothing, and not yet their erasure.
+    /// The worker has reported these files, which have no record in the restored state, and has not erased them yet.
     UnknownFiles(BTreeSet<FileRecordKey>),
 }
 
@@ -137,7 +141,14 @@ pub struct SecretValues {
 }
 
 impl SuspectMachine {
-    /// Where the copies are, such as `the disk of the former manager ember`.
+    /// Whether an admin has written the machine off for this version, or for the whole secret.
+    pub(crate) fn is_written_off(&self, secret: &SecretId, version: u32) -> bool {
+        self.written_off.contains(&SecretValues { secret: secret.clone(), version: None })
+            || self.written_off.contains(&SecretValues { secret: secret.clone(), version: Some(version) })
+    }
+
+    /// Describes where the copies are, such as `the disk of the former manager ember`.
+    // RENAME: location
     pub fn place(&self) -> String {
         let hostname = &self.hostname;
         match self.suspicion {
@@ -148,7 +159,7 @@ impl SuspectMachine {
     }
 }
 
-/// Why copies are closed.
+/// Why the records of unconfirmed copies are closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Closure {
     /// The program that has rendered the files has checked that they no longer contain the value.
@@ -159,7 +170,8 @@ pub enum Closure {
 }
 
 impl UnconfirmedCopy {
-    /// Where the copy is, such as `web.1 on the removed node ember`.
+    /// Describes where the copy is, such as `web.1 on the removed node ember`.
+    // RENAME: location
     pub fn place(&self) -> String {
         let Self { hostname, task_name, .. } = self;
         match &self.holder {
@@ -168,21 +180,24 @@ impl UnconfirmedCopy {
             Holder::RenderedFiles { paths } => format!("{paths} on {hostname}"),
             Holder::Others { count: 1 } => "1 more place".to_owned(),
             Holder::Others { count } => format!("{count} more places"),
-            Holder::Swarm(copy) => copy.place(),
+            Holder::Swarm(copy) => copy.location(),
         }
     }
 
+    /// The details of the copy, if it is in a Docker Swarm.
     pub fn swarm(&self) -> Option<&SwarmCopy> {
         if let Holder::Swarm(copy) = &self.holder { Some(copy) } else { None }
     }
 }
 
 impl FileRecord {
-    /// Records that the secret was removed. The message is the only place for its name that every format has.
+    /// Records the name of the secret, which is being removed. It is stored in the message, because no other field for
+    /// it exists in every format.
     pub(crate) fn note_removed_secret(&mut self, name: &str) {
         self.message = SecretRemoved { name }.to_string();
     }
 
+    /// The name of the secret, if it was removed.
     pub(crate) fn removed_secret(&self) -> Option<&str> {
         Some(SecretRemoved::parse(&self.message)?.name)
     }

@@ -23,7 +23,7 @@ impl State {
         self.format8.removed_with_credentials.keys().flat_map(|id| self.credentials_of(id))
     }
 
-    /// Oldest first. The secret may be removed.
+    /// The credentials of a secret, oldest version first. This also works for a removed secret.
     pub fn credentials_of<'a>(
         &'a self,
         secret: &SecretId,
@@ -33,12 +33,12 @@ impl State {
         self.format8.credentials.range(first..=last)
     }
 
-    /// The credentials of the secret that have a step to do, and are not those of its current version.
+    /// The credentials of the secret that still have a step to do, except those of its current version.
     pub fn old_credentials<'a>(
         &'a self,
         secret: &SecretId,
     ) -> impl DoubleEndedIterator<Item = (&'a CredentialKey, &'a Credential)> + use<'a> {
-        let current = self.secrets().get(secret).and_then(|secret| secret.current);
+        let current = self.current_version_number(secret);
         self.credentials_of(secret)
             .filter(move |(key, credential)| credential.is_open() && Some(key.version) != current)
     }
@@ -58,10 +58,10 @@ impl State {
         Ok(())
     }
 
-    /// The same by [`Identity::Key`].
-    pub fn check_key_works(&self, secret: &SecretId, trimmed: [u8; 32]) -> Result<(), Refusal> {
+    /// Like [`Self::check_value_works`], but compares the fingerprints of trimmed keys (see [`Identity::Key`]).
+    pub fn check_key_works(&self, secret: &SecretId, trimmed_fingerprint: [u8; 32]) -> Result<(), Refusal> {
         for (key, credential) in self.credentials_of(secret).rev() {
-            if credential.identity == Identity::Key(trimmed) {
+            if credential.identity == Identity::Key(trimmed_fingerprint) {
                 check_not_withdrawn(key, credential)?;
             }
         }
@@ -69,10 +69,11 @@ impl State {
     }
 }
 
+/// Refuses a credential that is withdrawn, revoked or being withdrawn. One that was written off is accepted.
 fn check_not_withdrawn(key: &CredentialKey, credential: &Credential) -> Result<(), Refusal> {
     let secret = credential.secret_name.clone();
     let version = key.version;
-    // A revoked credential is withdrawn as soon as the other system answers, whatever uses it by then.
+    // A revoked credential counts as withdrawn, because its withdrawal will not wait for anything that uses it.
     let is_withdrawn = match credential.stage {
         Stage::Disabled | Stage::Closed => true,
         Stage::InUse | Stage::Unused => credential.is_revoked,

@@ -1,4 +1,4 @@
-//! Resolves a service's grants to exact versions, and counts the tasks that have proven them.
+//! Resolves a service's grants to exact versions, and counts the tasks that have verified them.
 
 use crate::model::file_record::FileRecordState;
 use crate::model::ids::SecretId;
@@ -10,73 +10,79 @@ use crate::model::task::{SecretFile, Task};
 use crate::store::State;
 
 impl State {
-    /// The files of a task of the service, sorted by target, with the version that `version` chooses for each grant.
-    /// Grants without a version are skipped.
+    /// Builds the files for a task of the service, sorted by target. `choose_version` picks the version for each grant,
+    /// and a grant for which it returns `None` gets no file.
     pub fn files_with<'a>(
         &'a self,
         service: &Service,
-        version: impl Fn(&Grant) -> Option<&'a Version>,
+        choose_version: impl Fn(&Grant) -> Option<&'a Version>,
     ) -> Vec<SecretFile> {
         let grants = service.spec.grants.iter();
-        grants.filter_map(|grant| Some(file_of(grant, version(grant)?))).collect()
+        grants.filter_map(|grant| Some(build_file(grant, choose_version(grant)?))).collect()
     }
 
-    /// The version that a grant refers to now, if its value exists.
+    /// The version that a grant refers to, which is the pinned one or else the current one. `None` if it has no value.
+    // RENAME: granted_version
     pub fn version_wanted(&self, grant: &Grant) -> Option<&Version> {
         let secret = self.base.secrets.get(&grant.secret)?;
-        self.version_with_value(&grant.secret, grant.pinned.or(secret.current)?)
+        let number = grant.pinned.or(secret.current)?;
+        self.version_with_value(&grant.secret, number)
     }
 
-    /// That version of the secret, if its value exists.
+    /// This version of the secret, if it still has its value.
     pub fn version_with_value(&self, secret: &SecretId, number: u32) -> Option<&Version> {
-        self.version(secret, number).filter(|version| version.encrypted.is_some())
+        let version = self.version(secret, number)?;
+        if version.encrypted.is_some() { Some(version) } else { None }
     }
 
-    /// Whether the rotation can be rolled back: the previous version still has its value, and no newer one is current.
+    /// Whether the rotation can be rolled back: its new version is still current, and the previous one has its value.
     pub fn can_roll_back(&self, rotation: &Rotation) -> bool {
-        let before = rotation.from.and_then(|from| self.version_with_value(&rotation.secret, from));
-        let secret = self.base.secrets.get(&rotation.secret);
-        secret.is_some_and(|secret| secret.current == Some(rotation.to))
-            && before.is_some_and(|before| before.state == VersionState::Superseded)
+        let Some(from) = rotation.from else { return false };
+        let Some(previous) = self.version_with_value(&rotation.secret, from) else { return false };
+        previous.state == VersionState::Superseded && self.current_version_number(&rotation.secret) == Some(rotation.to)
     }
 
-    /// Services whose tasks the rotation changes.
+    /// The services whose tasks get the rotation's new version.
+    // RENAME: services_in_rotation
     pub fn followers<'a>(&'a self, rotation: &'a Rotation) -> impl Iterator<Item = &'a Service> {
         self.services_with(&rotation.secret).filter(|service| service.followed(rotation).next().is_some())
     }
 
-    /// Whether the task has not ended and its node is down, so that nobody knows whether it still runs.
+    /// Whether the task has not finished and its node is down, so that it is unknown whether the task still runs.
     pub fn is_unreachable(&self, task: &Task) -> bool {
-        let is_down = |id| self.nodes().get(id).is_none_or(|node| node.state == NodeState::Down);
-        !task.status.state.is_final() && task.node.as_ref().is_some_and(is_down)
+        let Some(node_id) = &task.node else { return false };
+        !task.status.state.is_final() && self.nodes().get(node_id).is_none_or(|node| node.state == NodeState::Down)
     }
 
-    /// Whether tasks may stay on a node that is down. Managers of earlier formats refuse to finish a rotation without
-    /// them.
+    /// Whether tasks may stay on a node that is down. This needs format 7, because earlier managers would refuse to
+    /// finish a rotation without a receipt from those tasks.
     pub fn keeps_unreachable_tasks(&self) -> bool {
         self.format() >= 7
     }
 
-    /// For each of [`Self::followers`]: the number of its live placed tasks that can be reached, and how many of them
-    /// have proven every file of the rotation's new version. All must have before the rotation is done.
+    /// Counts, for each service in the rotation, the tasks that must get the new version and those that have verified
+    /// it. The rotation can be done only once the two counts are equal.
     pub fn rotation_progress(&self, rotation: &Rotation) -> Vec<RotationProgress> {
-        let progress = |service: &Service| {
-            let mut tasks = 0_u32;
-            let mut verified = 0_u32;
-            for task in self.tasks_of(&service.id).filter(|task| task.is_placed_and_live()) {
-                if self.keeps_unreachable_tasks() && self.is_unreachable(task) {
-                    continue;
-                }
-                tasks = tasks.saturating_add(1);
-                verified = verified.saturating_add(self.has_verified_rotation(service, task, rotation).into());
-            }
-            RotationProgress { service: service.id.clone(), tasks, verified, settled: 0 }
-        };
-        self.followers(rotation).map(progress).collect()
+        self.followers(rotation).map(|service| self.service_progress(service, rotation)).collect()
     }
 
-    /// Whether the worker has proven, by receipts with the right digest, that all files of the task that follow the
-    /// secret have the rotation's new version.
+    /// Counts the service's live, placed and reachable tasks, and those among them that have verified the new version.
+    fn service_progress(&self, service: &Service, rotation: &Rotation) -> RotationProgress {
+        let mut tasks = 0_u32;
+        let mut verified = 0_u32;
+        for task in self.tasks_of(&service.id).filter(|task| task.is_placed_and_live()) {
+            if self.keeps_unreachable_tasks() && self.is_unreachable(task) {
+                continue;
+            }
+            tasks = tasks.saturating_add(1);
+            if self.has_verified_rotation(service, task, rotation) {
+                verified = verified.saturating_add(1);
+            }
+        }
+        RotationProgress { service: service.id.clone(), tasks, verified, settled: 0 }
+    }
+
+    /// Whether every file of the task that the rotation changes has a verified receipt for the new version.
     pub fn has_verified_rotation(&self, service: &Service, task: &Task, rotation: &Rotation) -> bool {
         service.followed_by(task, rotation).all(|target| self.has_verified_file(task, rotation, target))
     }
@@ -93,29 +99,30 @@ impl State {
 }
 
 impl Service {
-    /// Targets that follow the rotation's secret. None for one-off services, because their task does not run again for
-    /// a new version.
+    /// The targets that get the rotation's new version. These are the secret's unpinned grants, except those that would
+    /// have to restart a one-off service, whose task never runs again.
+    // RENAME: rotated_targets
     pub fn followed<'a>(&'a self, rotation: &'a Rotation) -> impl Iterator<Item = &'a str> {
-        let follows = |grant: &&Grant| {
-            let left_alone = self.spec.one_off && grant.on_change == OnChange::Restart;
-            grant.secret == rotation.secret && grant.pinned.is_none() && !left_alone
-        };
-        self.spec.grants.iter().filter(follows).map(|grant| grant.target.as_str())
+        self.spec
+            .grants
+            .iter()
+            .filter(|grant| grant.secret == rotation.secret && grant.pinned.is_none())
+            .filter(|grant| !(self.spec.one_off && grant.on_change == OnChange::Restart))
+            .map(|grant| grant.target.as_str())
     }
 
-    /// The targets of [`Self::followed`] that this task has. A task of an earlier generation keeps the files that it
-    /// started with.
+    /// The targets of this task that get the rotation's new version. An outdated task gets it only at the targets at
+    /// which it already has the secret.
+    // RENAME: rotated_targets_of_task
     pub fn followed_by<'a>(&'a self, task: &'a Task, rotation: &'a Rotation) -> impl Iterator<Item = &'a str> {
-        let has = move |target: &str| {
-            let mut files = task.files.iter();
-            files.any(|file| file.target == target && file.secret == rotation.secret)
-        };
-        let current = task.generation == self.generation;
-        self.followed(rotation).filter(move |target| current || has(target))
+        let is_up_to_date = task.generation == self.generation;
+        self.followed(rotation).filter(move |target| {
+            is_up_to_date || task.files.iter().any(|file| file.target == *target && file.secret == rotation.secret)
+        })
     }
 }
 
-fn file_of(grant: &Grant, version: &Version) -> SecretFile {
+fn build_file(grant: &Grant, version: &Version) -> SecretFile {
     SecretFile {
         target: grant.target.clone(),
         secret: grant.secret.clone(),

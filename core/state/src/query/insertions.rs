@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::file_record::{FileRecord, FileRecordState, Insertion};
+use crate::model::file_record::{FileRecordState, Insertion};
 use crate::model::ids::SecretId;
 use crate::model::secret::Template;
 use crate::model::service::{Grant, Service};
@@ -10,14 +10,17 @@ use crate::model::task::{SecretFile, Task};
 use crate::store::State;
 
 impl State {
-    /// The copies of a file's value in the task's templates. Each is described as a file, with the target of its
-    /// holding and the `on-change` of its template, so that the rules for files apply to it.
+    /// The copies of a file's value inside the task's templates. Each is returned as a `SecretFile` with the target of
+    /// its file record and the `on-change` action of its template, so that callers can treat it like any other file.
     pub fn insertions(&self, task: &Task, file: &SecretFile) -> Vec<SecretFile> {
         let mut by_target = BTreeMap::new();
         for (key, file_record) in self.file_records_of_task(&task.id) {
-            let Some(insertion) = key.insertion().filter(|insertion| insertion.input == file.target) else { continue };
+            let Some(insertion) = key.insertion() else { continue };
+            if insertion.input != file.target {
+                continue;
+            }
             let Some(template) = task.file_at(insertion.template) else { continue };
-            // Otherwise the template has a new version, which does not insert this value.
+            // If the copy is erased although the template was expanded, its new version no longer inserts this value.
             if file_record.is_live() || self.is_failed_template(task, template) {
                 let copy =
                     SecretFile { target: key.target.clone(), on_change: template.on_change.clone(), ..file.clone() };
@@ -35,24 +38,34 @@ impl State {
     }
 
     /// The grants of the templates that insert the value of this grant in any live task of the service.
+    // RENAME: templates_inserting
     pub fn templates_with<'a>(&self, service: &'a Service, input: &Grant) -> Vec<&'a Grant> {
-        let inserts = |template: &Grant| {
-            let insertion = Insertion { template: &template.target, input: &input.target };
-            let tasks = self.tasks_of(&service.id).filter(|task| task.is_live());
-            let mut file_records = tasks.flat_map(|task| self.file_records_of_task(&task.id));
-            file_records.any(|(key, file_record)| file_record.is_live() && key.insertion() == Some(insertion))
-        };
-        service.spec.grants.iter().filter(|grant| self.is_template(&grant.secret) && inserts(grant)).collect()
+        let templates = service.spec.grants.iter().filter(|grant| self.is_template(&grant.secret));
+        templates
+            .filter(|template| {
+                self.has_live_insertion(service, Insertion { template: &template.target, input: &input.target })
+            })
+            .collect()
+    }
+
+    /// Whether any live task of the service has this insertion.
+    fn has_live_insertion(&self, service: &Service, insertion: Insertion<'_>) -> bool {
+        self.tasks_of(&service.id)
+            .filter(|task| task.is_live())
+            .flat_map(|task| self.file_records_of_task(&task.id))
+            .any(|(key, file_record)| file_record.is_live() && key.insertion() == Some(insertion))
     }
 
     pub fn is_template(&self, secret: &SecretId) -> bool {
         self.secrets().get(secret).is_some_and(|secret| secret.template != Template::None)
     }
 
-    /// Whether the file is a template that the worker cannot expand, as after it has lost a value that it inserts.
+    /// Whether the file is a template that the worker could not expand, for example because an inserted value was
+    /// revoked.
     pub fn is_failed_template(&self, task: &Task, file: &SecretFile) -> bool {
-        let has_failed = |file_record: &FileRecord| file_record.state == FileRecordState::Failed;
         self.is_template(&file.secret)
-            && self.file_records_of_task(&task.id).any(|(key, file_record)| key.is_of(file) && has_failed(file_record))
+            && self
+                .file_records_of_task(&task.id)
+                .any(|(key, file_record)| key.is_of(file) && file_record.state == FileRecordState::Failed)
     }
 }

@@ -1,8 +1,7 @@
-//! Finds the managers that still owe a change of their keys.
+//! Finds the managers that have not switched to a new DEK or unlock key yet.
 
 use crate::model::ids::NodeId;
-use crate::model::keys::{ClusterKeys, FIRST_UNLOCK_KEY, UnlockKeyRecord};
-use crate::model::node::Node;
+use crate::model::keys::{ClusterKeys, FIRST_UNLOCK_KEY};
 use crate::store::State;
 
 impl State {
@@ -11,30 +10,46 @@ impl State {
         &self.base.keys
     }
 
-    /// The managers that have not fulfilled the order, including those that are down or have never reported. Empty for
-    /// a finished order, even if managers joined later.
-    pub fn owing(&self, order: u64) -> Vec<NodeId> {
-        let unfinished = self.keys().order(order).filter(|order| !order.is_finished());
-        let Some(order) = unfinished else { return Vec::new() };
-        let owes = |node: &&Node| self.keys().managers.get(&node.id).is_none_or(|keys| keys.order < order.number);
-        self.managers().filter(owes).map(|node| node.id.clone()).collect()
+    /// The managers that have not fulfilled the DEK order with this number, including those that are down or have never
+    /// reported. The list is empty for a finished order, even if managers have joined since.
+    // RENAME: pending_managers
+    pub fn owing(&self, number: u64) -> Vec<NodeId> {
+        let Some(dek_order) = self.keys().order(number) else { return Vec::new() };
+        if dek_order.is_finished() {
+            return Vec::new();
+        }
+        self.managers()
+            .filter(|node| self.keys().managers.get(&node.id).is_none_or(|reported| reported.order < number))
+            .map(|node| node.id.clone())
+            .collect()
     }
 
-    /// Whether managers' disks should need the unlock key. False until the first key after turning on autolock is
-    /// confirmed.
+    /// Whether the managers' disks should need the unlock key: autolock is on, and its first key has been confirmed.
     pub fn disks_need_unlock_key(&self) -> bool {
-        let waits = |record: &UnlockKeyRecord| record.enables_autolock && !record.is_kept();
-        let is_on = self.cluster().is_some_and(|cluster| cluster.autolock);
-        is_on && !self.keys().unlock_key.as_ref().is_some_and(waits)
+        let is_autolock_on = self.cluster().is_some_and(|cluster| cluster.autolock);
+        is_autolock_on && !self.keys().is_autolock_unconfirmed()
     }
 
-    /// The managers whose disk still opens with an earlier unlock key, according to their reports.
+    /// The managers that have not reported that their disk uses the newest confirmed unlock key.
+    // RENAME: managers_on_earlier_unlock_key
     pub fn on_earlier_unlock_key(&self) -> Vec<NodeId> {
         let (epoch, _) = self.keys().kept_unlock_key();
         if epoch == FIRST_UNLOCK_KEY {
             return Vec::new();
         }
-        let behind = |node: &&Node| self.keys().managers.get(&node.id).is_none_or(|keys| keys.kek_epoch < epoch);
-        self.managers().filter(behind).map(|node| node.id.clone()).collect()
+        self.managers()
+            .filter(|node| self.keys().managers.get(&node.id).is_none_or(|reported| reported.kek_epoch < epoch))
+            .map(|node| node.id.clone())
+            .collect()
+    }
+
+    /// The epoch of the oldest unlock key that a manager's disk uses. `None` while any manager has not reported its
+    /// keys.
+    pub(crate) fn oldest_reported_unlock_epoch(&self) -> Option<u32> {
+        let mut epochs = Vec::new();
+        for manager in self.managers() {
+            epochs.push(self.keys().managers.get(&manager.id)?.kek_epoch);
+        }
+        epochs.into_iter().min()
     }
 }

@@ -1,5 +1,5 @@
-//! Finds an object by id, name or unique id prefix, in Docker's order. Names are compared in any case. A prefix of a
-//! name never matches. A short prefix of an id finds an object only for reading.
+//! Finds an object by its id, its name or a unique prefix of its id, in that order, as Docker does. Names are not
+//! case-sensitive, and a prefix of a name never matches.
 
 use std::ops::Bound;
 
@@ -13,14 +13,15 @@ use crate::refusal::Refusal;
 use crate::store::State;
 use crate::store::indexes::Id;
 
-/// The shortest prefix of an id that selects an object for a grant or a change. A shorter text is more likely a
-/// mistyped name: among 1,000 secrets, a third of all names of two letters begin exactly one id.
+/// The shortest id prefix that selects an object for a grant or a change. Shorter input is more likely a mistyped name:
+/// with 1,000 secrets, a third of all two-letter names are the prefix of exactly one id.
 const ID_PREFIX_MIN: usize = 6;
 
 /// Finds objects by what a user has typed.
 #[derive(Clone, Copy)]
 pub struct Lookup<'a> {
     state: &'a State,
+    /// The shortest id prefix that selects an object.
     prefix_min: usize,
 }
 
@@ -38,11 +39,11 @@ impl<'a> Lookup<'a> {
     /// name.
     pub fn node(self, reference: &str) -> Result<&'a Node, Refusal> {
         self.find(reference, NodeId::new, |name| {
-            // A runner may run on a machine that is a node already.
+            // Runners are skipped, because they can have the hostname of a regular node.
             let nodes = self.state.base.nodes.values().filter(|node| !self.state.is_runner(&node.id));
-            let named = nodes.filter(|node| node.hostname.to_lowercase() == name);
-            let (gone, here): (Vec<&Node>, Vec<&Node>) = named.partition(|node| node.has_left());
-            if here.is_empty() { gone } else { here }
+            let namesakes = nodes.filter(|node| node.hostname.to_lowercase() == name);
+            let (departed_nodes, members): (Vec<&Node>, Vec<&Node>) = namesakes.partition(|node| node.has_left());
+            if members.is_empty() { departed_nodes } else { members }
         })
     }
 
@@ -50,37 +51,42 @@ impl<'a> Lookup<'a> {
         self.find(reference, OperatorId::new, |name| self.state.indexes.operator_names.get(name).into_iter().collect())
     }
 
-    /// Finds a task. With several tasks of one name, a task that should run comes before ended ones.
+    /// Finds a task. If several tasks have the name, finished ones match only if none is live.
     pub fn task(self, reference: &str) -> Result<&'a Task, Refusal> {
         self.find(reference, TaskId::new, |name| {
-            let named = self.state.base.tasks.values().filter(|task| task.name.to_lowercase() == name);
-            let (live, ended): (Vec<&Task>, Vec<&Task>) = named.partition(|task| task.is_live());
-            if live.is_empty() { ended } else { live }
+            let namesakes = self.state.base.tasks.values().filter(|task| task.name.to_lowercase() == name);
+            let (live_tasks, finished_tasks): (Vec<&Task>, Vec<&Task>) = namesakes.partition(|task| task.is_live());
+            if live_tasks.is_empty() { finished_tasks } else { live_tasks }
         })
     }
 
+    /// Finds an object by its id, else by its name, else by a prefix of its id. `find_by_name` gets the reference in
+    /// lower case, and returns all objects with that name.
     fn find<I: Id + AsRef<str>>(
         self,
         reference: &str,
-        id: impl Fn(String) -> I,
-        named: impl Fn(&str) -> Vec<&'a I::Object>,
+        new_id: impl Fn(String) -> I,
+        find_by_name: impl Fn(&str) -> Vec<&'a I::Object>,
     ) -> Result<&'a I::Object, Refusal> {
         let noun = I::NOUN;
         if reference.is_empty() {
             return Err(Refusal::ReferenceMissing { noun });
         }
         let objects = I::objects(&self.state.base);
-        let start = id(reference.to_owned());
-        if let Some(exact) = objects.get(&start) {
-            return Ok(exact);
+        let id = new_id(reference.to_owned());
+        if let Some(object) = objects.get(&id) {
+            return Ok(object);
         }
-        let mut found = named(&reference.to_lowercase());
-        if found.is_empty() && reference.len() >= self.prefix_min {
-            let prefixed =
-                objects.starting_at(Bound::Included(&start)).take_while(|(id, _)| id.as_ref().starts_with(reference));
-            found = prefixed.map(|(_, object)| object).collect();
+
+        let mut candidates = find_by_name(&reference.to_lowercase());
+        if candidates.is_empty() && reference.len() >= self.prefix_min {
+            candidates = objects
+                .starting_at(Bound::Included(&id))
+                .take_while(|(id, _)| id.as_ref().starts_with(reference))
+                .map(|(_, object)| object)
+                .collect();
         }
-        match found.as_slice() {
+        match candidates.as_slice() {
             [] => Err(Refusal::NotFound { noun, reference: reference.to_owned() }),
             [one] => Ok(one),
             several => Err(Refusal::Ambiguous { noun, reference: reference.to_owned(), matches: several.len() }),
@@ -89,11 +95,12 @@ impl<'a> Lookup<'a> {
 }
 
 impl State {
-    /// Finds objects that are only shown. As in Docker, every unique prefix of an id selects one.
+    /// Returns a lookup for objects that will only be displayed. As in Docker, any unique id prefix selects one.
     pub fn for_reading(&self) -> Lookup<'_> {
         Lookup { state: self, prefix_min: 1 }
     }
 
+    /// Returns a lookup for objects that will be changed or granted, which does not accept short id prefixes.
     fn for_change(&self) -> Lookup<'_> {
         Lookup { state: self, prefix_min: ID_PREFIX_MIN }
     }
@@ -121,23 +128,31 @@ impl State {
 
     /// The secret with this lower-case name, or with a version of this name. Versions are named `NAME_vN`.
     pub(crate) fn secret_named(&self, name: &str) -> Option<&Secret> {
-        let secret = |name: &str| self.indexes.secret_names.get(name);
-        secret(name).or_else(|| {
-            let (start, number) = name.rsplit_once("_v")?;
-            let secret = secret(start)?;
-            let version = secret.versions.get(&number.parse::<u32>().ok()?)?;
-            (version.name.to_lowercase() == name).then_some(secret)
-        })
+        if let Some(secret) = self.indexes.secret_names.get(name) {
+            return Some(secret);
+        }
+        let (secret_name, number) = name.rsplit_once("_v")?;
+        let secret = self.indexes.secret_names.get(secret_name)?;
+        let version = secret.versions.get(&number.parse::<u32>().ok()?)?;
+        if version.name.to_lowercase() == name { Some(secret) } else { None }
     }
 
     /// The secret's name, or its id if the secret is removed.
     pub fn secret_name<'a>(&'a self, id: &'a SecretId) -> &'a str {
-        self.base.secrets.get(id).map_or(id.as_str(), |secret| &secret.name)
+        match self.base.secrets.get(id) {
+            Some(secret) => &secret.name,
+            None => id.as_str(),
+        }
     }
 
-    /// That version of the secret, if both exist.
+    /// This version of the secret, if both exist.
     pub fn version(&self, secret: &SecretId, number: u32) -> Option<&Version> {
         self.base.secrets.get(secret)?.versions.get(&number)
+    }
+
+    /// The number of the secret's current version, if the secret exists and has one.
+    pub(crate) fn current_version_number(&self, secret: &SecretId) -> Option<u32> {
+        self.base.secrets.get(secret)?.current
     }
 
     /// The secrets whose lower-case names begin with `prefix` and come after `after`, sorted by these names.
@@ -145,12 +160,12 @@ impl State {
         self.indexes.secret_names.list(prefix, after)
     }
 
-    /// Like [`Self::secrets_by_name`].
+    /// The services whose lower-case names begin with `prefix` and come after `after`, sorted by these names.
     pub fn services_by_name<'a>(&'a self, prefix: &'a str, after: &str) -> impl Iterator<Item = &'a Service> + use<'a> {
         self.indexes.service_names.list(prefix, after)
     }
 
-    /// Like [`Self::secrets_by_name`].
+    /// The operators whose lower-case names begin with `prefix` and come after `after`, sorted by these names.
     pub fn operators_by_name<'a>(
         &'a self,
         prefix: &'a str,

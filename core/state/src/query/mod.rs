@@ -1,6 +1,7 @@
 //! Derives answers from the state. Each file adds the methods for one subject to [`crate::State`].
 
 mod credentials;
+mod files;
 mod grant_resolution;
 mod insertions;
 mod keys;

@@ -1,61 +1,70 @@
-//! Decides which secrets wait after a restore, because their next values change something outside the cluster.
+//! Decides what is suspended after a restore because it would change something outside the cluster.
 //!
-//! The cluster that the backup comes from may still run. Both would then set the passwords of the same database
-//! accounts, and lock out each other's programs. So the restored one changes nothing outside until an administrator has
-//! confirmed that the old one is gone.
+//! The cluster that the backup comes from may still run. Both clusters would then set the passwords of the same
+//! database accounts, and lock out each other's programs. The restored cluster therefore changes nothing at other
+//! systems until an admin has confirmed that the old one is gone.
 
 use crate::model::monitoring::Receiver;
 use crate::model::secret::Schedule;
 use crate::store::State;
 use crate::validate::SOURCE;
 
-/// The label of a source with its kind, and the only kind that creates values but changes nothing outside.
+/// The label that holds the kind of a source.
 const KIND_LABEL: &str = "kind";
+/// The only kind of source that creates values without changing anything outside the cluster.
 const CERTIFICATE_KIND: &str = "certificate";
-/// How long a restored state may have an earlier format.
-const RESTORING_MS: i64 = 600_000;
+/// For how long after a restore a state of format 3 or 4 is recognized as restored.
+const RECENT_RESTORE_MS: i64 = 600_000;
 
 impl State {
-    /// Since when secrets that change something outside wait, in Unix milliseconds.
+    /// When changes outside the cluster were suspended because of a restore; `None` if they are not suspended.
     pub fn outside_held_since_ms(&self) -> Option<i64> {
         if self.format() < 5 { self.restored_at_ms() } else { self.format5.outside_held_since_ms }
     }
 
-    /// Since when the next value of a secret with this schedule waits.
+    /// When this schedule was suspended because of a restore; `None` if it may create values.
+    // RENAME: schedule_suspended_since_ms
     pub fn held_since_ms(&self, schedule: &Schedule) -> Option<i64> {
-        let changes_outside = schedule.may_change_outside()
-            && match schedule {
-                Schedule::Follow { from, .. } => !self.is_authority(from.split(':').next().unwrap_or(from)),
-                _ => true,
-            };
-        self.outside_held_since_ms().filter(|_| changes_outside)
+        if !schedule.may_change_outside() {
+            return None;
+        }
+        if let Schedule::Follow { from, .. } = schedule
+            && self.is_certificate_source(from)
+        {
+            return None;
+        }
+        self.outside_held_since_ms()
     }
 
-    /// Whether a receiver is still that of the old cluster, whose alerts and heartbeat this one must not imitate. One
-    /// that has accepted something since the restore was added here.
+    /// Whether alerts and heartbeats to this receiver are suspended after a restore, so that this cluster does not pose
+    /// as the old one. A receiver that has accepted a message since the restore was added to this cluster, and is not
+    /// suspended.
+    // RENAME: is_receiver_suspended
     pub fn holds_alerts_of(&self, receiver: &Receiver) -> bool {
-        let is_older = |since_ms| receiver.delivered.as_ref().is_none_or(|(at_ms, _)| *at_ms <= since_ms);
-        self.outside_held_since_ms().is_some_and(is_older)
+        let Some(restored_at_ms) = self.outside_held_since_ms() else { return false };
+        receiver.delivered.as_ref().is_none_or(|(delivered_at_ms, _)| *delivered_at_ms <= restored_at_ms)
     }
 
-    fn is_authority(&self, source: &str) -> bool {
-        let source = self.find_secret(&format!("{SOURCE}{source}"));
-        source.is_ok_and(|source| source.labels.get(KIND_LABEL).is_some_and(|kind| kind == CERTIFICATE_KIND))
+    /// Whether the source in a `SOURCE:PATH` reference issues certificates.
+    fn is_certificate_source(&self, path: &str) -> bool {
+        let source_name = path.split(':').next().unwrap_or(path);
+        let Ok(source) = self.find_secret(&format!("{SOURCE}{source_name}")) else { return false };
+        source.labels.get(KIND_LABEL).is_some_and(|kind| kind == CERTIFICATE_KIND)
     }
 
-    /// When a backup of an earlier format was restored. Only the next format records that, a moment later.
+    /// Infers when the state was restored, for formats before 5, which do not record that. It was restored if its only
+    /// manager was created recently, by the command that forced a new cluster.
     pub(crate) fn restored_at_ms(&self) -> Option<i64> {
         let mut managers = self.managers();
-        let only = managers.next()?;
+        let only_manager = managers.next()?;
         if managers.next().is_some() {
             return None;
         }
-        // Checked first, because each audit record has to be decoded.
-        if self.at_ms().saturating_sub(only.created_at_ms) >= RESTORING_MS {
+        // The age is checked first, because searching the audit log decodes every record.
+        if self.at_ms().saturating_sub(only_manager.created_at_ms) >= RECENT_RESTORE_MS {
             return None;
         }
-        let forced = self.audit().rev().find(|record| record.action == "cluster.force-new")?;
-        // A manager that existed before has an earlier time.
-        (forced.at_ms == only.created_at_ms).then_some(forced.at_ms)
+        let force_record = self.audit().rev().find(|record| record.action == "cluster.force-new")?;
+        if force_record.at_ms == only_manager.created_at_ms { Some(force_record.at_ms) } else { None }
     }
 }

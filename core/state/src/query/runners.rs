@@ -8,11 +8,11 @@ use crate::model::service::{Executor, ServiceSpec};
 use crate::refusal::Refusal;
 use crate::store::State;
 
-/// How long the record of a removed runner is kept, so that its certificate is refused with a reason. After that, it is
-/// the certificate of an unknown node.
+/// How long the record of a removed runner is kept, so that its certificate is refused with a reason. After that, the
+/// certificate is refused as that of an unknown node.
 const REMOVED_KEPT_MS: i64 = 3_600_000;
-/// The most runners with one token that are nodes or were removed in that time. A job that joins in a loop must not
-/// fill the state.
+/// The maximum number of runners per token, including recently removed ones. This keeps a job that joins in a loop from
+/// filling the state.
 const ADMITTED_MAX: usize = if cfg!(test) { 4 } else { 10_000 };
 
 impl State {
@@ -21,18 +21,20 @@ impl State {
         self.format5.runners.get(operator)
     }
 
-    /// The certificates, in PEM, that managers also trust when they read the keys of that runner's issuer.
+    /// The extra CA certificates, in PEM format, that managers trust when they fetch the keys of this runner's identity
+    /// issuer.
     pub fn issuer_ca(&self, operator: &OperatorId) -> Option<&str> {
         self.format6.issuer_cas.get(operator).map(String::as_str)
     }
 
-    /// The operator whose token has this digest, even if the token has ended.
+    /// The operator whose token has this digest, even if the token has expired.
     pub fn runner_by_token(&self, digest: &[u8; 32]) -> Option<(&Operator, &Runner)> {
         let (id, runner) = self.format5.runners.iter().find(|(_, runner)| runner.token_digest == *digest)?;
         Some((self.operators().get(id)?, runner))
     }
 
-    /// Checks that the operator's runners may get secrets now, and returns which.
+    /// Checks that the cluster allows runners and that the operator's token has not expired. Returns what the token
+    /// allows.
     pub fn check_runner(&self, operator: &Operator, now_ms: i64) -> Result<&Runner, Refusal> {
         let runner = self.runner(&operator.id).ok_or(Refusal::TokenUnknown)?;
         if self.refuses_runners() {
@@ -44,23 +46,25 @@ impl State {
         Ok(runner)
     }
 
-    /// Checks that the operator's token may admit a node now.
+    /// Checks that the operator's token is valid and may admit one more runner.
     pub fn check_new_runner(&self, operator: &Operator, now_ms: i64) -> Result<&Runner, Refusal> {
         let runner = self.check_runner(operator, now_ms)?;
-        let admitted = self.format5.runner_nodes.iter();
-        let admitted =
-            admitted.filter(|(node, by)| **by == operator.id && !self.is_runner_record_expired(node, now_ms));
-        if admitted.count() >= ADMITTED_MAX {
+        let admitted_count = self
+            .format5
+            .runner_nodes
+            .iter()
+            .filter(|(node, admitted_by)| **admitted_by == operator.id && !self.is_runner_record_expired(node, now_ms))
+            .count();
+        if admitted_count >= ADMITTED_MAX {
             return Err(Refusal::RunnersTooMany { name: operator.name.clone(), most: ADMITTED_MAX });
         }
         Ok(runner)
     }
 
-    /// Whether the record of a runner can be deleted, because it was removed long ago.
+    /// Whether the record of a runner can be deleted, because the runner was removed long ago and has no tasks left.
     pub(crate) fn is_runner_record_expired(&self, node: &NodeId, now_ms: i64) -> bool {
-        let removed = self.removed().get(node.as_str());
-        removed.is_some_and(|it| it.removed_at_ms.saturating_add(REMOVED_KEPT_MS) <= now_ms)
-            && self.tasks_on(node).next().is_none()
+        let Some(tombstone) = self.removed().get(node.as_str()) else { return false };
+        tombstone.removed_at_ms.saturating_add(REMOVED_KEPT_MS) <= now_ms && self.tasks_on(node).next().is_none()
     }
 
     /// Whether the node is a runner, also after its operator was removed.
@@ -68,21 +72,29 @@ impl State {
         self.format5.runner_nodes.contains_key(node)
     }
 
-    /// The operator whose token has admitted the node, and what it allows. `None` if the node is no runner, or if its
-    /// operator was removed.
+    /// The operator whose token admitted the node, and what that token allows. `None` if the node is not a runner, or
+    /// if its operator was removed.
     pub fn operator_of_runner(&self, node: &NodeId) -> Option<(&Operator, &Runner)> {
         let operator = self.format5.runner_nodes.get(node)?;
         Some((self.operators().get(operator)?, self.runner(operator)?))
     }
 
-    /// When the node's access as a runner ends or has ended: with its certificate, with the token, or when its operator
-    /// was removed or all runners were refused.
+    /// When a runner loses or has lost its access. That is the earliest of the expiry of its certificate, the expiry or
+    /// removal of its token, and the time at which the cluster stopped allowing runners.
+    // RENAME: runner_expires_at_ms
     pub fn runner_ends_at_ms(&self, node: &Node) -> i64 {
-        let operator = self.format5.runner_nodes.get(&node.id);
-        let removed_at_ms = operator.and_then(|id| self.removed().get(id.as_str())).map(|it| it.removed_at_ms);
-        let token_ends_at_ms = operator.and_then(|id| self.runner(id)).map(|runner| runner.ends_at_ms);
-        let ends_at_ms = token_ends_at_ms.or(removed_at_ms).unwrap_or(0).min(node.certificate.not_after_ms);
-        self.format5.runners_refused_since_ms.map_or(ends_at_ms, |refused_ms| refused_ms.min(ends_at_ms))
+        let token_expires_at_ms = self.runner_token_expires_at_ms(&node.id).unwrap_or(0);
+        let refused_since_ms = self.format5.runners_refused_since_ms.unwrap_or(i64::MAX);
+        token_expires_at_ms.min(node.certificate.not_after_ms).min(refused_since_ms)
+    }
+
+    /// When the token that admitted the runner expires, or when its operator was removed.
+    fn runner_token_expires_at_ms(&self, node: &NodeId) -> Option<i64> {
+        let operator = self.format5.runner_nodes.get(node)?;
+        match self.runner(operator) {
+            Some(runner) => Some(runner.ends_at_ms),
+            None => Some(self.removed().get(operator.as_str())?.removed_at_ms),
+        }
     }
 
     /// The runners that are nodes of the cluster now.
@@ -90,10 +102,12 @@ impl State {
         self.format5.runner_nodes.keys().filter_map(|id| self.nodes().get(id))
     }
 
-    /// The operator with that name, and whether its token has ended, so that another operator may get the name.
+    /// The operator with this name, and whether it is a runner whose token has expired. The name of such a runner can
+    /// be reused.
     pub fn operator_named(&self, name: &str, now_ms: i64) -> Option<(&Operator, bool)> {
         let operator = self.indexes.operator_names.get(&name.to_lowercase())?;
-        Some((operator, self.runner(&operator.id).is_some_and(|runner| runner.ends_at_ms <= now_ms)))
+        let is_expired = self.runner(&operator.id).is_some_and(|runner| runner.ends_at_ms <= now_ms);
+        Some((operator, is_expired))
     }
 
     /// Whether tokens of runners are refused.
@@ -101,13 +115,16 @@ impl State {
         self.format5.runners_refused_since_ms.is_some()
     }
 
-    /// Whether the node may run the service. A runner runs only the service that holds the files of its program.
+    /// Whether the node may run the service. A runner may run only a one-off service that holds files and is
+    /// constrained to that runner.
     pub fn admits_service(&self, node: &NodeId, spec: &ServiceSpec) -> bool {
-        let is_for_it = || {
-            let names_it = |text: &str| text == node.as_str();
-            let mut constraints = spec.constraints.iter();
-            constraints.any(|constraint| constraint.equal && constraint.key == "node.id" && names_it(&constraint.value))
-        };
-        !self.is_runner(node) || (spec.one_off && spec.run.executor == Executor::Files && is_for_it())
+        if !self.is_runner(node) {
+            return true;
+        }
+        let is_constrained_to_node = spec
+            .constraints
+            .iter()
+            .any(|constraint| constraint.equal && constraint.key == "node.id" && constraint.value == node.as_str());
+        spec.one_off && spec.run.executor == Executor::Files && is_constrained_to_node
     }
 }

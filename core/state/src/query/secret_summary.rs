@@ -1,109 +1,132 @@
-//! Selects the secrets that a client needs to find what needs attention, and counts the others. The cost depends on
-//! those secrets and on the services, not on the number of all secrets.
+//! Selects the secrets that may need attention, and only counts the others. The cost depends on the selected secrets
+//! and on the services, not on the total number of secrets.
 //!
-//! The client decides what to report. A secret is only left out if nothing is reported about it, or if the same is
-//! reported about one that is included.
+//! The client derives the findings. A secret is left out only if it has no finding, or if an included secret has the
+//! same one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::credential::CredentialKey;
 use crate::model::ids::SecretId;
 use crate::model::secret::{Schedule, Secret};
 use crate::store::State;
 use crate::validate::SOURCE;
 
-/// The number of included secrets of those that are alike. Clients name a few of them, and count more.
-const NAMED: usize = 10;
-/// A value that ends within this time is included. Clients warn no earlier.
-const ENDING_MS: i64 = 15 * 86_400_000;
+/// How many secrets with the same finding are included. Clients name a few of them, and only count the others.
+const EXAMPLES_MAX: usize = 10;
+/// A secret is included if its value expires within this time. Clients do not warn earlier than this.
+const EXPIRY_WARNING_MS: i64 = 15 * 86_400_000;
 
 #[derive(Debug, Default)]
 pub struct SecretSummary<'a> {
     pub included: Vec<&'a Secret>,
+    /// The number of secrets that are not included.
     pub left_out: usize,
-    /// The secrets with a current version among those that are left out.
+    /// How many of the secrets that are not included have a current version.
     pub left_out_current: usize,
-    /// By an included secret: the number of secrets that are left out because the same is reported about them.
+    /// For an included secret, the number of secrets that are left out because they have the same finding.
     pub alike: BTreeMap<SecretId, usize>,
 }
 
 impl State {
-    /// Selects the secrets for a client whose time is `now_ms`. The logins of sources do not count as secrets.
+    /// Builds the summary for a client whose clock shows `now_ms`. The credentials of sources do not count as secrets.
     pub fn secret_summary(&self, now_ms: i64) -> SecretSummary<'_> {
-        let secrets = &self.base.secrets;
-        let indexes = &self.indexes;
-        let logins: BTreeSet<&SecretId> = self.secrets_by_name(SOURCE, "").map(|credentials| &credentials.id).collect();
-        let mut included: BTreeSet<&SecretId> =
-            self.secrets_with_problems().chain(self.ending_secrets(now_ms)).collect();
-        included.retain(|id| secrets.contains_key(*id) && !logins.contains(id));
+        let sources: BTreeSet<&SecretId> = self.secrets_by_name(SOURCE, "").map(|source| &source.id).collect();
+        let mut included = self.secrets_with_problems();
+        included.extend(self.expiring_secrets(now_ms));
+        included.retain(|id| self.secrets().contains_key(id) && !sources.contains(id));
 
-        let has_service = |id: &SecretId| indexes.services_by_secret.contains_key(id);
-        let past_age = indexes.secrets.aging.range(..(now_ms, SecretId::new(""))).map(|(_, id)| id);
-        // One that waits for its hours is not too old, so it cannot be counted with the others.
-        included.extend(past_age.clone().filter(|id| self.rotate_hours(id).is_some()));
-        let past_age: Vec<&SecretId> = past_age.filter(|id| !included.contains(id) && !logins.contains(id)).collect();
-        // Neither past their age nor without a value.
-        let mut others: BTreeSet<&SecretId> = included.union(&logins).copied().collect();
-        others.extend(past_age.iter().copied().chain(&indexes.secrets.without_value));
-        let others_unused = others.iter().filter(|id| !has_service(id)).count();
-        let unused_count = secrets.len().saturating_sub(indexes.services_by_secret.len() + others_unused);
-        let unused = secrets.keys().filter(|id| !has_service(id) && !others.contains(id));
-        let unused: Vec<&SecretId> = unused.take(unused_count.min(NAMED)).collect();
+        // A secret with rotation hours may only be waiting for them, so it cannot be counted among the overdue ones.
+        let past_max_age = self.indexes.secrets.aging.range(..(now_ms, SecretId::new(""))).map(|(_, id)| id);
+        included.extend(past_max_age.clone().filter(|id| self.rotate_hours(id).is_some()));
+        let overdue: Vec<&SecretId> =
+            past_max_age.filter(|id| !included.contains(id) && !sources.contains(id)).collect();
+
+        // A secret is reported as unused only if it is in no other category.
+        let mut categorized: BTreeSet<&SecretId> = included.union(&sources).copied().collect();
+        categorized.extend(&overdue);
+        categorized.extend(&self.indexes.secrets.without_value);
+        let (unused_examples, unused_count) = self.unused_secrets(&categorized);
 
         let mut alike = BTreeMap::new();
-        for (group, count) in [(&past_age, past_age.len()), (&unused, unused_count)] {
-            if let Some(first) = group.first().filter(|_| count > NAMED) {
-                alike.insert((*first).clone(), count - NAMED);
+        for (group, group_size) in [(&overdue, overdue.len()), (&unused_examples, unused_count)] {
+            included.extend(group.iter().take(EXAMPLES_MAX));
+            if group_size > EXAMPLES_MAX
+                && let Some(&first) = group.first()
+            {
+                alike.insert(first.clone(), group_size - EXAMPLES_MAX);
             }
-            included.extend(group.iter().take(NAMED));
         }
-        let included: Vec<&Secret> = included.iter().filter_map(|id| secrets.get(*id)).collect();
-        let has_value = |secret: &&Secret| secret.current.is_some();
-        let logins_with_value = logins.iter().filter_map(|id| secrets.get(*id)).filter(has_value).count();
-        let left_out_current = secrets.len()
-            - indexes.secrets.without_value.len()
-            - logins_with_value
-            - included.iter().copied().filter(has_value).count();
-        SecretSummary { left_out: secrets.len() - logins.len() - included.len(), left_out_current, included, alike }
+
+        let listed_separately = included.iter().chain(&sources).copied();
+        let left_out_current = self.count_current_except(listed_separately);
+        let included: Vec<&Secret> = included.iter().filter_map(|id| self.secrets().get(id)).collect();
+        let left_out = self.secrets().len() - sources.len() - included.len();
+        SecretSummary { included, left_out, left_out_current, alike }
     }
 
-    /// The secrets whose current value ends soon, and the one that ends next after them. A value that its schedule
-    /// replaces in time counts only once it has ended.
-    fn ending_secrets(&self, now_ms: i64) -> impl Iterator<Item = &SecretId> {
-        let ends = self.format6.value_expiries.iter().filter_map(|(id, ends)| {
-            let secret = self.base.secrets.get(id)?;
-            let version = secret.versions.get(&secret.current?)?;
-            let at_ms = ends.get(&version.number)?.at_ms;
-            let is_replaced = secret.schedule.as_deref().is_some_and(Schedule::needs_age)
-                && secret.max_age_ms > 0
-                && version.created_at_ms.saturating_add_unsigned(secret.max_age_ms) <= at_ms;
-            (!is_replaced || at_ms <= now_ms).then_some((at_ms, id))
-        });
-        let (soon, later): (Vec<_>, Vec<_>) = ends.partition(|(at_ms, _)| at_ms.saturating_sub(now_ms) < ENDING_MS);
-        soon.into_iter().chain(later.into_iter().min()).map(|(_, id)| id)
+    /// Finds the secrets that no service grants, ignoring the `excluded` ones. Returns the first [`EXAMPLES_MAX`] of
+    /// them, and their total number.
+    fn unused_secrets(&self, excluded: &BTreeSet<&SecretId>) -> (Vec<&SecretId>, usize) {
+        let granted = &self.indexes.services_by_secret;
+        let excluded_unused_count = excluded.iter().filter(|id| !granted.contains_key(**id)).count();
+        let unused_count = self.secrets().len().saturating_sub(granted.len() + excluded_unused_count);
+
+        // Knowing the number in advance lets the search stop early.
+        let unused = self.secrets().keys().filter(|id| !granted.contains_key(*id) && !excluded.contains(id));
+        (unused.take(unused_count.min(EXAMPLES_MAX)).collect(), unused_count)
     }
 
-    /// Secrets that may need attention for more than their age, or because no service uses them.
-    fn secrets_with_problems(&self) -> impl Iterator<Item = &SecretId> {
-        let rotations = self.running_rotations().chain(self.rotations_that_erase()).map(|rotation| &rotation.secret);
-        let erasure_pending = self
-            .base
-            .file_records
-            .iter()
-            .filter(|(_, file_record)| file_record.erasure_pending)
-            .map(|(key, _)| &key.secret);
-        let copied = self.unconfirmed_copies().map(|(key, _)| &key.secret);
-        // A service has them only in its previous spec.
-        let dropped = self.base.services.values().flat_map(|service| {
-            let previous = service.previous.iter().flat_map(|spec| &spec.grants).map(|grant| &grant.secret);
-            previous.filter(|secret| !service.spec.grants.iter().any(|grant| grant.secret == **secret))
-        });
-        let unretired = self.retire_hooks().keys().filter(|id| !self.unretired(id).is_empty());
-        let is_current =
-            |key: &CredentialKey| self.secrets().get(&key.secret).is_some_and(|it| it.current == Some(key.version));
-        let withdrawn = self.credentials().filter(move |(key, credential)| credential.is_open() && !is_current(key));
-        let withdrawn = withdrawn.map(|(key, _)| &key.secret);
-        let others = rotations.chain(erasure_pending).chain(copied).chain(dropped).chain(unretired).chain(withdrawn);
-        self.indexes.secrets.with_problems.iter().chain(others)
+    /// Counts the secrets that have a current version, except the `excluded` ones.
+    fn count_current_except<'a>(&self, excluded: impl Iterator<Item = &'a SecretId>) -> usize {
+        let current_count = self.secrets().len() - self.indexes.secrets.without_value.len();
+        current_count - excluded.filter(|id| self.current_version_number(id).is_some()).count()
+    }
+
+    /// The secrets whose current value expires soon or has expired, and the one that expires next after those.
+    fn expiring_secrets(&self, now_ms: i64) -> Vec<&SecretId> {
+        let expiries =
+            self.format6.value_expiries.keys().filter_map(|id| Some((self.reportable_expiry_ms(id, now_ms)?, id)));
+        let (mut selection, distant_expiries): (Vec<_>, Vec<_>) =
+            expiries.partition(|(expires_at_ms, _)| expires_at_ms.saturating_sub(now_ms) < EXPIRY_WARNING_MS);
+        if let Some(next_expiry) = distant_expiries.into_iter().min() {
+            selection.push(next_expiry);
+        }
+        selection.into_iter().map(|(_, id)| id).collect()
+    }
+
+    /// The expiry date of the secret's current value. If its schedule will replace the value in time, the date is
+    /// returned only once it has passed.
+    fn reportable_expiry_ms(&self, id: &SecretId, now_ms: i64) -> Option<i64> {
+        let secret = self.secrets().get(id)?;
+        let current = secret.current_version()?;
+        let expires_at_ms = self.value_end(id, current.number)?.at_ms;
+        let is_replaced_in_time = secret.schedule.as_deref().is_some_and(Schedule::needs_age)
+            && secret.max_age_ms > 0
+            && current.created_at_ms.saturating_add_unsigned(secret.max_age_ms) <= expires_at_ms;
+        if is_replaced_in_time && now_ms < expires_at_ms { None } else { Some(expires_at_ms) }
+    }
+
+    /// The secrets that may need attention for a reason other than their age, their expiry or being unused. The result
+    /// may contain removed secrets.
+    fn secrets_with_problems(&self) -> BTreeSet<&SecretId> {
+        let mut ids: BTreeSet<&SecretId> = self.indexes.secrets.with_problems.iter().collect();
+        ids.extend(self.running_rotations().chain(self.rotations_that_erase()).map(|rotation| &rotation.secret));
+
+        let pending_erasures = self.file_records().iter().filter(|(_, file_record)| file_record.erasure_pending);
+        ids.extend(pending_erasures.map(|(key, _)| &key.secret));
+        ids.extend(self.unconfirmed_copies().map(|(key, _)| &key.secret));
+
+        for service in self.services().values() {
+            let previous_secrets = service.previous_grants().iter().map(|grant| &grant.secret);
+            ids.extend(previous_secrets.filter(|secret| !service.spec.grants_secret(secret)));
+        }
+
+        ids.extend(self.retire_hooks().keys().filter(|id| !self.unretired(id).is_empty()));
+        for (key, credential) in self.credentials() {
+            if credential.is_open() && self.current_version_number(&key.secret) != Some(key.version) {
+                ids.insert(&key.secret);
+            }
+        }
+        ids
     }
 }

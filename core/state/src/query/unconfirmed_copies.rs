@@ -1,4 +1,4 @@
-//! Finds open copies, and the names of their secrets.
+//! Finds unconfirmed copies, including those in Docker Swarms, and suspect machines.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ impl State {
         self.format6.unconfirmed_copies.get(key)
     }
 
-    /// All open copies, by secret and version.
+    /// All unconfirmed copies, by secret and version.
     pub fn unconfirmed_copies(&self) -> impl Iterator<Item = (&FileRecordKey, &UnconfirmedCopy)> {
         self.format6.unconfirmed_copies.iter()
     }
 
-    /// The open copies that are in Docker Swarms.
+    /// The unconfirmed copies that are in Docker Swarms.
     pub fn swarm_copies(&self) -> impl Iterator<Item = (&FileRecordKey, &SwarmCopy)> {
         self.unconfirmed_copies().filter_map(|(key, copy)| Some((key, copy.swarm()?)))
     }
@@ -31,43 +31,48 @@ impl State {
         self.file_records_of_secret(secret).filter_map(|(key, _)| Some((key, self.unconfirmed_copy(key)?.swarm()?)))
     }
 
-    /// The service that looks after the copy, unless it was removed.
+    /// The sync service that manages the copy, unless it was removed.
     pub fn service_of_copy(&self, copy: &SwarmCopy) -> Option<&Service> {
-        let service = self.find_service(&copy.service).ok();
-        service.filter(|service| service.spec.name == copy.service && service.spec.run.executor.is_swarm())
+        let service = self.find_service(&copy.service).ok()?;
+        let is_sync_service = service.spec.name == copy.service && service.spec.run.executor.is_swarm();
+        if is_sync_service { Some(service) } else { None }
     }
 
-    /// The secrets that the task is still syncing, if its last report has named them. Otherwise, only the task's
-    /// message says whether it is syncing any.
+    /// The secrets that the task is still syncing. `None` if its last report did not list them; only the task's message
+    /// then says whether it is syncing.
     pub fn syncing(&self, task: &TaskId) -> Option<&Syncing> {
         self.format8.syncing.get(task)
     }
 
     /// Whether the task has the swarm executor.
     pub fn syncs_swarm(&self, task: &Task) -> bool {
-        let run = self.services().get(&task.service).and_then(|service| service.run_of(task.generation));
-        run.is_some_and(|run| run.executor.is_swarm())
+        let Some(service) = self.services().get(&task.service) else { return false };
+        service.run_of(task.generation).is_some_and(|run| run.executor.is_swarm())
     }
 
     pub fn suspect_machines(&self) -> &BTreeMap<NodeId, SuspectMachine> {
         &self.format7.suspect_machines
     }
 
-    /// The suspect machines that were removed, so that they will confirm nothing.
+    /// The suspect machines that were removed from the cluster, and will therefore never confirm an erasure.
     pub fn lost_machines(&self) -> impl Iterator<Item = (&NodeId, &SuspectMachine)> {
         self.suspect_machines().iter().filter(|(id, _)| !self.nodes().contains_key(*id))
     }
 
-    /// Whether the machine may have one of the values.
+    /// Whether the machine may have one of the values: a selected version existed when the machine became suspect, and
+    /// has not been written off for it.
+    // RENAME: machine_may_have
     pub fn may_have(&self, machine: &SuspectMachine, values: &SecretValues) -> bool {
         let Some(secret) = self.secrets().get(&values.secret) else { return false };
-        let is_written_off = |version| machine.written_off.contains(&SecretValues { version, ..values.clone() });
-        let mut meant = secret.versions.values().filter(|it| values.version.is_none_or(|number| number == it.number));
-        !is_written_off(None)
-            && meant.any(|it| it.created_at_ms <= machine.since_ms && !is_written_off(Some(it.number)))
+        secret.versions.values().any(|version| {
+            let is_selected = values.version.is_none_or(|number| number == version.number);
+            let existed = version.created_at_ms <= machine.since_ms;
+            is_selected && existed && !machine.is_written_off(&values.secret, version.number)
+        })
     }
 
-    /// The name of a holding's secret, also after the secret was removed.
+    /// The name of a file record's secret, even if the secret has been removed.
+    // RENAME: secret_name_of_file
     pub fn name_of_held_secret<'a>(&'a self, key: &FileRecordKey) -> Option<&'a str> {
         if let Some(secret) = self.secrets().get(&key.secret) {
             return Some(&secret.name);

@@ -19,7 +19,7 @@ pub enum RefusalKind {
     Conflict,
 }
 
-/// Defines the refusals, listed by their kind.
+/// Defines [`Refusal`] and its `kind` method from a list of variants that is grouped by kind.
 macro_rules! refusals {
     ($($kind:ident {$($(#[$meta:meta])* $name:ident $(($($tuple:tt)*))? $({$($fields:tt)*})?,)*})*) => {
         /// The reason of a refusal. `Display` writes Docker's text, if Docker has one.
@@ -104,7 +104,7 @@ refusals! {
         TokenUnknown,
         #[error(
             "{} would join as a {node}, but this join token is for a {token}; use the {node} token",
-            node_or(.hostname, "this node")
+            describe_node(.hostname)
         )]
         TokenOfOtherRole { hostname: String, node: Role, token: Role },
         #[error("a node cannot join: {problem}")]
@@ -175,15 +175,18 @@ refusals! {
              another pattern"
         )]
         PatternsOverlap { pattern: String, other: String, team: String },
-        #[error("team {team} still has members: {}; remove them, or move them to another team", shortened(.members))]
+        #[error(
+            "team {team} still has members: {}; remove them, or move them to another team",
+            abbreviate_list(.members)
+        )]
         TeamHasMembers { team: String, members: Vec<String> },
         #[error(
             "secret '{secret}' is in use by the following {}: {}{}",
-            plural(.services.len(), "service"), .services.join(", "), may_return(*.only_previous)
+            plural(.services.len(), "service"), .services.join(", "), rollback_note(*.only_previous)
         )]
         SecretInUse {
             secret: String,
-            /// Names, sorted.
+            /// The names of the services, sorted.
             services: Vec<String>,
             /// No service uses the secret now, but a rollback could restore a spec that does.
             only_previous: bool,
@@ -299,16 +302,16 @@ refusals! {
         RootsTooMany { retiring: usize },
         #[error(
             "{} certificate{} still signed by that root: {}; wait until they are renewed",
-            .names.len(), are(.names.len() == 1), shortened(.names)
+            .names.len(), plural_suffix_and_verb(.names.len()), abbreviate_list(.names)
         )]
         RootInUse { names: Vec<String> },
         #[error("cannot rotate because autolock is not turned on")]
         AutolockOff,
         #[error(
             "{orders} DEK rotations are waiting for {}; start these managers, or demote and remove them",
-            shortened(.owing)
+            abbreviate_list(.pending_managers)
         )]
-        OrdersTooMany { orders: usize, owing: Vec<String> },
+        OrdersTooMany { orders: usize, pending_managers: Vec<String> },
         #[error("network {network} is in use by service {service}")]
         NetworkInUse { network: String, service: String },
         #[error("a cluster can have at most {most} {noun}s; remove one first")]
@@ -369,23 +372,25 @@ impl fmt::Display for Noun {
     }
 }
 
-fn are(is_one: bool) -> &'static str {
-    if is_one { " is" } else { "s are" }
+/// Completes a noun to either `… is` or `…s are`.
+fn plural_suffix_and_verb(count: usize) -> &'static str {
+    if count == 1 { " is" } else { "s are" }
 }
 
-fn may_return(only_previous: bool) -> &'static str {
+/// Explains why a secret is in use if only a previous spec grants it.
+fn rollback_note(only_previous: bool) -> &'static str {
     if only_previous { " (its update is still running and may be rolled back to it; wait for the update)" } else { "" }
 }
 
-/// The first five names, and the number of the others.
-fn shortened(names: &[String]) -> String {
-    let (shown, rest) = names.split_at(names.len().min(5));
-    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-    shown.join(", ") + &more
+/// Lists the first five names, and counts the others.
+fn abbreviate_list(names: &[String]) -> String {
+    let (listed_names, omitted_names) = names.split_at(names.len().min(5));
+    let suffix = if omitted_names.is_empty() { String::new() } else { format!(" and {} more", omitted_names.len()) };
+    listed_names.join(", ") + &suffix
 }
 
-fn node_or(name: &str, otherwise: &str) -> String {
-    if name.is_empty() { otherwise.to_owned() } else { format!("node {name}") }
+fn describe_node(hostname: &str) -> String {
+    if hostname.is_empty() { "this node".to_owned() } else { format!("node {hostname}") }
 }
 
 #[cfg(test)]

@@ -9,16 +9,20 @@ use crate::model::audit::EarlierChanges;
 use crate::store::{BaseState, Format5, Format6, Format7, Format8, State};
 
 impl State {
-    /// SHA-256 of the format and the content. Since format 5, the objects count by
-    /// [`crate::store::indexes::Indexes::hash`] and audit records by the head of their chain, so the cost does not
-    /// depend on their number. Earlier formats hash the whole encoding, as managers of those releases do.
+    /// Returns a SHA-256 hash of the format and the content.
+    ///
+    /// Since format 5, the objects are represented by their incremental hash, and the audit records by the head of
+    /// their chain, so the cost does not depend on their number. Earlier formats hash the whole encoding, as the
+    /// managers of those releases do.
     pub fn digest(&self) -> [u8; 32] {
         if self.format() < 5 {
             let mut hash = Sha256::new();
             self.encode_without_index(&mut |piece| hash.update(piece));
             return hash.finalize().into();
         }
-        // All fields are listed, so that a new one cannot be forgotten here.
+
+        // All fields are listed, so that a new one cannot be forgotten. Those that are ignored here are covered by the
+        // incremental hash or by an audit chain.
         let BaseState {
             at_ms,
             cluster,
@@ -56,17 +60,17 @@ impl State {
             same_values: _,
             syncing: _,
         } = &self.format8;
-        let EarlierChanges { records: _, base, head } = earlier_changes;
+        let EarlierChanges { records: _, base: archive_base, head: archive_head } = earlier_changes;
+
         let policies = (operators_on_managers, outside_held_since_ms, runners_refused_since_ms);
         let settings = (cluster, retired_raft_ids, keys, policies);
-        let content =
-            (self.format(), at_ms, settings, (audit_length, audit_head, base, head), self.indexes.hash.words());
-        if self.format() < 6 { hash(&content) } else { hash(&(content, refusals)) }
+        let audit_chains = (audit_length, audit_head, archive_base, archive_head);
+        let content = (self.format(), at_ms, settings, audit_chains, self.indexes.hash.words());
+        if self.format() < 6 { sha256_of_encoding(&content) } else { sha256_of_encoding(&(content, refusals)) }
     }
 }
 
-/// SHA-256 of the encoding.
-fn hash(value: &impl Serialize) -> [u8; 32] {
+fn sha256_of_encoding(value: &impl Serialize) -> [u8; 32] {
     Sha256::digest(encode(value, Vec::with_capacity(TYPICAL_ENCODED_SIZE))).into()
 }
 

@@ -9,11 +9,12 @@ use postcard::ser_flavors::Flavor;
 use postcard::{Deserializer, Serializer};
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{Damage, DecodeError, OLDEST_FORMAT, check_end, check_format, damaged};
-use crate::snapshot::pieces::{PIECE, Reader, Writer};
+use crate::encoding::{DecodeError, OLDEST_FORMAT, check_format, check_no_trailing_bytes, malformed};
+use crate::snapshot::pieces::{PIECE_SIZE, Reader, Writer};
 use crate::store::indexes::{Indexes, hash_all_entries};
 use crate::store::{BaseState, Format4, Format5, Format6, Format7, Format8, State};
 
+/// What decoding errors call the data.
 const WHAT: &str = "snapshot";
 
 /// A copy of a state that can only be encoded. It shares all objects with the state.
@@ -21,37 +22,40 @@ pub struct StateSnapshot(State);
 
 type Encoder<'a> = Serializer<Writer<'a>>;
 
-/// Passes what `encode` writes to `take`, in pieces.
-fn encode_pieces(take: &mut dyn FnMut(&[u8]), encode: impl FnOnce(&mut Encoder<'_>) -> postcard::Result<()>) {
-    let mut out = Serializer { output: Writer::new(take) };
-    let encoded = encode(&mut out).and_then(|()| out.output.finalize());
-    encoded.expect("our types have no unsized sequences and the writer takes every byte");
+/// Runs `encode`, and passes its output to `sink` piece by piece.
+fn encode_pieces(sink: &mut dyn FnMut(&[u8]), encode: impl FnOnce(&mut Encoder<'_>) -> postcard::Result<()>) {
+    let mut out = Serializer { output: Writer::new(sink) };
+    let result = encode(&mut out).and_then(|()| out.output.finalize());
+    result.expect("our types have no unsized sequences and the writer takes every byte");
 }
 
 impl State {
     /// Returns the canonical encoding: equal states give equal bytes.
     pub fn encode(&self) -> Vec<u8> {
+        // The first pass only measures the size, because a growing vector would need up to three times the memory.
         let mut size = 0;
         encode_pieces(&mut |piece| size += piece.len(), |out| self.encode_whole(out));
-        // A vector that grows takes up to three times the memory.
+
         let mut bytes = Vec::with_capacity(size);
         encode_pieces(&mut |piece| bytes.extend_from_slice(piece), |out| self.encode_whole(out));
         bytes
     }
 
+    /// Writes the format, the index and the content.
     fn encode_whole(&self, out: &mut Encoder<'_>) -> postcard::Result<()> {
         (self.format(), self.index).serialize(&mut *out)?;
         self.encode_content(out)
     }
 
-    /// Passes the format and the content to `take`, without the index of the last entry.
-    pub(crate) fn encode_without_index(&self, take: &mut dyn FnMut(&[u8])) {
-        encode_pieces(take, |out| {
+    /// Passes the encoded format and content to `sink`, without the index of the last entry.
+    pub(crate) fn encode_without_index(&self, sink: &mut dyn FnMut(&[u8])) {
+        encode_pieces(sink, |out| {
             self.format().serialize(&mut *out)?;
             self.encode_content(out)
         });
     }
 
+    /// Writes the base state, followed by the part of each later format up to the state's own.
     fn encode_content(&self, out: &mut Encoder<'_>) -> postcard::Result<()> {
         // All fields are listed, so that a new one cannot be forgotten here.
         let BaseState {
@@ -92,7 +96,7 @@ impl State {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Self::decode_pieces(&mut bytes.chunks(PIECE).map(<[u8]>::to_vec))
+        Self::decode_pieces(&mut bytes.chunks(PIECE_SIZE).map(<[u8]>::to_vec))
     }
 
     /// Decodes a state from pieces of any size, and frees each as soon as it is read.
@@ -100,25 +104,29 @@ impl State {
         let mut source = Deserializer::from_flavor(Reader::new(pieces));
         let format = u8::deserialize(&mut source).map_err(|_| DecodeError::Empty { what: WHAT })?;
         check_format(WHAT, format)?;
-        let mut read = || -> postcard::Result<Self> {
-            let (index, base) = <(u64, BaseState)>::deserialize(&mut source)?;
-            let format4 = if format >= 4 { Format4::deserialize(&mut source)? } else { Format4::default() };
-            let format5 = if format >= 5 { Format5::deserialize(&mut source)? } else { Format5::default() };
-            let format6 = if format >= 6 { Format6::deserialize(&mut source)? } else { Format6::default() };
-            let format7 = if format >= 7 { Format7::deserialize(&mut source)? } else { Format7::default() };
-            let format8 = if format >= 8 { Format8::deserialize(&mut source)? } else { Format8::default() };
-            let indexes = Indexes::build(&base);
-            let format_offset = format - OLDEST_FORMAT;
-            Ok(Self { index, format_offset, base, format4, format5, format6, format7, format8, indexes })
-        };
-        let read = read().and_then(|state| Ok((state, source.finalize()?)));
-        let (mut state, rest) = read.map_err(|error| damaged(WHAT, Damage::Malformed(error)))?;
-        check_end(WHAT, rest)?;
+
+        let mut state = Self::decode_content(&mut source, format).map_err(|error| malformed(WHAT, error))?;
+        let trailing_bytes = source.finalize().map_err(|error| malformed(WHAT, error))?;
+        check_no_trailing_bytes(WHAT, trailing_bytes)?;
         state.indexes.hash = hash_all_entries(&state);
         Ok(state)
     }
 
-    /// The state as it is now.
+    /// Reads everything after the format byte, and builds the lookup indexes. The parts of later formats get their
+    /// defaults.
+    fn decode_content<'de>(source: &mut Deserializer<'de, Reader<'de>>, format: u8) -> postcard::Result<Self> {
+        let (index, base) = <(u64, BaseState)>::deserialize(&mut *source)?;
+        let format4 = if format >= 4 { Format4::deserialize(&mut *source)? } else { Format4::default() };
+        let format5 = if format >= 5 { Format5::deserialize(&mut *source)? } else { Format5::default() };
+        let format6 = if format >= 6 { Format6::deserialize(&mut *source)? } else { Format6::default() };
+        let format7 = if format >= 7 { Format7::deserialize(&mut *source)? } else { Format7::default() };
+        let format8 = if format >= 8 { Format8::deserialize(&mut *source)? } else { Format8::default() };
+        let indexes = Indexes::build(&base);
+        let format_offset = format - OLDEST_FORMAT;
+        Ok(Self { index, format_offset, base, format4, format5, format6, format7, format8, indexes })
+    }
+
+    /// Takes a cheap copy of the state, which can be encoded while the manager keeps applying entries.
     pub fn snapshot(&self) -> StateSnapshot {
         StateSnapshot(Self {
             index: self.index,
@@ -135,8 +143,8 @@ impl State {
 }
 
 impl StateSnapshot {
-    /// Passes the state's encoding to `take`, in pieces.
-    pub fn encode(&self, take: &mut dyn FnMut(&[u8])) {
-        encode_pieces(take, |out| self.0.encode_whole(out));
+    /// Passes the state's encoding to `sink` piece by piece.
+    pub fn encode(&self, sink: &mut dyn FnMut(&[u8])) {
+        encode_pieces(sink, |out| self.0.encode_whole(out));
     }
 }

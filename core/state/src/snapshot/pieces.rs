@@ -2,28 +2,28 @@
 
 use postcard::{Error, Result, de_flavors, ser_flavors};
 
-/// Bytes of a piece. One that ends with a long value is longer.
-pub(crate) const PIECE: usize = 64 << 10;
+/// The size of a piece in bytes. A piece is longer only if a single value does not fit.
+pub(crate) const PIECE_SIZE: usize = 64 << 10;
 
-/// Passes on each piece as soon as it is complete.
+/// A postcard output that passes each piece to `sink` as soon as it is full.
 pub(crate) struct Writer<'a> {
     piece: Vec<u8>,
-    take: &'a mut dyn FnMut(&[u8]),
+    sink: &'a mut dyn FnMut(&[u8]),
 }
 
 impl<'a> Writer<'a> {
-    pub(crate) fn new(take: &'a mut dyn FnMut(&[u8])) -> Self {
-        Self { piece: Vec::with_capacity(PIECE), take }
+    pub(crate) fn new(sink: &'a mut dyn FnMut(&[u8])) -> Self {
+        Self { piece: Vec::with_capacity(PIECE_SIZE), sink }
     }
 }
 
 impl ser_flavors::Flavor for Writer<'_> {
     type Output = ();
 
-    /// Hashes and audit records arrive byte by byte.
+    /// This is a hot path, because hashes and audit records are written byte by byte.
     #[inline]
     fn try_push(&mut self, byte: u8) -> Result<()> {
-        if self.piece.len() >= PIECE {
+        if self.piece.len() >= PIECE_SIZE {
             return self.try_extend(&[byte]);
         }
         self.piece.push(byte);
@@ -31,8 +31,8 @@ impl ser_flavors::Flavor for Writer<'_> {
     }
 
     fn try_extend(&mut self, bytes: &[u8]) -> Result<()> {
-        if self.piece.len() + bytes.len() > PIECE {
-            (self.take)(&self.piece);
+        if self.piece.len() + bytes.len() > PIECE_SIZE {
+            (self.sink)(&self.piece);
             self.piece.clear();
         }
         self.piece.extend_from_slice(bytes);
@@ -40,56 +40,57 @@ impl ser_flavors::Flavor for Writer<'_> {
     }
 
     fn finalize(self) -> Result<()> {
-        (self.take)(&self.piece);
+        (self.sink)(&self.piece);
         Ok(())
     }
 }
 
-/// Frees each piece as soon as it is read.
+/// A postcard input that reads from a sequence of pieces, and frees each as soon as it is read.
 pub(crate) struct Reader<'a> {
     pieces: &'a mut dyn Iterator<Item = Vec<u8>>,
     piece: Vec<u8>,
-    /// How many bytes of the piece are read.
-    read: usize,
-    /// A value that lies in several pieces.
-    value: Vec<u8>,
+    /// How many bytes of the current piece have been read.
+    offset: usize,
+    /// A buffer for a value that spans several pieces.
+    spanning_value: Vec<u8>,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(pieces: &'a mut dyn Iterator<Item = Vec<u8>>) -> Self {
-        Self { pieces, piece: Vec::new(), read: 0, value: Vec::new() }
+        Self { pieces, piece: Vec::new(), offset: 0, spanning_value: Vec::new() }
     }
 
-    /// The unread bytes of the current piece, or those of the next one. There are none only at the end.
-    fn rest(&mut self) -> &[u8] {
-        while self.read == self.piece.len() {
-            self.read = 0;
+    /// Returns the unread bytes of the current piece, and moves to the next piece if there are none. The result is
+    /// empty only at the end of the input.
+    fn fill_buffer(&mut self) -> &[u8] {
+        while self.offset == self.piece.len() {
+            self.offset = 0;
             self.piece = Vec::new();
             match self.pieces.next() {
                 Some(piece) => self.piece = piece,
                 None => break,
             }
         }
-        &self.piece[self.read..]
+        &self.piece[self.offset..]
     }
 }
 
 impl<'de> de_flavors::Flavor<'de> for Reader<'de> {
-    /// The number of bytes after the value.
+    /// The number of bytes that follow the decoded value.
     type Remainder = usize;
     type Source = ();
 
     #[inline]
     fn pop(&mut self) -> Result<u8> {
-        let byte = match self.piece.get(self.read) {
+        let byte = match self.piece.get(self.offset) {
             Some(byte) => *byte,
-            None => *self.rest().first().ok_or(Error::DeserializeUnexpectedEnd)?,
+            None => *self.fill_buffer().first().ok_or(Error::DeserializeUnexpectedEnd)?,
         };
-        self.read += 1;
+        self.offset += 1;
         Ok(byte)
     }
 
-    /// No type of a state borrows from its encoding.
+    /// Borrowing from the input is unsupported, because pieces are freed. No type in the state needs it.
     fn try_take_n(&mut self, _length: usize) -> Result<&'de [u8]> {
         Err(Error::WontImplement)
     }
@@ -98,25 +99,28 @@ impl<'de> de_flavors::Flavor<'de> for Reader<'de> {
     where
         'de: 'a,
     {
-        if self.rest().len() >= length {
-            self.read += length;
-            return Ok(&self.piece[self.read - length..self.read]);
+        if self.fill_buffer().len() >= length {
+            let start = self.offset;
+            self.offset += length;
+            return Ok(&self.piece[start..self.offset]);
         }
-        self.value.clear();
-        while self.value.len() < length {
-            let part = self.rest().len().min(length - self.value.len());
-            if part == 0 {
+
+        self.spanning_value.clear();
+        while self.spanning_value.len() < length {
+            let missing_length = length - self.spanning_value.len();
+            let part_length = self.fill_buffer().len().min(missing_length);
+            if part_length == 0 {
                 return Err(Error::DeserializeUnexpectedEnd);
             }
-            self.value.extend_from_slice(&self.piece[self.read..self.read + part]);
-            self.read += part;
+            self.spanning_value.extend_from_slice(&self.piece[self.offset..self.offset + part_length]);
+            self.offset += part_length;
         }
-        Ok(&self.value)
+        Ok(&self.spanning_value)
     }
 
     fn finalize(mut self) -> Result<usize> {
-        let rest = self.rest().len();
-        Ok(rest + self.pieces.map(|piece| piece.len()).sum::<usize>())
+        let unread_length = self.fill_buffer().len();
+        Ok(unread_length + self.pieces.map(|piece| piece.len()).sum::<usize>())
     }
 }
 

@@ -1,6 +1,7 @@
-//! Stores the objects of the state by id, and maintains its lookup indexes, which are not part of its encoding. With
-//! them, the cost of a command depends on the size of its change, not of the state. Decoding rebuilds the indexes, and
-//! `State::check` compares them with the state.
+//! Maintains the lookup indexes and the incremental hash. They make the cost of a command depend on the size of its
+//! change instead of the size of the state.
+//!
+//! Neither is encoded. Decoding rebuilds them, and the invariant check compares the indexes with the objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,17 +23,25 @@ use crate::store::objects::Objects;
 use crate::store::set_hash::SetHash;
 use crate::store::{BaseState, State};
 
-/// Several values for each key. A key without values is absent, so that equal content compares equal.
+/// A map with several values for each key. A key without values has no entry, so that equal contents compare equal.
 pub(crate) type Groups<K, V> = BTreeMap<K, BTreeSet<V>>;
+
+/// Whether an object is being added to an index or removed from it. A change of an object is a removal of its old form
+/// followed by an addition of its new one.
+#[derive(Clone, Copy)]
+pub(crate) enum IndexChange {
+    Add,
+    Remove,
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Indexes {
-    /// By the fingerprint of the public key, if it is known.
+    /// The nodes by the fingerprint of their public key. Nodes without a fingerprint are omitted.
     pub(crate) nodes_by_key: Names<Node>,
     /// See [`State::managers`].
     pub(crate) managers: BTreeSet<NodeId>,
     pub(crate) operator_names: Names<Operator>,
-    /// [`State::secret_named`] also finds them by the names of their versions.
+    /// The secrets by their own names. To also match the names of versions, use [`State::secret_named`].
     pub(crate) secret_names: Names<Secret>,
     pub(crate) service_names: Names<Service>,
     /// Services whose spec or previous spec grants the secret.
@@ -47,18 +56,19 @@ pub(crate) struct Indexes {
     /// Tasks that should run and have no node yet.
     pub(crate) tasks_without_node: BTreeSet<TaskId>,
     pub(crate) secrets: SecretIndexes,
-    /// Of all objects and of the entries of other maps that grow, each with the name of its map.
+    /// The incremental hash of all objects, and of the other data that grows with the cluster. It is part of the
+    /// state's digest.
     pub(crate) hash: SetHash,
 }
 
-/// The secrets that the leader or a client may have to do something about.
+/// Indexes of the secrets that may need action from the leader or attention from a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SecretIndexes {
     /// Secrets with a schedule.
     pub(crate) scheduled: BTreeSet<SecretId>,
-    /// Old versions of secrets with a retention time, by when it ends.
+    /// The old versions of secrets with a retention time, sorted by when it expires.
     pub(crate) expiring: BTreeSet<ExpiringVersion>,
-    /// Secrets with a maximum age, by when their current version has reached it.
+    /// Secrets with a maximum age, sorted by when their current version reaches it.
     pub(crate) aging: BTreeSet<(i64, SecretId)>,
     /// Secrets without a current version.
     pub(crate) without_value: BTreeSet<SecretId>,
@@ -66,8 +76,39 @@ pub(crate) struct SecretIndexes {
     pub(crate) with_problems: BTreeSet<SecretId>,
 }
 
+impl SecretIndexes {
+    /// Adds a secret to the indexes that apply to it, or removes it from them.
+    fn update(&mut self, id: &SecretId, secret: &Secret, change: IndexChange) {
+        if secret.schedule.is_some() {
+            update_set(&mut self.scheduled, id.clone(), change);
+        }
+        if secret.has_problem() {
+            update_set(&mut self.with_problems, id.clone(), change);
+        }
+
+        match secret.current_version() {
+            None => update_set(&mut self.without_value, id.clone(), change),
+            Some(current) if secret.max_age_ms > 0 => {
+                let max_age_ms = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
+                let due_ms = current.created_at_ms.saturating_add(max_age_ms);
+                update_set(&mut self.aging, (due_ms, id.clone()), change);
+            }
+            Some(_) => {}
+        }
+
+        if secret.keep_ms > 0 {
+            let keep_ms = i64::try_from(secret.keep_ms).unwrap_or(i64::MAX);
+            for version in secret.versions.values().filter(|version| version.is_old()) {
+                let expires_at_ms = version.state_since_ms.saturating_add(keep_ms);
+                let entry = ExpiringVersion { end_ms: expires_at_ms, secret: id.clone(), version: version.number };
+                update_set(&mut self.expiring, entry, change);
+            }
+        }
+    }
+}
+
 impl Indexes {
-    /// All indexes but the hash.
+    /// Builds all indexes from the objects. The hash is left empty; [`hash_all_entries`] computes it.
     pub(crate) fn build(base: &BaseState) -> Self {
         let mut indexes = Self::default();
         indexes.add_all::<NodeId>(base);
@@ -82,25 +123,25 @@ impl Indexes {
 
     fn add_all<I: Id>(&mut self, base: &BaseState) {
         for (id, object) in I::objects(base).iter_shared() {
-            id.index(object, self, true);
+            id.update_indexes(object, self, IndexChange::Add);
         }
     }
 
-    /// Adds an object, or removes it.
-    pub(crate) fn set<I: Id>(&mut self, id: &I, object: &Arc<I::Object>, exists: bool) {
+    /// Adds an object to the indexes and the hash, or removes it from them.
+    pub(crate) fn update<I: Id>(&mut self, id: &I, object: &Arc<I::Object>, change: IndexChange) {
         #[cfg(test)]
         INDEXED.set(INDEXED.get() + 1);
-        self.hash_entry(I::MAP, id, &**object, exists);
-        id.index(object, self, exists);
+        self.hash_entry(I::MAP, id, &**object, change);
+        id.update_indexes(object, self, change);
     }
 
-    /// Adds an entry of a map to the hash, or removes it.
-    pub(crate) fn hash_entry(&mut self, map: &str, key: &impl Serialize, value: &impl Serialize, exists: bool) {
-        self.hash.set(&(map, key, value), exists);
+    /// Adds an entry of the map with this name to the hash, or removes it.
+    pub(crate) fn hash_entry(&mut self, map: &str, key: &impl Serialize, value: &impl Serialize, change: IndexChange) {
+        self.hash.update(&(map, key, value), change);
     }
 }
 
-/// The hash of all objects and of the entries of other maps that grow.
+/// Computes [`Indexes::hash`] from scratch.
 pub(crate) fn hash_all_entries(state: &State) -> SetHash {
     let State { base, format4, format5, format6, format7, format8, .. } = state;
     let mut hash = SetHash::default();
@@ -120,36 +161,44 @@ pub(crate) fn hash_all_entries(state: &State) -> SetHash {
     hash_all(&mut hash, UNCONFIRMED_COPIES, &format6.unconfirmed_copies);
     hash_all(&mut hash, ISSUER_CAS, &format6.issuer_cas);
     hash_all(&mut hash, VALUE_EXPIRIES, &format6.value_expiries);
-    hash_part(&mut hash, MONITORING, &format6.monitoring, true);
-    hash_part(&mut hash, TEAMS, &format6.teams, true);
+    hash_part(&mut hash, MONITORING, &format6.monitoring, IndexChange::Add);
+    hash_part(&mut hash, TEAMS, &format6.teams, IndexChange::Add);
     hash_all(&mut hash, SUSPECT_MACHINES, &format7.suspect_machines);
     hash_all(&mut hash, RETIRE_HOOKS, &format7.retire_hooks);
     hash_all(&mut hash, OPEN_ACCESS, &format7.access.open);
     hash_all(&mut hash, ENDED_ACCESS, &format7.access.ended);
-    hash_part(&mut hash, ACCESS_SINCE, &format7.access.complete_since_ms, true);
+    hash_part(&mut hash, ACCESS_SINCE, &format7.access.complete_since_ms, IndexChange::Add);
     hash_all(&mut hash, CREDENTIALS, &format8.credentials);
     hash_all(&mut hash, REMOVED_WITH_CREDENTIALS, &format8.removed_with_credentials);
     hash_all(&mut hash, ROTATE_HOURS, &format8.rotate_hours);
     hash_all(&mut hash, SAME_VALUES, &format8.same_values);
     hash_all(&mut hash, SYNCING, &format8.syncing);
-    hash_part(&mut hash, RESTORE_CONFIRMED, &format8.restore_confirmed_at_ms, true);
+    hash_part(&mut hash, RESTORE_CONFIRMED, &format8.restore_confirmed_at_ms, IndexChange::Add);
     hash_all(&mut hash, ERASE_OLD, format4.erase_old.iter().map(|rotation| (rotation, &())));
     hash
 }
 
-/// Adds a part of the state to the hash, or removes it. A part that has its default does not count, so that the hash of
-/// an earlier format stays as it was.
-pub(crate) fn hash_part<T: Default + PartialEq + Serialize>(hash: &mut SetHash, name: &str, part: &T, exists: bool) {
+/// Adds a field of the state to the hash, or removes it. A field with its default value is skipped, so that fields of
+/// newer formats do not change the hash of an older state.
+pub(crate) fn hash_part<T: Default + PartialEq + Serialize>(
+    hash: &mut SetHash,
+    name: &str,
+    part: &T,
+    change: IndexChange,
+) {
     if *part != T::default() {
-        hash.set(&(name, part), exists);
+        hash.update(&(name, part), change);
     }
 }
 
+/// Adds all entries of the map with this name to the hash.
 fn hash_all<K: Serialize, V: Serialize>(hash: &mut SetHash, map: &str, entries: impl IntoIterator<Item = (K, V)>) {
-    entries.into_iter().for_each(|(key, value)| hash.set(&(map, key, value), true));
+    for (key, value) in entries {
+        hash.update(&(map, key, value), IndexChange::Add);
+    }
 }
 
-/// Names of the maps without an index in [`Indexes::hash`].
+// The names under which maps and fields enter the hash. They are part of the digest, so their values must never change.
 pub(crate) const REMOVED: &str = "removed";
 pub(crate) const READS: &str = "reads";
 pub(crate) const NODE_INFO: &str = "node_facts";
@@ -176,49 +225,51 @@ pub(crate) const ERASE_OLD: &str = "erase_old";
 
 #[cfg(test)]
 thread_local! {
-    /// Counts the calls of [`Indexes::set`], to test that the cost of a change does not depend on the size of the
+    /// Counts the calls of [`Indexes::update`], to test that the cost of a change does not depend on the size of the
     /// state.
     pub(crate) static INDEXED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-/// Adds a value to a group, or removes it.
-fn group<K: Ord + Clone, V: Ord + Clone>(groups: &mut Groups<K, V>, key: &K, value: &V, exists: bool) {
-    if exists {
-        groups.entry(key.clone()).or_default().insert(value.clone());
-    } else if let Some(values) = groups.get_mut(key) {
-        values.remove(value);
-        if values.is_empty() {
-            groups.remove(key);
+/// Adds a value to the group with this key, or removes it.
+fn update_group<K: Ord + Clone, V: Ord + Clone>(groups: &mut Groups<K, V>, key: &K, value: &V, change: IndexChange) {
+    match change {
+        IndexChange::Add => _ = groups.entry(key.clone()).or_default().insert(value.clone()),
+        IndexChange::Remove => {
+            let Some(values) = groups.get_mut(key) else { return };
+            values.remove(value);
+            if values.is_empty() {
+                groups.remove(key);
+            }
         }
     }
 }
 
-/// Adds an entry, or removes it.
-fn entry<V: Ord>(entries: &mut BTreeSet<V>, entry: V, exists: bool) {
-    if exists {
-        entries.insert(entry);
-    } else {
-        entries.remove(&entry);
-    }
+fn update_set<V: Ord>(set: &mut BTreeSet<V>, value: V, change: IndexChange) {
+    match change {
+        IndexChange::Add => set.insert(value),
+        IndexChange::Remove => set.remove(&value),
+    };
 }
 
-/// The id of an object that has its own events.
+/// The id of a kind of object that has its own events. It tells generic code where such objects are stored and how they
+/// are indexed.
 pub(crate) trait Id: Ord + Clone + Serialize + 'static {
     type Object: Clone + Serialize + 'static;
     const NOUN: Noun;
-    /// The name of the map in [`Indexes::hash`].
+    /// The name under which these objects enter [`Indexes::hash`]. It is part of the digest, so it must never change.
     const MAP: &'static str;
 
     fn objects(base: &BaseState) -> &Objects<Self, Self::Object>;
     fn objects_mut(base: &mut BaseState) -> &mut Objects<Self, Self::Object>;
-    /// The object's name in events.
-    fn key(self) -> ObjectKey;
-    /// Records in the object that it was changed.
+    /// The key that identifies the object in events.
+    fn object_key(self) -> ObjectKey;
+    /// Stores the Raft index and the time of a change in the object, if it has fields for them.
     fn mark_changed(_object: &mut Self::Object, _index: u64, _now_ms: i64) {}
-    /// Adds the object to the indexes, or removes it from them. Called by [`Indexes::set`].
-    fn index(&self, object: &Arc<Self::Object>, indexes: &mut Indexes, exists: bool);
+    /// Adds the object to the lookup indexes, or removes it from them. Called by [`Indexes::update`].
+    fn update_indexes(&self, object: &Arc<Self::Object>, indexes: &mut Indexes, change: IndexChange);
 }
 
+/// Implements the items of [`Id`] that follow from the field of [`BaseState`] and the variant of [`ObjectKey`].
 macro_rules! stored_in {
     ($map:ident, $kind:ident) => {
         const NOUN: Noun = Noun::$kind;
@@ -232,7 +283,7 @@ macro_rules! stored_in {
             &mut base.$map
         }
 
-        fn key(self) -> ObjectKey {
+        fn object_key(self) -> ObjectKey {
             ObjectKey::$kind(self)
         }
     };
@@ -246,13 +297,13 @@ impl Id for NodeId {
         node.version_index = index;
     }
 
-    fn index(&self, node: &Arc<Node>, indexes: &mut Indexes, exists: bool) {
+    fn update_indexes(&self, node: &Arc<Node>, indexes: &mut Indexes, change: IndexChange) {
         let key = &node.certificate.key_fingerprint;
         if !key.is_empty() {
-            indexes.nodes_by_key.set(key, node, exists);
+            indexes.nodes_by_key.update(key, node, change);
         }
         if node.is_in_raft() {
-            entry(&mut indexes.managers, self.clone(), exists);
+            update_set(&mut indexes.managers, self.clone(), change);
         }
     }
 }
@@ -265,8 +316,8 @@ impl Id for OperatorId {
         operator.version_index = index;
     }
 
-    fn index(&self, operator: &Arc<Operator>, indexes: &mut Indexes, exists: bool) {
-        indexes.operator_names.set(&operator.name.to_lowercase(), operator, exists);
+    fn update_indexes(&self, operator: &Arc<Operator>, indexes: &mut Indexes, change: IndexChange) {
+        indexes.operator_names.update(&operator.name.to_lowercase(), operator, change);
     }
 }
 
@@ -279,33 +330,9 @@ impl Id for SecretId {
         secret.updated_at_ms = now_ms;
     }
 
-    fn index(&self, secret: &Arc<Secret>, indexes: &mut Indexes, exists: bool) {
-        indexes.secret_names.set(&secret.name.to_lowercase(), secret, exists);
-        if secret.schedule.is_some() {
-            entry(&mut indexes.secrets.scheduled, self.clone(), exists);
-        }
-        match secret.current.and_then(|number| secret.versions.get(&number)) {
-            None => entry(&mut indexes.secrets.without_value, self.clone(), exists),
-            Some(current) if secret.max_age_ms > 0 => {
-                let age_ms = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
-                entry(&mut indexes.secrets.aging, (current.created_at_ms.saturating_add(age_ms), self.clone()), exists);
-            }
-            Some(_) => {}
-        }
-        if secret.has_problem() {
-            entry(&mut indexes.secrets.with_problems, self.clone(), exists);
-        }
-        if secret.keep_ms > 0 {
-            let keep_ms = i64::try_from(secret.keep_ms).unwrap_or(i64::MAX);
-            for version in secret.versions.values().filter(|version| version.is_old()) {
-                let end_ms = version.state_since_ms.saturating_add(keep_ms);
-                entry(
-                    &mut indexes.secrets.expiring,
-                    ExpiringVersion { end_ms, secret: self.clone(), version: version.number },
-                    exists,
-                );
-            }
-        }
+    fn update_indexes(&self, secret: &Arc<Secret>, indexes: &mut Indexes, change: IndexChange) {
+        indexes.secret_names.update(&secret.name.to_lowercase(), secret, change);
+        indexes.secrets.update(self, secret, change);
     }
 }
 
@@ -318,11 +345,10 @@ impl Id for ServiceId {
         service.updated_at_ms = now_ms;
     }
 
-    fn index(&self, service: &Arc<Service>, indexes: &mut Indexes, exists: bool) {
-        indexes.service_names.set(&service.spec.name.to_lowercase(), service, exists);
-        let previous = service.previous.iter().flat_map(|spec| &spec.grants);
-        for grant in service.spec.grants.iter().chain(previous) {
-            group(&mut indexes.services_by_secret, &grant.secret, self, exists);
+    fn update_indexes(&self, service: &Arc<Service>, indexes: &mut Indexes, change: IndexChange) {
+        indexes.service_names.update(&service.spec.name.to_lowercase(), service, change);
+        for grant in service.spec.grants.iter().chain(service.previous_grants()) {
+            update_group(&mut indexes.services_by_secret, &grant.secret, self, change);
         }
     }
 }
@@ -335,15 +361,15 @@ impl Id for TaskId {
         task.version_index = index;
     }
 
-    fn index(&self, task: &Arc<Task>, indexes: &mut Indexes, exists: bool) {
-        group(&mut indexes.tasks_by_service, &task.service, self, exists);
+    fn update_indexes(&self, task: &Arc<Task>, indexes: &mut Indexes, change: IndexChange) {
+        update_group(&mut indexes.tasks_by_service, &task.service, self, change);
         match &task.node {
-            Some(node) => group(&mut indexes.tasks_by_node, node, self, exists),
-            None if task.is_live() => entry(&mut indexes.tasks_without_node, self.clone(), exists),
+            Some(node) => update_group(&mut indexes.tasks_by_node, node, self, change),
+            None if task.is_live() => update_set(&mut indexes.tasks_without_node, self.clone(), change),
             None => {}
         }
         for file in &task.files {
-            group(&mut indexes.tasks_by_secret, &file.secret, self, exists);
+            update_group(&mut indexes.tasks_by_secret, &file.secret, self, change);
         }
     }
 }
@@ -356,10 +382,10 @@ impl Id for RotationId {
         rotation.version_index = index;
     }
 
-    fn index(&self, rotation: &Arc<Rotation>, indexes: &mut Indexes, exists: bool) {
-        group(&mut indexes.rotations_by_secret, &rotation.secret, self, exists);
+    fn update_indexes(&self, rotation: &Arc<Rotation>, indexes: &mut Indexes, change: IndexChange) {
+        update_group(&mut indexes.rotations_by_secret, &rotation.secret, self, change);
         if !rotation.phase.is_final() {
-            entry(&mut indexes.running_rotations, self.clone(), exists);
+            update_set(&mut indexes.running_rotations, self.clone(), change);
         }
     }
 }
@@ -368,35 +394,35 @@ impl Id for FileRecordKey {
     type Object = FileRecord;
     stored_in!(file_records, FileRecord);
 
-    fn index(&self, _file_record: &Arc<FileRecord>, indexes: &mut Indexes, exists: bool) {
-        group(&mut indexes.file_records_by_task, &self.task, self, exists);
+    fn update_indexes(&self, _file_record: &Arc<FileRecord>, indexes: &mut Indexes, change: IndexChange) {
+        update_group(&mut indexes.file_records_by_task, &self.task, self, change);
     }
 }
 
 impl State {
-    /// Stores an object, or removes it with `None`. Returns the previous one.
+    /// Stores an object, or removes it if `new` is `None`, and updates the indexes. Returns the previous object.
     pub(crate) fn replace<I: Id>(&mut self, id: &I, new: Option<Arc<I::Object>>) -> Option<Arc<I::Object>> {
         let objects = I::objects_mut(&mut self.base);
         let old = objects.remove(id);
         if let Some(old) = &old {
-            self.indexes.set(id, old, false);
+            self.indexes.update(id, old, IndexChange::Remove);
         }
         if let Some(new) = new {
-            self.indexes.set(id, &new, true);
+            self.indexes.update(id, &new, IndexChange::Add);
             objects.insert(id.clone(), new);
         }
         old
     }
 
-    /// Changes an object. Returns whether it exists.
+    /// Changes an object and updates the indexes. Returns whether the object exists.
     pub(crate) fn edit<I: Id>(&mut self, id: &I, edit: impl FnOnce(&mut I::Object)) -> bool {
         let Some(object) = I::objects_mut(&mut self.base).shared_mut(id) else {
             return false;
         };
-        // Its name no longer shares it then, so it need not be copied.
-        self.indexes.set(id, object, false);
+        // This also drops the name index's reference to the object, so `make_mut` usually need not clone it.
+        self.indexes.update(id, object, IndexChange::Remove);
         edit(Arc::make_mut(object));
-        self.indexes.set(id, object, true);
+        self.indexes.update(id, object, IndexChange::Add);
         true
     }
 }

@@ -1,6 +1,6 @@
 //! Holds the replicated state: the objects of each kind, their indexes and their hash. Only `apply` changes it.
 //!
-//! Methods that return what is stored belong here. Those that derive an answer from it belong in `query`.
+//! Methods that only return stored data belong here. Methods that derive an answer from that data belong in `query`.
 
 pub(crate) mod indexes;
 pub(crate) mod names;
@@ -35,12 +35,13 @@ use crate::model::unconfirmed_copy::{SuspectMachine, Syncing, UnconfirmedCopy};
 use crate::store::indexes::{Groups, Id, Indexes};
 use crate::store::objects::Objects;
 
-/// The whole state of a replica. `Default` is a cluster before its Bootstrap.
+/// The whole replicated state. `Default` is the empty state before [`crate::command::Command::Bootstrap`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
-    /// Index of the last applied entry, even if it changed nothing. Not part of the digest.
+    /// The Raft index of the last applied entry, even if it changed nothing. It is not part of the digest.
     pub(crate) index: u64,
-    /// By how much [`State::format`] is above the oldest one.
+    /// The state's format minus [`OLDEST_FORMAT`]. It is stored as an offset so that a default state has the oldest
+    /// format.
     pub(crate) format_offset: u8,
     pub(crate) base: BaseState,
     pub(crate) format4: Format4,
@@ -51,10 +52,10 @@ pub struct State {
     pub(crate) indexes: Indexes,
 }
 
-/// The part of the state that format 3 encodes.
+/// The part of the state that every format has. Each later format appends a struct of its own to the encoding.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BaseState {
-    /// The newest time of any proposal. Only [`crate::command::Command::SetTimeBack`] decreases it.
+    /// The time of the latest change. Only [`crate::command::Command::SetTimeBack`] decreases it.
     pub(crate) at_ms: i64,
     pub(crate) cluster: Option<Cluster>,
     pub(crate) nodes: Objects<NodeId, Node>,
@@ -80,7 +81,7 @@ pub(crate) struct BaseState {
 /// The part of the state that format 4 added. It keeps its default until every manager supports that format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Format4 {
-    /// Whether programs have read their files. Has only files that the worker can watch; each belongs to a holding.
+    /// Whether programs have read their files. Only files that the worker can watch have an entry.
     pub(crate) reads: BTreeMap<FileRecordKey, Reading>,
     /// Rotations that destroy the previous version once they are done.
     pub(crate) erase_old: BTreeSet<RotationId>,
@@ -98,22 +99,22 @@ pub(crate) struct Format5 {
     /// See [`State::outside_held_since_ms`].
     pub(crate) outside_held_since_ms: Option<i64>,
     pub(crate) earlier_changes: EarlierChanges,
-    /// Of the operators with the role runner.
+    /// What the token of each operator with the role runner allows.
     pub(crate) runners: BTreeMap<OperatorId, Runner>,
-    /// The operator whose token has admitted each runner, also for some time after its removal.
+    /// The operator whose token admitted each runner. An entry stays for some time after the runner is removed.
     pub(crate) runner_nodes: BTreeMap<NodeId, OperatorId>,
-    /// Since when tokens of runners are refused.
+    /// When the cluster stopped allowing runners; `None` if it allows them.
     pub(crate) runners_refused_since_ms: Option<i64>,
 }
 
 /// The part of the state that format 6 added. It keeps its default until every manager supports that format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Format6 {
-    /// Each belongs to an unconfirmed holding, which it keeps from being removed.
+    /// Each copy has a file record with the same key, which cannot be removed while the copy is listed here.
     pub(crate) unconfirmed_copies: BTreeMap<FileRecordKey, UnconfirmedCopy>,
     /// See [`crate::command::Command::SetIssuerCa`].
     pub(crate) issuer_cas: BTreeMap<OperatorId, String>,
-    /// By the number of the version. Has no secret without an entry.
+    /// The expiry dates of values, by secret and version number. A secret without any has no entry.
     pub(crate) value_expiries: BTreeMap<SecretId, BTreeMap<u32, ValueEnd>>,
     pub(crate) monitoring: Monitoring,
     /// The number of refused calls.
@@ -124,7 +125,7 @@ pub(crate) struct Format6 {
 /// The part of the state that format 7 added. It keeps its default until every manager supports that format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Format7 {
-    /// Also of nodes that were removed.
+    /// The machines that may have values without a file record, including nodes that were removed.
     pub(crate) suspect_machines: BTreeMap<NodeId, SuspectMachine>,
     pub(crate) access: AccessHistory,
     pub(crate) retire_hooks: BTreeMap<SecretId, RetireHook>,
@@ -134,13 +135,14 @@ pub(crate) struct Format7 {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Format8 {
     pub(crate) credentials: BTreeMap<CredentialKey, Credential>,
-    /// When each secret was removed that still has `credentials`. Clients get those with every change of the cluster.
+    /// The removed secrets that still have open credentials, each with the time of its removal. Clients receive these
+    /// credentials as part of the cluster object.
     pub(crate) removed_with_credentials: BTreeMap<SecretId, i64>,
     /// See [`State::restore_confirmed_at_ms`].
     pub(crate) restore_confirmed_at_ms: i64,
     /// See [`crate::command::Command::SetRotateHours`].
     pub(crate) rotate_hours: BTreeMap<SecretId, String>,
-    /// See [`crate::command::CredentialChange::NoteSameValue`]. By the number of the version.
+    /// For versions whose value equals an earlier one after trimming, the fingerprint of that earlier version.
     pub(crate) same_values: BTreeMap<SecretId, BTreeMap<u32, [u8; 32]>>,
     /// See [`State::syncing`].
     pub(crate) syncing: BTreeMap<TaskId, Syncing>,
@@ -162,7 +164,7 @@ impl State {
         self.format() >= 4
     }
 
-    /// Whether the program has read a file; `None` if that cannot be determined.
+    /// Whether the task's program has read a file; `None` if that is unknown.
     pub fn reading(&self, key: &FileRecordKey) -> Option<Reading> {
         self.format4.reads.get(key).copied()
     }
@@ -172,7 +174,8 @@ impl State {
         self.format4.erase_old.contains(rotation)
     }
 
-    /// The node's `platform.os`, `platform.arch`, `engine.id` and `engine.labels.NAME`, as far as it has reported them.
+    /// What the node has reported about itself: `platform.os`, `platform.arch`, `engine.id` and `engine.labels.NAME`.
+    // RENAME: node_info
     pub fn node_facts(&self, node: &NodeId) -> &BTreeMap<String, String> {
         static NOTHING: BTreeMap<String, String> = BTreeMap::new();
         self.format4.node_info.get(node).unwrap_or(&NOTHING)
@@ -188,7 +191,8 @@ impl State {
         self.format() < 5 || self.format5.operators_on_managers
     }
 
-    /// When the value of a version stops working, if that is known.
+    /// The expiry date of a version's value, if it is known.
+    // RENAME: value_expiry
     pub fn value_end(&self, secret: &SecretId, version: u32) -> Option<&ValueEnd> {
         self.format6.value_expiries.get(secret)?.get(&version)
     }
@@ -209,10 +213,15 @@ impl State {
         &self.format7.retire_hooks
     }
 
-    /// Equal for the versions of a secret whose values are equal, or differ only in what `--trim` removes.
+    /// A fingerprint that is the same for all versions of a secret whose values differ at most in what `--trim`
+    /// removes.
     pub fn value_identity(&self, secret: &SecretId, version: &Version) -> [u8; 32] {
-        let same = self.format8.same_values.get(secret).and_then(|same| same.get(&version.number));
-        same.copied().unwrap_or(version.fingerprint)
+        if let Some(fingerprints) = self.format8.same_values.get(secret)
+            && let Some(earlier_fingerprint) = fingerprints.get(&version.number)
+        {
+            return *earlier_fingerprint;
+        }
+        version.fingerprint
     }
 
     /// When an admin last confirmed that the cluster from before a restore is gone; 0: never.
@@ -220,17 +229,20 @@ impl State {
         self.format8.restore_confirmed_at_ms
     }
 
-    /// The hours in which the secret is rotated for its age; `None`: at any time.
+    /// The hours in which the secret may be rotated because of its age; `None` means at any time.
     pub fn rotate_hours(&self, secret: &SecretId) -> Option<&str> {
         self.format8.rotate_hours.get(secret).map(String::as_str)
     }
 
-    /// The number of calls that were refused since the state has format 6.
+    /// The number of calls that were refused since the cluster reached format 6.
+    // RENAME: refused_call_count
     pub fn refusals(&self) -> u64 {
         self.format6.refusals
     }
 
-    /// Records the index of an entry without a command, such as a change of membership or a new leader's blank entry.
+    /// Advances the index without changing the state. Callers use this for entries without a command, such as a change
+    /// of membership or a new leader's blank entry.
+    // RENAME: advance_index
     pub fn pass_over(&mut self, index: u64) {
         self.index = self.index.max(index);
     }
@@ -240,7 +252,7 @@ impl State {
         self.base.at_ms
     }
 
-    /// `None` before Bootstrap.
+    /// The cluster; `None` before it is created.
     pub fn cluster(&self) -> Option<&Cluster> {
         self.base.cluster.as_ref()
     }
@@ -288,10 +300,11 @@ impl State {
         &self.format5.earlier_changes
     }
 
-    /// The audit record with that sequence, while it is among the newest.
+    /// The audit record with this sequence number, if it is still among the newest records.
     pub fn audit_record(&self, sequence: u64) -> Option<AuditRecord> {
-        let from_newest = usize::try_from(self.base.audit_length.checked_sub(sequence)?).ok()?;
-        self.base.audit.get(self.base.audit.len().checked_sub(from_newest)?.checked_sub(1)?)
+        let newer_count = usize::try_from(self.base.audit_length.checked_sub(sequence)?).ok()?;
+        let newest_position = self.base.audit.len().checked_sub(1)?;
+        self.base.audit.get(newest_position.checked_sub(newer_count)?)
     }
 
     /// The number of audit records ever written, which is also the newest sequence.
@@ -305,11 +318,11 @@ impl State {
     }
 
     pub fn tasks_of<'a>(&'a self, service: &ServiceId) -> impl Iterator<Item = &'a Task> + use<'a> {
-        self.group(&self.indexes.tasks_by_service, service)
+        self.objects_in_group(&self.indexes.tasks_by_service, service)
     }
 
     pub fn tasks_on<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Task> + use<'a> {
-        self.group(&self.indexes.tasks_by_node, node)
+        self.objects_in_group(&self.indexes.tasks_by_node, node)
     }
 
     /// The secrets whose next values are created by a schedule.
@@ -317,7 +330,7 @@ impl State {
         self.indexes.secrets.scheduled.iter().filter_map(|id| self.base.secrets.get(id))
     }
 
-    /// The old versions of secrets with a retention time, and when it ends in Unix milliseconds, earliest first.
+    /// The old versions of secrets with a retention time, starting with the one whose retention expires first.
     pub fn expiring_versions(&self) -> impl Iterator<Item = &ExpiringVersion> {
         self.indexes.secrets.expiring.iter()
     }
@@ -329,28 +342,30 @@ impl State {
 
     /// Tasks with a file of the secret, including ended ones.
     pub fn tasks_with<'a>(&'a self, secret: &SecretId) -> impl Iterator<Item = &'a Task> + use<'a> {
-        self.group(&self.indexes.tasks_by_secret, secret)
+        self.objects_in_group(&self.indexes.tasks_by_secret, secret)
     }
 
     /// Services that grant the secret in their spec, or in the spec that a rollback would restore.
     pub fn services_with<'a>(&'a self, secret: &SecretId) -> impl Iterator<Item = &'a Service> + use<'a> {
-        self.group(&self.indexes.services_by_secret, secret)
+        self.objects_in_group(&self.indexes.services_by_secret, secret)
     }
 
     /// The rotations of the secret, sorted by id.
     pub fn rotations_of<'a>(&'a self, secret: &SecretId) -> impl Iterator<Item = &'a Rotation> + use<'a> {
-        self.group(&self.indexes.rotations_by_secret, secret)
+        self.objects_in_group(&self.indexes.rotations_by_secret, secret)
     }
 
-    fn group<'a, K: Ord, I: Id>(
+    /// The objects whose ids an index lists under `key`.
+    fn objects_in_group<'a, K: Ord, I: Id>(
         &'a self,
         groups: &'a Groups<K, I>,
         key: &K,
     ) -> impl Iterator<Item = &'a I::Object> + use<'a, K, I> {
-        groups.get(key).into_iter().flatten().filter_map(|id| I::objects(&self.base).get(id))
+        let ids = groups.get(key).into_iter().flatten();
+        ids.filter_map(|id| I::objects(&self.base).get(id))
     }
 
-    /// The holdings of the secret, oldest version first.
+    /// The file records of the secret, oldest version first.
     pub fn file_records_of_secret<'a>(
         &'a self,
         secret: &'a SecretId,
@@ -382,12 +397,21 @@ impl State {
         self.tasks_on(node).flat_map(|task| self.file_records_of_task(&task.id))
     }
 
+    /// The file records of all versions at the same target of the same task as `key`, including that of `key` itself.
+    pub(crate) fn file_records_at_same_target<'a>(
+        &'a self,
+        key: &'a FileRecordKey,
+    ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> {
+        self.file_records_of_task(&key.task).filter(|(other, _)| other.target == key.target)
+    }
+
+    /// All file records in key order, starting with the first one of this version.
     fn file_records_from<'a>(
         &'a self,
         secret: &SecretId,
         version: u32,
     ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> + use<'a> {
-        // Empty ids sort first.
+        // Empty ids sort first, so this key comes before all real keys of the version.
         let node = NodeId::new("");
         let task = TaskId::new("");
         let first = FileRecordKey { secret: secret.clone(), version, node, task, target: String::new() };
@@ -408,7 +432,9 @@ impl State {
         self.rotations_of(secret).find(|rotation| !rotation.phase.is_final())
     }
 
-    /// Whether a node or an operator with that id was removed, or an admin by the socket's group is none any more.
+    /// Whether the subject has lost its access: a node or an operator that was removed, or a Unix user whom the
+    /// socket's group no longer makes an admin.
+    // RENAME: is_subject_removed
     pub fn subject_removed(&self, id: &str) -> bool {
         match id.strip_prefix(GROUP_ADMIN) {
             Some(user) => !self.teams().is_group_admin(user),
@@ -438,22 +464,28 @@ impl State {
         self.indexes.nodes_by_key.get(fingerprint)
     }
 
-    /// Names of the nodes and operators with a certificate of that root (key id, hex) that is still valid at that time,
-    /// nodes first.
+    /// The names of the nodes and operators that have a valid certificate from the root with this key id, nodes first.
     pub fn holders_of_certificates_from(&self, key_id: &str, now_ms: i64) -> Vec<String> {
-        // Certificates from before issuers were recorded count for the oldest root.
-        let oldest = self.cluster().map(|cluster| {
-            let first = cluster.retiring.first().map(|root| &root.key_id);
-            first.unwrap_or(&cluster.root_key_id).as_str()
-        });
-        let is_from_it = |certificate: &Certificate| {
-            let issuer = certificate.issuer.as_str();
-            let is_issuer = issuer == key_id || (issuer.is_empty() && oldest == Some(key_id));
-            is_issuer && certificate.not_after_ms > now_ms
-        };
         let nodes = self.base.nodes.values().map(|node| (&node.certificate, &node.hostname));
         let operators = self.base.operators.values().map(|operator| (&operator.certificate, &operator.name));
-        let holders = nodes.chain(operators).filter(|(certificate, _)| is_from_it(certificate));
-        holders.map(|(_, name)| name.clone()).collect()
+        nodes
+            .chain(operators)
+            .filter(|(certificate, _)| self.is_issued_by(certificate, key_id) && certificate.not_after_ms > now_ms)
+            .map(|(_, name)| name.clone())
+            .collect()
+    }
+
+    /// Whether the root with this key id has issued the certificate. A certificate from before issuers were recorded is
+    /// attributed to the oldest root.
+    fn is_issued_by(&self, certificate: &Certificate, key_id: &str) -> bool {
+        certificate.issuer == key_id || (certificate.issuer.is_empty() && self.oldest_root_key_id() == Some(key_id))
+    }
+
+    fn oldest_root_key_id(&self) -> Option<&str> {
+        let cluster = self.cluster()?;
+        match cluster.retiring.first() {
+            Some(oldest) => Some(&oldest.key_id),
+            None => Some(&cluster.root_key_id),
+        }
     }
 }

@@ -1,11 +1,14 @@
-//! Finds objects by their names. Each name shares its object with the map by id, because ids are random: a list in the
-//! order of the names would otherwise search another part of the memory for each object.
+//! Finds objects by their names.
+//!
+//! The index points directly to each object instead of storing its id. Ids are random, so listing objects by name would
+//! otherwise need a search in a different part of the memory for each one.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use compact_str::CompactString;
 
+use crate::store::indexes::IndexChange;
 use crate::store::paged_map::PagedMap;
 
 /// Objects by their lower-case names.
@@ -19,12 +22,11 @@ impl<V> Default for Names<V> {
 }
 
 impl<V> Names<V> {
-    /// Adds a name, which only one object has, or removes it.
-    pub(crate) fn set(&mut self, name: &str, object: &Arc<V>, exists: bool) {
-        if exists {
-            self.0.insert(name.into(), Arc::clone(object));
-        } else {
-            self.0.remove(name);
+    /// Adds an object under a name, or removes the name. Names must be unique.
+    pub(crate) fn update(&mut self, name: &str, object: &Arc<V>, change: IndexChange) {
+        match change {
+            IndexChange::Add => self.0.insert(name.into(), Arc::clone(object)),
+            IndexChange::Remove => drop(self.0.remove(name)),
         }
     }
 

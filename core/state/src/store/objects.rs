@@ -1,5 +1,5 @@
-//! Stores all objects of one kind by id. Copies share the objects until one of them changes, so a copy of the state
-//! takes little time and memory, whatever it is for.
+//! Stores all objects of one kind by id. Clones of the map share each object until one of them changes it, so cloning
+//! the state takes little time and memory.
 
 use std::fmt;
 use std::iter::Map;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::store::paged_map::{self, PagedMap};
 
-/// Is encoded like a `BTreeMap`.
+/// A sorted map of objects. It is encoded like a `BTreeMap`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Objects<K: Ord, V>(PagedMap<K, Arc<V>>);
 
@@ -25,7 +25,7 @@ impl<K: Ord, V> Default for Objects<K, V> {
 
 pub(crate) type Entries<'a, K, V> = Map<paged_map::Entries<'a, K, Arc<V>>, fn(&'a (K, Arc<V>)) -> (&'a K, &'a V)>;
 
-fn entry<K, V>((id, object): &(K, Arc<V>)) -> (&K, &V) {
+fn borrow_entry<K, V>((id, object): &(K, Arc<V>)) -> (&K, &V) {
     (id, object)
 }
 
@@ -46,12 +46,13 @@ impl<K: Ord, V> Objects<K, V> {
         self.get_key_value(id).map(|(_, object)| object)
     }
 
+    /// The reference-counted object, which can be cloned without copying it.
     pub(crate) fn shared(&self, id: &K) -> Option<&Arc<V>> {
         self.0.get(id).map(|(_, object)| object)
     }
 
     pub(crate) fn get_key_value(&self, id: &K) -> Option<(&K, &V)> {
-        self.0.get(id).map(entry)
+        self.0.get(id).map(borrow_entry)
     }
 
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + Clone {
@@ -70,9 +71,9 @@ impl<K: Ord, V> Objects<K, V> {
         self.into_iter()
     }
 
-    /// The objects that begin with this id, or after it.
+    /// The objects from this lower bound on, sorted by id.
     pub fn starting_at(&self, id: Bound<&K>) -> Entries<'_, K, V> {
-        self.0.starting_at(id).map(entry as fn(_) -> _)
+        self.0.starting_at(id).map(borrow_entry as fn(_) -> _)
     }
 }
 
@@ -116,14 +117,16 @@ impl<'a, K: Ord, V> IntoIterator for &'a Objects<K, V> {
     type IntoIter = Entries<'a, K, V>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.0.iter().map(entry as fn(_) -> _)
+        self.0.iter().map(borrow_entry as fn(_) -> _)
     }
 }
 
 impl<K: Ord + Serialize, V: Serialize> Serialize for Objects<K, V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(Some(self.len()))?;
-        self.iter().try_for_each(|(id, object)| map.serialize_entry(id, object))?;
+        for (id, object) in self {
+            map.serialize_entry(id, object)?;
+        }
         map.end()
     }
 }

@@ -1,5 +1,5 @@
-//! A sorted map in pages. Copies share a page until one of them changes it, so a copy of the state takes little
-//! time with many entries.
+//! Implements a sorted map that is divided into pages. Clones share a page until one of them changes it, so cloning is
+//! fast even with many entries.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, btree_map};
@@ -9,27 +9,29 @@ use std::sync::Arc;
 use std::{fmt, slice};
 
 /// A page with more entries is split.
-const FULL: usize = 128;
-/// The number of entries in a new page. One that is nearly full would be split soon.
+const PAGE_ENTRIES_MAX: usize = 128;
+/// How many entries a page gets when the map is built. Pages that start nearly full would soon have to be split.
 const NEW_PAGE_ENTRIES: usize = 64;
-/// The entries that a page reserves memory for when it grows. A vector would double its memory.
-const SPARE: usize = 8;
+/// For how many more entries a page reserves memory when it grows. By default, a vector would double its capacity.
+const PAGE_GROWTH: usize = 8;
 
 type Page<K, V> = Vec<(K, V)>;
 
 pub(crate) struct PagedMap<K, V> {
-    /// By a key that is not above any in the page, but above all in the page before it.
+    /// The pages, each under a lower bound of its keys. That bound is greater than all keys of the previous page.
     pages: BTreeMap<K, Arc<Page<K, V>>>,
     length: usize,
 }
 
-type Later<'a, K, V> = btree_map::Range<'a, K, Arc<Page<K, V>>>;
-type PageOf<'a, K, V> = fn((&'a K, &'a Arc<Page<K, V>>)) -> &'a Page<K, V>;
+type Pages<'a, K, V> = btree_map::Range<'a, K, Arc<Page<K, V>>>;
+type PageEntries<'a, K, V> = fn((&'a K, &'a Arc<Page<K, V>>)) -> &'a Page<K, V>;
 pub(crate) type Entries<'a, K, V> =
-    Chain<slice::Iter<'a, (K, V)>, FlatMap<Later<'a, K, V>, &'a Page<K, V>, PageOf<'a, K, V>>>;
+    Chain<slice::Iter<'a, (K, V)>, FlatMap<Pages<'a, K, V>, &'a Page<K, V>, PageEntries<'a, K, V>>>;
 
-fn entries<'a, K, V>(first: &'a [(K, V)], later: Later<'a, K, V>) -> Entries<'a, K, V> {
-    first.iter().chain(later.flat_map((|(_, page)| &**page) as PageOf<'a, K, V>))
+/// Iterates over `first`, and then over the entries of `later_pages`.
+fn entries<'a, K, V>(first: &'a [(K, V)], later_pages: Pages<'a, K, V>) -> Entries<'a, K, V> {
+    let page_entries: PageEntries<'a, K, V> = |(_, page)| &**page;
+    first.iter().chain(later_pages.flat_map(page_entries))
 }
 
 impl<K: Ord, V> PagedMap<K, V> {
@@ -42,31 +44,40 @@ impl<K: Ord, V> PagedMap<K, V> {
         K: Borrow<Q>,
     {
         let (_, page) = self.page(key)?;
-        page.binary_search_by(|(other, _)| other.borrow().cmp(key)).ok().map(|place| &page[place])
+        let position = page.binary_search_by(|(other, _)| other.borrow().cmp(key)).ok()?;
+        Some(&page[position])
     }
 
     pub(crate) fn iter(&self) -> Entries<'_, K, V> {
         entries(&[], self.pages.range::<K, _>(..))
     }
 
-    /// The entries that begin with this key, or after it.
-    pub(crate) fn starting_at<Q: Ord + ?Sized>(&self, key: Bound<&Q>) -> Entries<'_, K, V>
+    /// The entries from this lower bound on, sorted by key.
+    pub(crate) fn starting_at<Q: Ord + ?Sized>(&self, bound: Bound<&Q>) -> Entries<'_, K, V>
     where
         K: Borrow<Q>,
     {
-        let (Bound::Included(start) | Bound::Excluded(start)) = key else { return self.iter() };
-        let Some((first, page)) = self.page(start) else { return self.iter() };
-        let is_before = |other: &Q| if matches!(key, Bound::Included(_)) { other < start } else { other <= start };
-        let skipped = page.partition_point(|(other, _)| is_before(other.borrow()));
-        entries(&page[skipped..], self.pages.range::<K, _>((Bound::Excluded(first), Bound::Unbounded)))
+        let (Bound::Included(start) | Bound::Excluded(start)) = bound else { return self.iter() };
+        let Some((page_key, page)) = self.page(start) else { return self.iter() };
+        let first_position = if matches!(bound, Bound::Included(_)) {
+            page.partition_point(|(key, _)| key.borrow() < start)
+        } else {
+            page.partition_point(|(key, _)| key.borrow() <= start)
+        };
+        let later_pages = self.pages.range::<K, _>((Bound::Excluded(page_key), Bound::Unbounded));
+        entries(&page[first_position..], later_pages)
     }
 
-    /// The page that has the key, or would have it.
+    /// The page that contains the key or would contain it, together with that page's own key. `None` if the map is
+    /// empty.
     fn page<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &Arc<Page<K, V>>)>
     where
         K: Borrow<Q>,
     {
-        self.pages.range((Bound::Unbounded, Bound::Included(key))).next_back().or_else(|| self.pages.first_key_value())
+        match self.pages.range((Bound::Unbounded, Bound::Included(key))).next_back() {
+            Some(page) => Some(page),
+            None => self.pages.first_key_value(),
+        }
     }
 }
 
@@ -76,13 +87,14 @@ impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
         K: Borrow<Q>,
     {
         let (_, page) = self.page_mut(key)?;
-        let place = page.binary_search_by(|(other, _)| other.borrow().cmp(key)).ok()?;
-        Some(&mut page[place].1)
+        let position = page.binary_search_by(|(other, _)| other.borrow().cmp(key)).ok()?;
+        let (_, value) = &mut page[position];
+        Some(value)
     }
 
     pub(crate) fn insert(&mut self, key: K, value: V) {
-        // The first page takes a key below all others.
-        if self.pages.first_key_value().is_some_and(|(first, _)| key < *first)
+        // A key below all pages goes into the first page, whose lower bound must then be lowered.
+        if self.pages.first_key_value().is_some_and(|(page_key, _)| key < *page_key)
             && let Some((_, page)) = self.pages.pop_first()
         {
             self.pages.insert(key.clone(), page);
@@ -92,49 +104,56 @@ impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
             self.pages.insert(key.clone(), Arc::new(vec![(key, value)]));
             return;
         };
-        match page.binary_search_by(|(other, _)| other.cmp(&key)) {
-            Ok(place) => page[place].1 = value,
-            Err(place) => {
-                if page.len() == page.capacity() {
-                    page.reserve_exact(SPARE);
-                }
-                page.insert(place, (key, value));
-                let upper = (page.len() > FULL).then(|| page.split_off(FULL / 2));
-                if let Some(upper) = upper {
-                    page.shrink_to_fit();
-                    self.pages.insert(upper[0].0.clone(), Arc::new(upper));
-                }
-                self.length += 1;
+
+        let position = match page.binary_search_by(|(other, _)| other.cmp(&key)) {
+            Ok(position) => {
+                let (_, old_value) = &mut page[position];
+                *old_value = value;
+                return;
             }
+            Err(position) => position,
+        };
+        if page.len() == page.capacity() {
+            page.reserve_exact(PAGE_GROWTH);
         }
+        page.insert(position, (key, value));
+
+        if page.len() > PAGE_ENTRIES_MAX {
+            let upper_half = page.split_off(PAGE_ENTRIES_MAX / 2);
+            page.shrink_to_fit();
+            let (upper_key, _) = &upper_half[0];
+            self.pages.insert(upper_key.clone(), Arc::new(upper_half));
+        }
+        self.length += 1;
     }
 
     pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
-        let (first, page) = self.page_mut(key)?;
-        let place = page.binary_search_by(|(other, _)| other.borrow().cmp(key)).ok()?;
-        let (_, value) = page.remove(place);
+        let (page_key, page) = self.page_mut(key)?;
+        let position = page.binary_search_by(|(other, _)| other.borrow().cmp(key)).ok()?;
+        let (_, value) = page.remove(position);
         if page.is_empty() {
-            self.pages.remove::<K>(&first);
+            self.pages.remove::<K>(&page_key);
         }
         self.length -= 1;
         Some(value)
     }
 
-    /// The page that has the key, or would have it, and the key of that page.
+    /// Like [`Self::page`], but for writing. The page is copied first if a clone of the map shares it.
     fn page_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<(K, &mut Page<K, V>)>
     where
         K: Borrow<Q>,
     {
-        let first = self.page(key)?.0.clone();
-        let page = Arc::make_mut(self.pages.get_mut::<K>(&first)?);
-        Some((first, page))
+        let (page_key, _) = self.page(key)?;
+        let page_key = page_key.clone();
+        let page = Arc::make_mut(self.pages.get_mut::<K>(&page_key)?);
+        Some((page_key, page))
     }
 }
 
-/// From entries that are sorted by their keys.
+/// Builds a map from entries that must already be sorted by key.
 impl<K: Ord + Clone, V> FromIterator<(K, V)> for PagedMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut map = Self::default();

@@ -9,11 +9,12 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::encoding::{TYPICAL_ENCODED_SIZE, encode};
+use crate::store::indexes::IndexChange;
 
-/// Each word has four numbers, which are added without a carry between them.
+/// The length of the hash in 64-bit words. Each word holds four independent 16-bit numbers, called lanes.
 const WORDS: usize = 256;
-/// The highest bit of each number.
-const HIGH: u64 = 0x8000_8000_8000_8000;
+/// The highest bit of each lane.
+const HIGH_BITS: u64 = 0x8000_8000_8000_8000;
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct SetHash(Box<[u64; WORDS]>);
@@ -37,22 +38,30 @@ impl SetHash {
     }
 
     /// Adds an object to the set, or removes it.
-    pub(crate) fn set(&mut self, object: &impl Serialize, exists: bool) {
-        let mut numbers = [[0; 8]; WORDS];
+    pub(crate) fn update(&mut self, object: &impl Serialize, change: IndexChange) {
         let encoded = encode(object, Vec::with_capacity(TYPICAL_ENCODED_SIZE));
-        blake3::Hasher::new().update(&encoded).finalize_xof().fill(numbers.as_flattened_mut());
-        for (word, number) in self.0.iter_mut().zip(numbers.map(u64::from_le_bytes)) {
-            *word = if exists { plus(*word, number) } else { minus(*word, number) };
+        let mut object_hash = [[0; 8]; WORDS];
+        blake3::Hasher::new().update(&encoded).finalize_xof().fill(object_hash.as_flattened_mut());
+
+        for (sum, word) in self.0.iter_mut().zip(object_hash.map(u64::from_le_bytes)) {
+            *sum = match change {
+                IndexChange::Add => add_lanes(*sum, word),
+                IndexChange::Remove => subtract_lanes(*sum, word),
+            };
         }
     }
 }
 
-fn plus(one: u64, other: u64) -> u64 {
-    ((one & !HIGH) + (other & !HIGH)) ^ ((one ^ other) & HIGH)
+/// Adds the four lanes of two words, each modulo 2^16. The high bits are added separately with XOR, so that no carry
+/// reaches the next lane.
+fn add_lanes(one: u64, other: u64) -> u64 {
+    ((one & !HIGH_BITS) + (other & !HIGH_BITS)) ^ ((one ^ other) & HIGH_BITS)
 }
 
-fn minus(one: u64, other: u64) -> u64 {
-    ((one | HIGH) - (other & !HIGH)) ^ ((one ^ !other) & HIGH)
+/// Subtracts the four lanes of two words, each modulo 2^16. The high bits are set first and corrected afterwards, so
+/// that no lane borrows from the next one.
+fn subtract_lanes(one: u64, other: u64) -> u64 {
+    ((one | HIGH_BITS) - (other & !HIGH_BITS)) ^ ((one ^ !other) & HIGH_BITS)
 }
 
 #[cfg(test)]
@@ -63,7 +72,7 @@ mod tests {
     #[test]
     fn an_object_is_expanded_with_blake3() {
         let mut hash = SetHash::default();
-        hash.set(&(), true);
+        hash.update(&(), IndexChange::Add);
         // The encoding is empty. These are the first bytes of BLAKE3's test vector for an empty input.
         let expected = [0xaf13_49b9_f5f9_a1a6_u64, 0xa040_4dea_36dc_c949];
         assert_eq!(hash.words()[..2], expected.map(u64::swap_bytes));
@@ -76,9 +85,9 @@ mod tests {
         for (one, other) in [(0, u64::MAX), (u64::MAX, 1), (0x8000_7fff_0001_ffff, 0x8000_0001_ffff_ffff)] {
             let one_by_one = numbers(one);
             let others = numbers(other);
-            for place in 0..4 {
-                assert_eq!(numbers(plus(one, other))[place], one_by_one[place].wrapping_add(others[place]));
-                assert_eq!(numbers(minus(one, other))[place], one_by_one[place].wrapping_sub(others[place]));
+            for lane in 0..4 {
+                assert_eq!(numbers(add_lanes(one, other))[lane], one_by_one[lane].wrapping_add(others[lane]));
+                assert_eq!(numbers(subtract_lanes(one, other))[lane], one_by_one[lane].wrapping_sub(others[lane]));
             }
         }
     }
@@ -87,15 +96,15 @@ mod tests {
     fn the_hash_depends_on_the_objects_and_not_on_their_history() {
         let mut one = SetHash::default();
         for object in ["a", "b", "c"] {
-            one.set(&object, true);
+            one.update(&object, IndexChange::Add);
         }
-        one.set(&"b", false);
+        one.update(&"b", IndexChange::Remove);
         let mut other = SetHash::default();
-        other.set(&"c", true);
+        other.update(&"c", IndexChange::Add);
         assert_ne!(one, other);
-        other.set(&"a", true);
+        other.update(&"a", IndexChange::Add);
         assert_eq!(one, other);
-        other.set(&"a", true);
+        other.update(&"a", IndexChange::Add);
         assert_ne!(one, other, "an object may be there twice");
     }
 }

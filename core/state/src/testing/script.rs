@@ -18,20 +18,21 @@ pub(crate) struct Script {
 }
 
 impl Script {
+    /// An empty cluster with format 4.
     pub(crate) fn new() -> Self {
-        let mut script = Self::begin();
+        let mut script = Self::bootstrap();
         script.state.format_offset = 1;
         script
     }
 
     /// A cluster in which not every manager supports format 4.
     pub(crate) fn of_format_3(secrets: &[&str]) -> Self {
-        let mut script = Self::begin();
+        let mut script = Self::bootstrap();
         script.run_web(secrets);
         script
     }
 
-    fn begin() -> Self {
+    fn bootstrap() -> Self {
         let mut script = Self { state: State::default(), index: 0 };
         let nodes = vec![node("m1", "harbour", 1), node("n1", "ember", 0), node("n2", "flint", 0)];
         script.play(Command::Bootstrap { cluster: cluster(), nodes });
@@ -43,6 +44,12 @@ impl Script {
         let mut script = Self::new();
         script.run_web(secrets);
         script
+    }
+
+    /// Raises the cluster's format.
+    pub(crate) fn upgraded(mut self, format: u8) -> Self {
+        self.play(Command::RaiseFormat { format });
+        self
     }
 
     fn run_web(&mut self, secrets: &[&str]) {
@@ -107,11 +114,11 @@ impl Script {
     }
 
     fn describe(&self, event: &Event) -> String {
-        let (sign, key) = match event {
+        let (prefix, key) = match event {
             Event::Put(key) => ("", key),
             Event::Removed(key) => ("-", key),
         };
-        let describe = match key {
+        let description = match key {
             ObjectKey::Audit(sequence) => {
                 let record = self.state.audit_record(*sequence).expect("a record just written");
                 format!("{} {} [{}] {}", record.action, record.object, record.outcome, record.detail)
@@ -127,17 +134,17 @@ impl Script {
             ObjectKey::Task(id) => format!("task {id}"),
             ObjectKey::Rotation(id) => format!("rotation {id}"),
         };
-        format!("{sign}{describe}")
+        format!("{prefix}{description}")
     }
 
     fn describe_file_record(&self, key: &FileRecordKey) -> String {
-        let place = format!("{} v{} {}", key.secret, key.version, key.task);
+        let location = format!("{} v{} {}", key.secret, key.version, key.task);
         let Some(file_record) = self.state.file_records().get(key) else {
-            return place;
+            return location;
         };
         let verified = if file_record.verified { ", proven" } else { "" };
         let erasure_pending = if file_record.erasure_pending { ", owed" } else { "" };
-        format!("{place}: {:?}{verified}{erasure_pending}", file_record.state)
+        format!("{location}: {:?}{verified}{erasure_pending}", file_record.state)
     }
 
     pub(crate) fn version(&self, secret: &str, number: u32) -> VersionState {
@@ -152,6 +159,11 @@ pub(crate) fn files_wanted(state: &State, service: &Service) -> Vec<SecretFile> 
 
 /// Compares two texts line by line, ignoring indentation.
 pub(crate) fn expect(actual: &str, expected: &str) {
-    let lines = |text: &str| text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
-    assert_eq!(lines(actual), lines(expected), "\n--- actual:\n{actual}\n");
+    assert_eq!(trim_lines(actual), trim_lines(expected), "\n--- actual:\n{actual}\n");
+}
+
+/// Removes the indentation and the empty lines from a text.
+fn trim_lines(text: &str) -> String {
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    lines.join("\n")
 }

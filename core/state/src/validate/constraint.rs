@@ -1,60 +1,70 @@
 //! Parses placement constraints, and checks their keys and values.
 
-use crate::model::constraint::{Constraint, ENGINE_LABEL, LABEL, ROLE};
+use super::escape_input;
+use crate::model::constraint::{Constraint, ENGINE_LABEL_PREFIX, LABEL_PREFIX, ROLE_KEY};
 use crate::refusal::Refusal;
 
-/// The longest constraint.
+/// The maximum length of a constraint's key and value together, in bytes.
 const LENGTH_MAX: usize = 256;
 
 impl Constraint {
     /// Parses `KEY==VALUE` or `KEY!=VALUE`.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
-        let operators = [("==", true), ("!=", false)];
-        let found = operators.map(|(operator, equal)| text.find(operator).map(|at| (at, equal)));
-        let Some((at, equal)) = found.into_iter().flatten().min() else {
-            return Err(Refusal::ConstraintInvalid { text: shown(text), problem: "it has no == or !=".into() });
+        let first_operator = text.as_bytes().windows(2).position(|pair| matches!(pair, b"==" | b"!="));
+        let Some(position) = first_operator else {
+            return Err(invalid_constraint(text, "it has no == or !="));
         };
-        let key = text[..at].to_owned();
-        let value = text[at + 2..].to_owned();
-        // Without the blank, `a! ==b` would be read as `a != =b`.
+        let key = text[..position].to_owned();
+        let equal = text[position..].starts_with("==");
+        let value = text[position + 2..].to_owned();
+
+        // Normalizing `a! ==b` would remove the space, and the result would be read as `a != =b`.
         if equal && key.trim_end().ends_with('!') {
-            return Err(Refusal::ConstraintInvalid { text: shown(text), problem: "it has a ! before ==".into() });
+            return Err(invalid_constraint(text, "it has a ! before =="));
         }
         let constraint = Self { key, equal, value };
-        constraint.check().map(|()| constraint)
+        constraint.check()?;
+        Ok(constraint)
     }
 
-    /// Checks that the key is known and the value is valid.
+    /// Checks that the key is supported and the value is valid.
     pub fn check(&self) -> Result<(), Refusal> {
-        let invalid =
-            |problem: &str| Refusal::ConstraintInvalid { text: shown(&self.to_string()), problem: problem.into() };
+        match self.problem() {
+            Some(problem) => Err(invalid_constraint(&self.to_string(), problem)),
+            None => Ok(()),
+        }
+    }
+
+    /// Describes the first thing that is wrong with the constraint, if there is any.
+    fn problem(&self) -> Option<&'static str> {
         let key = self.normalized_key();
         let value = self.value.trim();
-        let label = key.strip_prefix(LABEL).or(key.strip_prefix(ENGINE_LABEL));
-        let is_known = matches!(key.as_str(), "node.id" | "node.hostname" | ROLE) || self.is_on_node_info();
-        if !is_known && label.is_none() {
-            return Err(invalid("its key is unknown"));
+        let is_supported_key = matches!(key.as_str(), "node.id" | "node.hostname" | ROLE_KEY)
+            || key.starts_with(LABEL_PREFIX)
+            || self.is_on_node_info();
+        if !is_supported_key {
+            return Some("its key is unknown");
         }
-        if label == Some("") {
-            return Err(invalid("the label name is missing"));
+        if key == LABEL_PREFIX || key == ENGINE_LABEL_PREFIX {
+            return Some("the label name is missing");
         }
         if value.is_empty() {
-            return Err(invalid("it has no value"));
+            return Some("it has no value");
         }
         if self.key.len() + self.value.len() > LENGTH_MAX || self.to_string().contains(char::is_control) {
-            return Err(invalid("it is too long, or contains a control character"));
+            return Some("it is too long, or contains a control character");
         }
         if key.contains(char::is_whitespace) || key.contains('=') || value.starts_with('=') {
-            return Err(invalid("its key contains a space, or it has too many = signs"));
+            return Some("its key contains a space, or it has too many = signs");
         }
         let role = value.to_lowercase();
-        if key == ROLE && !role.contains('*') && !matches!(role.as_str(), "manager" | "worker") {
-            return Err(invalid("the role must be manager or worker"));
+        if key == ROLE_KEY && !role.contains('*') && !matches!(role.as_str(), "manager" | "worker") {
+            return Some("the role must be manager or worker");
         }
-        Ok(())
+        None
     }
 }
 
-fn shown(text: &str) -> String {
-    text.escape_default().take(80).collect()
+fn invalid_constraint(text: &str, problem: &str) -> Refusal {
+    Refusal::ConstraintInvalid { text: escape_input(text), problem: problem.into() }
 }

@@ -1,8 +1,8 @@
 //! Checks the command and the limits of a health check. The test must have one of Docker's forms, and the engine must
 //! accept the limits.
 
-use super::update_settings::{PERIOD_LIMIT, fits};
-use super::{invalid, require};
+use super::update_settings::{PERIOD_LIMIT, is_within_period_limit};
+use super::{has_nul, invalid, require};
 use crate::model::service::{Executor, HealthCheck};
 use crate::refusal::Refusal;
 
@@ -10,26 +10,34 @@ const RETRIES_MAX: u32 = 1_000_000;
 const PART: &str = "health check";
 
 pub(super) fn check(health: &HealthCheck, executor: &Executor) -> Result<(), Refusal> {
-    let invalid = |problem: &str| Err(invalid(PART, problem));
-    let words: Vec<&str> = health.test.iter().map(String::as_str).collect();
-    match words.as_slice() {
-        [] if executor.is_container() => {}
-        [] => {
-            return invalid(
-                "a process has no image to provide a test; specify a test, such as CMD-SHELL and a command line",
-            );
-        }
-        ["NONE"] | ["CMD", _, ..] | ["CMD-SHELL", _] => {}
-        ["NONE", ..] => return invalid("NONE accepts no arguments"),
-        ["CMD"] => return invalid("CMD must be followed by a program and its arguments"),
-        ["CMD-SHELL", ..] => return invalid("CMD-SHELL must be followed by exactly one shell command line"),
-        _ => return invalid("its test must start with CMD, CMD-SHELL or NONE"),
-    }
-    let is_whole = !words.iter().any(|word| word.contains('\0')) && words.get(1).is_none_or(|word| !word.is_empty());
-    require(is_whole, PART, || "the arguments of its test cannot be empty or contain a NUL byte")?;
+    check_test(&health.test, executor)?;
     let periods = [health.interval_ms, health.timeout_ms, health.start_period_ms];
-    require(periods.into_iter().all(fits), PART, || format!("its durations must be {PERIOD_LIMIT}"))?;
+    require(periods.into_iter().all(is_within_period_limit), PART, || format!("its durations must be {PERIOD_LIMIT}"))?;
     require(health.retries <= RETRIES_MAX, PART, || format!("it can have at most {RETRIES_MAX} retries"))
+}
+
+/// Checks that the test has one of Docker's forms. Only a container may omit it, because its image can provide one.
+fn check_test(test: &[String], executor: &Executor) -> Result<(), Refusal> {
+    let args: Vec<&str> = test.iter().map(String::as_str).collect();
+    let problem = match args.as_slice() {
+        [] if executor.is_container() => None,
+        [] => Some("a process has no image to provide a test; specify a test, such as CMD-SHELL and a command line"),
+        ["NONE"] | ["CMD", _, ..] | ["CMD-SHELL", _] => None,
+        ["NONE", ..] => Some("NONE accepts no arguments"),
+        ["CMD"] => Some("CMD must be followed by a program and its arguments"),
+        ["CMD-SHELL", ..] => Some("CMD-SHELL must be followed by exactly one shell command line"),
+        _ => Some("its test must start with CMD, CMD-SHELL or NONE"),
+    };
+    if let Some(problem) = problem {
+        return Err(invalid(PART, problem));
+    }
+
+    let is_command_empty = test.get(1).is_some_and(String::is_empty);
+    require(
+        !has_nul(test) && !is_command_empty,
+        PART,
+        || "the arguments of its test cannot be empty or contain a NUL byte",
+    )
 }
 
 #[cfg(test)]

@@ -1,11 +1,13 @@
 //! Checks hostnames, addresses, operator names, teams and cluster settings.
 
-use super::SECRET_NAME_MAX;
+use super::{SECRET_NAME_MAX, escape_input, has_space_or_control, is_alphanumeric_or, starts_with_alphanumeric};
+use crate::model::team::is_source_pattern;
 use crate::refusal::Refusal;
 
 pub const HOSTNAME_MAX: usize = 255;
 pub const OPERATOR_NAME_MAX: usize = 64;
 const ADDRESS_MAX: usize = 300;
+const PATTERN_LENGTH_MAX: usize = SECRET_NAME_MAX * 2;
 const SECRET_PATTERNS_MAX: usize = 100;
 const TEAMS_MAX: usize = 1_000;
 const TEAM_PATTERNS_MAX: usize = 32;
@@ -23,7 +25,7 @@ pub const LEASE_MAX_MS: u64 = 365 * 86_400_000;
 
 /// Checks a machine's hostname, which has at most 255 characters.
 pub fn hostname(name: &str) -> Result<(), Refusal> {
-    if name.is_empty() || name.chars().count() > HOSTNAME_MAX || name.chars().any(is_unprintable) {
+    if name.is_empty() || name.chars().count() > HOSTNAME_MAX || has_space_or_control(name) {
         return Err(Refusal::NodeInvalid {
             problem: "its hostname must have 1 to 255 characters, without spaces or control characters".into(),
         });
@@ -33,96 +35,105 @@ pub fn hostname(name: &str) -> Result<(), Refusal> {
 
 /// Checks an address `host:port`. The host is a name, an IPv4 address or an IPv6 address in brackets.
 pub fn address(text: &str) -> Result<(), Refusal> {
-    let well_formed = text.rsplit_once(':').is_some_and(|(host, port)| {
-        let bracketed = host.starts_with('[') && host.ends_with(']');
-        let named = !host.is_empty() && (bracketed || !host.contains(':'));
-        named && port.parse::<u16>().is_ok_and(|port| port != 0)
-    });
-    if !well_formed || text.len() > ADDRESS_MAX || text.chars().any(is_unprintable) {
-        return Err(Refusal::AddressInvalid { address: text.escape_default().take(80).collect() });
+    if !is_host_and_port(text) || text.len() > ADDRESS_MAX || has_space_or_control(text) {
+        return Err(Refusal::AddressInvalid { address: escape_input(text) });
     }
     Ok(())
+}
+
+fn is_host_and_port(text: &str) -> bool {
+    let Some((host, port)) = text.rsplit_once(':') else { return false };
+    let is_bracketed = host.starts_with('[') && host.ends_with(']');
+    let is_valid_host = !host.is_empty() && (is_bracketed || !host.contains(':'));
+    is_valid_host && port.parse::<u16>().is_ok_and(|port| port != 0)
 }
 
 /// Checks an operator's name: letters, digits, `-`, `_`, `.` and `@`, with a letter or digit first. A colon is not
 /// allowed, because actors are written `admin:NAME`.
 pub fn operator_name(name: &str) -> Result<(), Refusal> {
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
     if name.is_empty() {
         return Err(Refusal::NameMissing);
     }
-    let begins_well = name.as_bytes()[0].is_ascii_alphanumeric();
-    if name.len() > OPERATOR_NAME_MAX || !begins_well || !name.bytes().all(fits) {
-        return Err(Refusal::OperatorNameInvalid { name: name.escape_default().take(80).collect() });
+    if name.len() > OPERATOR_NAME_MAX || !starts_with_alphanumeric(name) || !is_alphanumeric_or(name, b"-_.@") {
+        return Err(Refusal::OperatorNameInvalid { name: escape_input(name) });
     }
     Ok(())
 }
 
 /// Checks the patterns for the secrets that a runner may get.
 pub fn secret_patterns(patterns: &[String]) -> Result<(), Refusal> {
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.*/".contains(&byte);
-    let is_pattern = |text: &String| (1..=SECRET_NAME_MAX * 2).contains(&text.len()) && text.bytes().all(fits);
-    let is_valid = (1..=SECRET_PATTERNS_MAX).contains(&patterns.len()) && patterns.iter().all(is_pattern);
-    setting("the secrets of a runner", is_valid, "1 to 100 names, in which * matches any text")
+    let is_valid = (1..=SECRET_PATTERNS_MAX).contains(&patterns.len())
+        && patterns.iter().all(|pattern| is_valid_pattern(pattern, b"-_.*/"));
+    require_setting("the secrets of a runner", is_valid, "1 to 100 names, in which * matches any text")
 }
 
-/// `others` is the number of teams that exist.
-pub fn new_team(name: &str, others: usize) -> Result<(), Refusal> {
-    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
-    let is_valid = (1..=OPERATOR_NAME_MAX).contains(&name.len()) && name.bytes().all(fits) && !name.starts_with('-');
-    setting("the name of a team", is_valid, "1 to 64 of [a-z0-9-_]")?;
-    setting("the number of teams", others < TEAMS_MAX, "at most 1,000")
+/// Checks a team that an admin wants to add to a cluster that already has `team_count` teams.
+pub fn new_team(name: &str, team_count: usize) -> Result<(), Refusal> {
+    let has_valid_characters =
+        name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte));
+    let is_valid = (1..=OPERATOR_NAME_MAX).contains(&name.len()) && has_valid_characters && !name.starts_with('-');
+    require_setting("the name of a team", is_valid, "1 to 64 of [a-z0-9-_]")?;
+    require_setting("the number of teams", team_count < TEAMS_MAX, "at most 1,000")
 }
 
+/// Checks the patterns of a team, each of which matches either names or paths at sources.
 pub fn team_patterns(patterns: &[String]) -> Result<(), Refusal> {
-    let is_pattern = |text: &String| {
-        let signs: &[u8] = if text.contains(':') { b"-_.*:/@+=" } else { b"-_.*" };
-        let fits = |byte: u8| byte.is_ascii_alphanumeric() || signs.contains(&byte);
-        (1..=SECRET_NAME_MAX * 2).contains(&text.len()) && text.bytes().all(fits)
-    };
-    let is_valid = (1..=TEAM_PATTERNS_MAX).contains(&patterns.len()) && patterns.iter().all(is_pattern);
-    setting("the patterns of a team", is_valid, "1 to 32 separate patterns, such as 'shop_*' or 'vault:kv/shop/*'")
+    let is_valid = (1..=TEAM_PATTERNS_MAX).contains(&patterns.len())
+        && patterns.iter().all(|pattern| is_valid_team_pattern(pattern));
+    require_setting(
+        "the patterns of a team",
+        is_valid,
+        "1 to 32 separate patterns, such as 'shop_*' or 'vault:kv/shop/*'",
+    )
 }
 
+fn is_valid_team_pattern(pattern: &str) -> bool {
+    let symbols: &[u8] = if is_source_pattern(pattern) { b"-_.*:/@+=" } else { b"-_.*" };
+    is_valid_pattern(pattern, symbols)
+}
+
+/// Whether the pattern has a valid length, and contains only letters, digits and the given symbols.
+fn is_valid_pattern(pattern: &str, symbols: &[u8]) -> bool {
+    (1..=PATTERN_LENGTH_MAX).contains(&pattern.len()) && is_alphanumeric_or(pattern, symbols)
+}
+
+/// Checks the name of a Unix user who is to get a role.
 pub fn unix_user(name: &str) -> Result<(), Refusal> {
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@$".contains(&byte);
-    let is_valid = (1..=OPERATOR_NAME_MAX).contains(&name.len()) && name.bytes().all(fits);
-    setting("a Unix user", is_valid, "1 to 64 of [a-zA-Z0-9-_.@$]")?;
-    setting("a Unix user", name != "root", "a user other than root, who is always an admin")
+    let is_valid = (1..=OPERATOR_NAME_MAX).contains(&name.len()) && is_alphanumeric_or(name, b"-_.@$");
+    require_setting("a Unix user", is_valid, "1 to 64 of [a-zA-Z0-9-_.@$]")?;
+    require_setting("a Unix user", name != "root", "a user other than root, who is always an admin")
 }
 
-/// Checks the lifetime of certificates, which is at least one hour.
+/// Checks that the lifetime of certificates is between one hour and ten years.
 pub fn certificate_lifetime(ms: u64) -> Result<(), Refusal> {
     if ms < CERTIFICATE_LIFETIME_MIN_MS {
         return Err(Refusal::CertificateLifetimeTooShort);
     }
-    setting("certificate life", ms <= CERTIFICATE_LIFETIME_MAX_MS, "at most 10 years")
+    require_setting("certificate life", ms <= CERTIFICATE_LIFETIME_MAX_MS, "at most 10 years")
 }
 
+/// Checks the time between two heartbeats.
 pub fn heartbeat(ms: u64) -> Result<(), Refusal> {
-    let fits = (HEARTBEAT_MIN_MS..=HEARTBEAT_MAX_MS).contains(&ms);
-    setting("heartbeat period", fits, "between 1 second and 1 minute")
+    let is_valid = (HEARTBEAT_MIN_MS..=HEARTBEAT_MAX_MS).contains(&ms);
+    require_setting("heartbeat period", is_valid, "between 1 second and 1 minute")
 }
 
 /// Checks the number of applied entries between two snapshots.
 pub fn snapshot_every(entries: u64) -> Result<(), Refusal> {
-    setting("snapshot interval", entries >= SNAPSHOT_EVERY_MIN, "at least 100 entries")
+    require_setting("snapshot interval", entries >= SNAPSHOT_EVERY_MIN, "at least 100 entries")
 }
 
-/// Checks the time of a lease; 0 means never.
+/// Checks the duration of a lease. 0 means that the lease never expires.
 pub fn lease(ms: u64) -> Result<(), Refusal> {
     if ms == 0 || (LEASE_MIN_MS..=LEASE_MAX_MS).contains(&ms) { Ok(()) } else { Err(Refusal::LeaseInvalid) }
 }
 
-fn setting(name: &str, fits: bool, limits: &str) -> Result<(), Refusal> {
-    if fits {
+/// Refuses a setting unless it is valid. The message reads "`name` must be `limits`".
+fn require_setting(name: &str, is_valid: bool, limits: &str) -> Result<(), Refusal> {
+    if is_valid {
         return Ok(());
     }
     Err(Refusal::SettingInvalid { setting: name.into(), limits: limits.into() })
-}
-
-fn is_unprintable(character: char) -> bool {
-    character.is_control() || character.is_whitespace()
 }
 
 #[cfg(test)]

@@ -25,34 +25,37 @@ pub use target::{SECRETS_DIR, grants, target};
 
 /// Values of this many bytes or more are refused (500 KiB, Docker's limit).
 pub const SECRET_SIZE_LIMIT: usize = 512_000;
-/// The same for configs (1,000 KiB, Docker's limit). Before format 5, they had the limit of secrets.
+/// Configs of this many bytes or more are refused (1,000 KiB, Docker's limit). Before format 5, they had the limit of
+/// secrets.
 pub const CONFIG_SIZE_LIMIT: usize = 1_024_000;
 pub const SECRET_NAME_MAX: usize = 64;
 pub const SERVICE_NAME_MAX: usize = 63;
-/// The most replicas, so that a typing mistake cannot start a hundred thousand processes.
+/// The maximum number of replicas, so that a typo cannot start a hundred thousand processes.
 pub const REPLICAS_MAX: u32 = 1_000;
 
 /// Prefix of a config's name. A config is stored like a secret but is not secret, and its name need only be unique
 /// among configs. Since format 4.
+// RENAME: CONFIG_PREFIX
 pub const CONFIG: &str = "config/";
-/// Prefix of the name of a secret that stores a source's login. No service can use it. Since format 4.
+/// Prefix of the name of a secret that stores a source's credentials. No service can use it. Since format 4.
+// RENAME: SOURCE_PREFIX
 pub const SOURCE: &str = "source/";
 
 /// The name without the prefix of a config or a source.
-fn plain_name(name: &str) -> &str {
-    let mut marks = [CONFIG, SOURCE].iter();
-    marks.find_map(|mark| name.strip_prefix(mark)).unwrap_or(name)
+fn without_prefix(name: &str) -> &str {
+    [CONFIG, SOURCE].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
 }
 
 /// Checks a secret's name: `^[a-zA-Z0-9]+(?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?$`, at most 64 characters, after the prefix of
 /// a config or a source.
 pub fn secret_name(name: &str) -> Result<(), Refusal> {
-    let name = plain_name(name);
+    let name = without_prefix(name);
     if name.is_empty() {
         return Err(Refusal::NameMissing);
     }
-    let well_formed = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    if name.len() > SECRET_NAME_MAX || !well_formed || !ends_are_alphanumeric(name) {
+    let is_well_formed =
+        is_alphanumeric_or(name, b"-_.") && starts_with_alphanumeric(name) && ends_with_alphanumeric(name);
+    if name.len() > SECRET_NAME_MAX || !is_well_formed {
         return Err(Refusal::NameInvalid);
     }
     Ok(())
@@ -63,8 +66,9 @@ pub fn service_name(name: &str) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(Refusal::ServiceNameMissing);
     }
-    let well_formed = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    if !well_formed || !ends_are_alphanumeric(name) {
+    let is_well_formed =
+        is_alphanumeric_or(name, b"-_") && starts_with_alphanumeric(name) && ends_with_alphanumeric(name);
+    if !is_well_formed {
         return Err(Refusal::ServiceNameInvalid);
     }
     if name.len() > SERVICE_NAME_MAX {
@@ -73,13 +77,7 @@ pub fn service_name(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn ends_are_alphanumeric(name: &str) -> bool {
-    let bytes = name.as_bytes();
-    let edges = [bytes.first(), bytes.last()];
-    edges.into_iter().all(|edge| edge.is_some_and(u8::is_ascii_alphanumeric))
-}
-
-/// Checks the size of a value, which is 1 to 511999 bytes.
+/// Checks that the value of a secret has 1 to 511,999 bytes.
 pub fn secret_size(bytes: usize) -> Result<(), Refusal> {
     value_size("", bytes)
 }
@@ -96,7 +94,7 @@ pub fn version_name(secret: &str, version: u32) -> Result<String, Refusal> {
         return Ok(secret.to_owned());
     }
     let name = format!("{secret}_v{version}");
-    if plain_name(&name).len() > SECRET_NAME_MAX {
+    if without_prefix(&name).len() > SECRET_NAME_MAX {
         return Err(Refusal::VersionNameTooLong { version, name });
     }
     Ok(name)
@@ -107,6 +105,7 @@ pub fn mode(mode: u32) -> Result<(), Refusal> {
     if mode > 0o777 { Err(Refusal::ModeInvalid { mode }) } else { Ok(()) }
 }
 
+/// Checks that a grant or a reload hook may send this signal.
 pub fn signal(name: &str) -> Result<(), Refusal> {
     if SIGNALS.contains(&name) {
         return Ok(());
@@ -119,48 +118,77 @@ pub fn signal(name: &str) -> Result<(), Refusal> {
 pub fn service_spec(spec: &ServiceSpec, format: u8) -> Result<(), Refusal> {
     service_name(&spec.name)?;
     run_spec::check(&spec.run)?;
-    // Since format 6, a service without secrets may mount a volume in their place, which another service fills.
+    // Since format 6, a service without grants may mount a volume on the secrets directory, for another service to
+    // fill.
     if format < 6 || !spec.grants.is_empty() {
         container::check_secrets_are_visible(&spec.run.mounts)?;
     }
-    update_settings::restart(&spec.restart)?;
-    update_settings::update(&spec.update)?;
-    update_settings::rollback(&spec.rollback)?;
+    update_settings::check_restart_policy(&spec.restart)?;
+    update_settings::check_update(&spec.update)?;
+    update_settings::check_rollback(&spec.rollback)?;
     for constraint in &spec.constraints {
         constraint.check()?;
     }
     if !spec.run.executor.is_container() {
-        target::relative(&spec.grants)?;
+        target::check_targets_are_relative(&spec.grants)?;
     }
+    check_task_count(spec)
+}
+
+/// Checks that the mode and the number of replicas suit the kind of service.
+fn check_task_count(spec: &ServiceSpec) -> Result<(), Refusal> {
     if let Mode::Replicated(replicas) = spec.mode
         && replicas > REPLICAS_MAX
     {
         return Err(Refusal::ReplicasTooMany { replicas, most: REPLICAS_MAX });
     }
-    let has_one_task = !spec.one_off || spec.mode == Mode::Replicated(1);
-    require(has_one_task, "one-off service", || "it can have only one task; use one replica")?;
-    let is_single = !spec.run.executor.is_swarm() || (spec.mode == Mode::Replicated(1) && !spec.one_off);
-    require(
-        is_single,
-        "number of tasks",
-        || "a service with the swarm executor always has one task; to stop syncing, remove the service",
-    )?;
-    let is_unlimited = spec.mode != Mode::Global || spec.max_per_node == 0;
-    require(is_unlimited, "maximum per node", || "replicas-max-per-node can only be used with replicated mode")
+    let has_one_task = spec.mode == Mode::Replicated(1);
+    if spec.one_off && !has_one_task {
+        return Err(invalid("one-off service", "it can have only one task; use one replica"));
+    }
+    if spec.run.executor.is_swarm() && (!has_one_task || spec.one_off) {
+        let problem = "a service with the swarm executor always has one task; to stop syncing, remove the service";
+        return Err(invalid("number of tasks", problem));
+    }
+    if spec.mode == Mode::Global && spec.max_per_node != 0 {
+        return Err(invalid("maximum per node", "replicas-max-per-node can only be used with replicated mode"));
+    }
+    Ok(())
 }
 
-/// Refuses a part of a spec unless the condition holds. `problem` says why, and what would be valid.
-fn require<T: Into<String>>(holds: bool, part: &str, problem: impl FnOnce() -> T) -> Result<(), Refusal> {
-    if holds { Ok(()) } else { Err(invalid(part, problem())) }
+/// Refuses a part of a spec unless it is valid. `problem` says what is wrong, and what would be valid.
+fn require<T: Into<String>>(is_valid: bool, part: &str, problem: impl FnOnce() -> T) -> Result<(), Refusal> {
+    if is_valid { Ok(()) } else { Err(invalid(part, problem())) }
 }
 
 fn invalid(part: impl Into<String>, problem: impl Into<String>) -> Refusal {
     Refusal::SpecInvalid { part: part.into(), problem: problem.into() }
 }
 
-/// Escapes external text for a refusal, and limits its length.
-fn quoted(text: &str) -> String {
+/// Escapes and truncates a user's input, so that it can safely be repeated in a refusal.
+fn escape_input(text: &str) -> String {
     text.escape_default().take(80).collect()
+}
+
+/// Whether the text contains only ASCII letters, digits and the given symbols.
+fn is_alphanumeric_or(text: &str, symbols: &[u8]) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || symbols.contains(&byte))
+}
+
+fn starts_with_alphanumeric(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphanumeric())
+}
+
+fn ends_with_alphanumeric(text: &str) -> bool {
+    text.ends_with(|last: char| last.is_ascii_alphanumeric())
+}
+
+fn has_space_or_control(text: &str) -> bool {
+    text.contains(|character: char| character.is_control() || character.is_whitespace())
+}
+
+fn has_nul(args: &[String]) -> bool {
+    args.iter().any(|arg| arg.contains('\0'))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Checks that a run spec is well-formed, and that its executor supports it.
 
-use super::{container, health, invalid, quoted, require};
+use super::{container, escape_input, has_nul, has_space_or_control, health, invalid, is_alphanumeric_or, require};
 use crate::model::service::{Executor, Reload, RunSpec};
 use crate::refusal::Refusal;
 
@@ -11,53 +11,64 @@ pub const STOP_SIGNALS: [&str; 13] = [
 ];
 const PATH_MAX: usize = 4_096;
 const USER_MAX: usize = 255;
-/// The most environment entries.
-const ENTRIES_MAX: usize = 1_000;
+const ENV_ENTRIES_MAX: usize = 1_000;
 const GROUPS_MAX: usize = 64;
 const UNIT_MAX: usize = 255;
 const STOP_GRACE_MAX_MS: u64 = 86_400_000;
 
 pub(super) fn check(run: &RunSpec) -> Result<(), Refusal> {
-    executor(run)?;
-    let has_nul = |words: &[String]| words.iter().any(|word| word.contains('\0'));
+    check_executor_requirements(run)?;
+    if !run.executor.is_container() {
+        check_no_container_settings(run)?;
+    }
+    if run.reload.is_some() && run.executor != Executor::Files {
+        let problem = "only the files executor supports a reload hook; set an on-change action on the grant instead";
+        return Err(invalid("reload hook", problem));
+    }
+
     if has_nul(&run.command) {
         return Err(Refusal::CommandNul);
     }
     require(!has_nul(&run.entrypoint), "entrypoint", || "its arguments cannot contain a NUL byte")?;
-    environment(&run.env)?;
-    user(&run.user)?;
-    groups(&run.groups)?;
+    check_environment(&run.env)?;
+    check_user(&run.user)?;
+    check_groups(&run.groups)?;
     if !run.dir.is_empty() {
-        absolute("working directory", &run.dir)?;
+        check_absolute_path("working directory", &run.dir)?;
     }
+
     if !run.stop_signal.is_empty() {
         stop_signal(&run.stop_signal)?;
     }
-    let is_short = run.stop_grace_ms.is_none_or(|ms| ms <= STOP_GRACE_MAX_MS);
-    require(is_short, "stop grace period", || "it must be at most 24 hours")?;
-    run.health.as_ref().map_or(Ok(()), |test| health::check(test, &run.executor))?;
-    run.reload.as_ref().map_or(Ok(()), reload)?;
+    if let Some(grace_ms) = run.stop_grace_ms {
+        require(grace_ms <= STOP_GRACE_MAX_MS, "stop grace period", || "it must be at most 24 hours")?;
+    }
+    if let Some(health_check) = &run.health {
+        health::check(health_check, &run.executor)?;
+    }
+    if let Some(reload) = &run.reload {
+        check_reload(reload)?;
+    }
     container::check(run)
 }
 
-/// Refuses settings that the executor does not support, instead of ignoring them.
-fn executor(run: &RunSpec) -> Result<(), Refusal> {
-    let name = match &run.executor {
-        executor if executor.is_container() && run.image.is_empty() => {
-            return Err(invalid("image", "a container needs an image; specify one, such as redis:7"));
+/// Checks that a container has an image, that a process has a command, and that the other executors have no command.
+fn check_executor_requirements(run: &RunSpec) -> Result<(), Refusal> {
+    match run.executor {
+        Executor::Container | Executor::ContainerWith(_) if run.image.is_empty() => {
+            Err(invalid("image", "a container needs an image; specify one, such as redis:7"))
         }
-        Executor::Process if run.command.is_empty() => {
-            return Err(Refusal::CommandMissing { executor: "process".into() });
-        }
-        Executor::Files | Executor::Swarm { .. } if !run.command.is_empty() => return Err(Refusal::CommandUnwanted),
-        Executor::Container | Executor::ContainerWith(_) => "container",
-        Executor::Process => "process",
-        Executor::Files => "files",
-        Executor::Swarm { .. } => "swarm",
-    };
-    // The files executor has an environment too, because templates read it, and `wardroom run` stores in it whose files
-    // they are.
-    let unwanted = [
+        Executor::Process if run.command.is_empty() => Err(Refusal::CommandMissing { executor: "process".into() }),
+        Executor::Files | Executor::Swarm { .. } if !run.command.is_empty() => Err(Refusal::CommandUnwanted),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses the settings that an executor without containers does not support, instead of ignoring them.
+fn check_no_container_settings(run: &RunSpec) -> Result<(), Refusal> {
+    // The environment is not listed. Even the files executor has one, because templates read it, and `wardroom run`
+    // stores the owner of the files in it.
+    let unsupported_settings = [
         ("image", !run.image.is_empty()),
         ("entrypoint", !run.entrypoint.is_empty()),
         ("networks", !run.networks.is_empty()),
@@ -67,94 +78,93 @@ fn executor(run: &RunSpec) -> Result<(), Refusal> {
         ("init process", run.init),
         ("hostname", !run.hostname.is_empty()),
         ("container labels", !run.container_labels.is_empty()),
-        ("health check", (run.executor == Executor::Files || run.executor.is_swarm()) && run.health.is_some()),
+        ("health check", run.health.is_some() && run.executor != Executor::Process),
     ];
-    for (part, is_given) in unwanted {
-        require(!is_given || run.executor.is_container(), part, || {
-            format!("the {name} executor does not support this setting; omit it, or run a container")
+    for (part, is_set) in unsupported_settings {
+        require(!is_set, part, || {
+            format!("the {} executor does not support this setting; omit it, or run a container", run.executor.name())
         })?;
     }
-    require(
-        run.reload.is_none() || run.executor == Executor::Files,
-        "reload hook",
-        || "only the files executor supports a reload hook; set an on-change action on the grant instead",
-    )
+    Ok(())
 }
 
-/// Checks entries of the form `NAME=value`. A refusal names the variable but never its value.
-fn environment(entries: &[String]) -> Result<(), Refusal> {
+/// Checks entries of the form `NAME=value`. A refusal shows the name of the variable, but never its value.
+fn check_environment(entries: &[String]) -> Result<(), Refusal> {
     const PART: &str = "environment";
-    require(entries.len() <= ENTRIES_MAX, PART, || format!("it can have at most {ENTRIES_MAX} entries"))?;
-    for (place, entry) in entries.iter().enumerate() {
-        let name = entry.split_once('=').map_or("", |(name, _)| name);
-        require(!name.is_empty(), PART, || format!("entry {} is not NAME=value", place + 1))?;
-        let is_clean =
-            !entry.contains('\0') && !name.contains(|letter: char| letter.is_control() || letter.is_whitespace());
-        require(is_clean, PART, || {
-            format!("{} cannot contain a NUL byte, and its name cannot contain a space", quoted(name))
+    require(entries.len() <= ENV_ENTRIES_MAX, PART, || format!("it can have at most {ENV_ENTRIES_MAX} entries"))?;
+    for (index, entry) in entries.iter().enumerate() {
+        let (name, _) = entry.split_once('=').unwrap_or_default();
+        require(!name.is_empty(), PART, || format!("entry {} is not NAME=value", index + 1))?;
+        require(!entry.contains('\0') && !has_space_or_control(name), PART, || {
+            format!("{} cannot contain a NUL byte, and its name cannot contain a space", escape_input(name))
         })?;
     }
     Ok(())
 }
 
-/// Checks a user: `user`, `uid`, `user:group` or `uid:gid`.
-fn user(text: &str) -> Result<(), Refusal> {
-    let (user, group) = text.split_once(':').map_or((text, None), |(user, group)| (user, Some(group)));
-    let is_valid = text.is_empty() || (is_account(user) && group.is_none_or(is_account));
-    require(is_valid, "user", || format!("'{}' is not valid; write NAME, UID, NAME:GROUP or UID:GID", quoted(text)))
-}
-
-fn groups(groups: &[String]) -> Result<(), Refusal> {
-    require(groups.len() <= GROUPS_MAX, "groups", || format!("at most {GROUPS_MAX} are allowed"))?;
-    for group in groups {
-        require(is_account(group), "group", || format!("'{}' is not valid; write NAME or GID", quoted(group)))?;
-    }
-    Ok(())
-}
-
-/// Whether the text is a name, or a number that can be an id.
-fn is_account(text: &str) -> bool {
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-@$+".contains(&byte);
-    if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return text.parse::<u32>().is_ok_and(|id| i32::try_from(id).is_ok());
-    }
-    text.len() <= USER_MAX && !text.starts_with('-') && text.bytes().all(fits)
-}
-
-/// Checks that the path is absolute and has no control characters.
-pub(super) fn absolute(part: &str, path: &str) -> Result<(), Refusal> {
-    let is_valid = path.starts_with('/') && path.len() <= PATH_MAX && !path.contains(char::is_control);
-    require(is_valid, part, || format!("'{}' is not an absolute path of at most {PATH_MAX} bytes", quoted(path)))
-}
-
-/// Checks a signal's full name, like SIGTERM. Containers also accept SIGRTMIN+3.
-pub fn stop_signal(name: &str) -> Result<(), Refusal> {
-    let real_time = name.strip_prefix("SIGRTMIN+").and_then(|number| number.parse::<u8>().ok());
-    let is_known = STOP_SIGNALS.contains(&name) || real_time.is_some_and(|number| number <= 15);
-    require(is_known, "stop signal", || {
-        format!("'{}' is unknown; use one of {}", quoted(name), STOP_SIGNALS.join(", "))
+/// Checks that the user is empty, or has the form `user`, `uid`, `user:group` or `uid:gid`.
+fn check_user(text: &str) -> Result<(), Refusal> {
+    let is_valid = match text.split_once(':') {
+        Some((user, group)) => is_name_or_id(user) && is_name_or_id(group),
+        None => text.is_empty() || is_name_or_id(text),
+    };
+    require(is_valid, "user", || {
+        format!("'{}' is not valid; write NAME, UID, NAME:GROUP or UID:GID", escape_input(text))
     })
 }
 
-fn reload(reload: &Reload) -> Result<(), Refusal> {
+fn check_groups(groups: &[String]) -> Result<(), Refusal> {
+    require(groups.len() <= GROUPS_MAX, "groups", || format!("at most {GROUPS_MAX} are allowed"))?;
+    for group in groups {
+        require(is_name_or_id(group), "group", || {
+            format!("'{}' is not valid; write NAME or GID", escape_input(group))
+        })?;
+    }
+    Ok(())
+}
+
+/// Whether the text is a valid name or numeric id for a Unix user or group.
+fn is_name_or_id(text: &str) -> bool {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return text.parse::<u32>().is_ok_and(|id| i32::try_from(id).is_ok());
+    }
+    text.len() <= USER_MAX && !text.starts_with('-') && is_alphanumeric_or(text, b"_.-@$+")
+}
+
+/// Checks that the path is absolute and has no control characters. `part` names the setting in the refusal.
+pub(super) fn check_absolute_path(part: &str, path: &str) -> Result<(), Refusal> {
+    let is_valid = path.starts_with('/') && path.len() <= PATH_MAX && !path.contains(char::is_control);
+    require(is_valid, part, || format!("'{}' is not an absolute path of at most {PATH_MAX} bytes", escape_input(path)))
+}
+
+/// Checks the full name of a stop signal, such as `SIGTERM`, or of a real-time signal, such as `SIGRTMIN+3`.
+pub fn stop_signal(name: &str) -> Result<(), Refusal> {
+    let is_valid = match name.strip_prefix("SIGRTMIN+") {
+        Some(offset) => offset.parse::<u8>().is_ok_and(|offset| offset <= 15),
+        None => STOP_SIGNALS.contains(&name),
+    };
+    require(is_valid, "stop signal", || {
+        format!("'{}' is unknown; use one of {}", escape_input(name), STOP_SIGNALS.join(", "))
+    })
+}
+
+fn check_reload(reload: &Reload) -> Result<(), Refusal> {
     const PART: &str = "reload hook";
     match reload {
         Reload::Pidfile { path, signal } => {
-            absolute("pidfile of the reload hook", path)?;
+            check_absolute_path("pidfile of the reload hook", path)?;
             super::signal(signal)
         }
         Reload::Unit(unit) => {
-            let fits = |byte: u8| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte);
-            let is_name = !unit.is_empty() && !unit.starts_with('-') && unit.bytes().all(fits);
+            let is_name = !unit.is_empty() && !unit.starts_with('-') && is_alphanumeric_or(unit, b":-_.\\@");
             require(is_name && unit.len() <= UNIT_MAX, PART, || {
-                format!("'{}' is not a unit name; use a name such as nginx.service", quoted(unit))
+                format!("'{}' is not a unit name; use a name such as nginx.service", escape_input(unit))
             })
         }
-        Reload::Command(words) => {
-            let has_program = words.first().is_some_and(|program| !program.is_empty());
+        Reload::Command(args) => {
+            let has_program = args.first().is_some_and(|program| !program.is_empty());
             require(has_program, PART, || "its command is empty; specify a program")?;
-            let has_nul = words.iter().any(|word| word.contains('\0'));
-            require(!has_nul, PART, || "command arguments cannot contain a NUL byte")
+            require(!has_nul(args), PART, || "command arguments cannot contain a NUL byte")
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Checks a secret's schedule: a length to generate, a hook, or a place at a source.
+//! Checks a secret's schedule: the length of a generated value, the name of a hook, or a path at a source.
 
-use super::{quoted, require, secret_name, secret_size};
+use super::{escape_input, is_alphanumeric_or, require, secret_name, secret_size, starts_with_alphanumeric};
 use crate::model::secret::Schedule;
 use crate::refusal::Refusal;
 
@@ -8,35 +8,43 @@ pub const HOOK_NAME_MAX: usize = 64;
 /// The shortest time between two checks of a source, which limits the load on the source.
 pub const FOLLOW_MIN_MS: u64 = 10_000;
 pub const FOLLOW_MAX_MS: u64 = 30 * 86_400_000;
-/// The longest path at a source. Names in AWS and paths in Vault are shorter.
-const PLACE_MAX: usize = 2_048;
+/// The maximum length of a path at a source. It is more than AWS and Vault allow.
+const SOURCE_PATH_MAX: usize = 2_048;
 
+/// Checks the settings of a schedule.
 pub fn schedule(schedule: &Schedule) -> Result<(), Refusal> {
     match schedule {
         Schedule::Generate(length) => secret_size(usize::try_from(*length).unwrap_or(usize::MAX)),
         Schedule::Hook(name) => hook(name),
-        Schedule::Follow { from, every_ms } => follow(from, *every_ms),
+        Schedule::Follow { from, every_ms } => check_follow(from, *every_ms),
     }
 }
 
-fn follow(from: &str, every_ms: u64) -> Result<(), Refusal> {
-    let is_place = |(name, path): (&str, &str)| secret_name(name).is_ok() && !name.contains('/') && !path.is_empty();
-    let is_plain = from.len() <= PLACE_MAX && !from.contains(char::is_control);
-    require(is_plain && from.split_once(':').is_some_and(is_place), "source", || {
-        format!("'{}' is not a path at a source; write SOURCE:PATH#FIELD", quoted(from))
+/// Checks the path and the polling interval of a secret that follows a source.
+fn check_follow(from: &str, every_ms: u64) -> Result<(), Refusal> {
+    require(is_source_path(from), "source", || {
+        format!("'{}' is not a path at a source; write SOURCE:PATH#FIELD", escape_input(from))
     })?;
-    let is_valid = every_ms == 0 || (FOLLOW_MIN_MS..=FOLLOW_MAX_MS).contains(&every_ms);
-    require(is_valid, "source", || "the interval between checks must be between 10 seconds and 30 days")
+    let is_valid_interval = every_ms == 0 || (FOLLOW_MIN_MS..=FOLLOW_MAX_MS).contains(&every_ms);
+    require(is_valid_interval, "source", || "the interval between checks must be between 10 seconds and 30 days")
 }
 
-/// Checks the name of a file in the hooks folder. Paths and hidden files are refused.
+/// Whether the text has the form `SOURCE:PATH`.
+fn is_source_path(text: &str) -> bool {
+    if text.len() > SOURCE_PATH_MAX || text.contains(char::is_control) {
+        return false;
+    }
+    let Some((source, path)) = text.split_once(':') else { return false };
+    secret_name(source).is_ok() && !source.contains('/') && !path.is_empty()
+}
+
+/// Checks the name of a file in the hooks directory. Paths and hidden files are refused.
 pub fn hook(name: &str) -> Result<(), Refusal> {
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    let begins_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
-    require(begins_well && name.len() <= HOOK_NAME_MAX && name.bytes().all(fits), "hook", || {
+    let is_valid = starts_with_alphanumeric(name) && name.len() <= HOOK_NAME_MAX && is_alphanumeric_or(name, b"-_.");
+    require(is_valid, "hook", || {
         let limits =
             format!("use up to {HOOK_NAME_MAX} characters from [a-zA-Z0-9-_.], starting with a letter or digit");
-        format!("'{}' is not valid; {limits}", quoted(name))
+        format!("'{}' is not valid; {limits}", escape_input(name))
     })
 }
 

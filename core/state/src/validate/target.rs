@@ -1,7 +1,7 @@
 //! Checks the paths at which secret files may be placed. They are below the secrets directory or, in a container,
 //! anywhere.
 
-use super::{mode, quoted, signal};
+use super::{escape_input, mode, signal};
 use crate::model::service::{Grant, OnChange};
 use crate::refusal::Refusal;
 
@@ -10,21 +10,23 @@ pub const SECRETS_DIR: &str = "/run/secrets";
 const TARGET_MAX: usize = 1_024;
 const TARGET_PART_MAX: usize = 255;
 
-/// The normal form of a target: a path without empty parts, `.` or parts that begin with `..`. A path below the secrets
-/// directory becomes relative to it; other absolute paths stay absolute.
+/// Checks a target, and returns its normal form, which has no empty components and no `.`. A path below the secrets
+/// directory becomes relative to it, and other absolute paths stay absolute.
 pub fn target(text: &str) -> Result<String, Refusal> {
     if text.chars().any(char::is_control) {
-        return Err(refused(text, "contains a control character"));
+        return Err(unsafe_target(text, "contains a control character"));
     }
     let parts: Vec<&str> = text.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
     // The agent's own links in this directory have names such as `..data`.
     if parts.iter().any(|part| part.starts_with("..")) {
-        return Err(refused(text, "has a component that starts with '..'"));
+        return Err(unsafe_target(text, "has a component that starts with '..'"));
     }
     if text.len() > TARGET_MAX || parts.iter().any(|part| part.len() > TARGET_PART_MAX) {
-        return Err(refused(text, "is too long"));
+        return Err(unsafe_target(text, "is too long"));
     }
-    match (text.starts_with('/'), parts.as_slice()) {
+
+    let is_absolute = text.starts_with('/');
+    match (is_absolute, parts.as_slice()) {
         (_, []) | (true, ["run", "secrets"]) => Err(Refusal::TargetMissing),
         (true, ["run", "secrets", below @ ..]) => Ok(below.join("/")),
         (true, parts) => Ok(format!("/{}", parts.join("/"))),
@@ -32,22 +34,22 @@ pub fn target(text: &str) -> Result<String, Refusal> {
     }
 }
 
-fn refused(text: &str, problem: &'static str) -> Refusal {
-    Refusal::TargetUnsafe { target: quoted(text), problem }
+fn unsafe_target(text: &str, problem: &'static str) -> Refusal {
+    Refusal::TargetUnsafe { target: escape_input(text), problem }
 }
 
 /// Refuses absolute targets, because only a container has its own file system.
-pub(super) fn relative(grants: &[Grant]) -> Result<(), Refusal> {
+pub(super) fn check_targets_are_relative(grants: &[Grant]) -> Result<(), Refusal> {
     for grant in grants {
         if target(&grant.target)?.starts_with('/') {
-            return Err(refused(&grant.target, "is an absolute path, which is allowed only for containers"));
+            return Err(unsafe_target(&grant.target, "is an absolute path, which is allowed only for containers"));
         }
     }
     Ok(())
 }
 
-/// The grants in canonical form: with normal targets, sorted by target. `name_of` returns the name of a grant's secret
-/// for the refusal.
+/// Checks the grants, and returns them in canonical form: with normalized targets, and sorted by target. `name_of`
+/// returns the name of a grant's secret for a refusal.
 pub fn grants(grants: &[Grant], name_of: impl Fn(&Grant) -> String) -> Result<Vec<Grant>, Refusal> {
     let mut canonical = Vec::with_capacity(grants.len());
     for grant in grants {
@@ -58,9 +60,10 @@ pub fn grants(grants: &[Grant], name_of: impl Fn(&Grant) -> String) -> Result<Ve
         }
         canonical.push(Grant { target, ..grant.clone() });
     }
-    for (place, second) in canonical.iter().enumerate() {
-        for first in &canonical[..place] {
-            if let Some(target) = conflict(&first.target, &second.target) {
+
+    for (index, second) in canonical.iter().enumerate() {
+        for first in &canonical[..index] {
+            if let Some(target) = conflicting_target(&first.target, &second.target) {
                 let first = name_of(first);
                 let second = name_of(second);
                 return Err(Refusal::TargetConflict { first, second, target });
@@ -71,20 +74,27 @@ pub fn grants(grants: &[Grant], name_of: impl Fn(&Grant) -> String) -> Result<Ve
     Ok(canonical)
 }
 
-/// Returns the conflict if both targets are the same, or if one is a directory of the other.
-fn conflict(one: &str, other: &str) -> Option<String> {
-    let one_path = absolute(one);
-    let other_path = absolute(other);
-    let same = one_path == other_path || is_below(&one_path, &other_path) || is_below(&other_path, &one_path);
-    same.then(|| if one_path.len() <= other_path.len() { one.to_owned() } else { other.to_owned() })
+/// Two targets conflict if they are the same path, or if one is a directory that contains the other. Returns the target
+/// with the shorter path in that case.
+fn conflicting_target(one: &str, other: &str) -> Option<String> {
+    let one_path = absolute_path(one);
+    let other_path = absolute_path(other);
+    if one_path == other_path || is_below(&other_path, &one_path) {
+        return Some(one.to_owned());
+    }
+    if is_below(&one_path, &other_path) {
+        return Some(other.to_owned());
+    }
+    None
 }
 
-fn absolute(target: &str) -> String {
+fn absolute_path(target: &str) -> String {
     if target.starts_with('/') { target.to_owned() } else { format!("{SECRETS_DIR}/{target}") }
 }
 
+/// Whether `path` is inside `directory`. Both must be normalized.
 pub(super) fn is_below(path: &str, directory: &str) -> bool {
-    path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'))
+    path.strip_prefix(directory).is_some_and(|suffix| suffix.starts_with('/'))
 }
 
 #[cfg(test)]
@@ -141,8 +151,8 @@ mod tests {
 
     #[test]
     fn only_a_container_has_absolute_targets() {
-        assert_eq!(relative(&[grant("a", "A"), grant("/run/secrets/b", "B")]), Ok(()));
-        let text = relative(&[grant("/etc/key", "A")]).map_err(|refusal| refusal.to_string());
+        assert_eq!(check_targets_are_relative(&[grant("a", "A"), grant("/run/secrets/b", "B")]), Ok(()));
+        let text = check_targets_are_relative(&[grant("/etc/key", "A")]).map_err(|refusal| refusal.to_string());
         assert_eq!(
             text.err().as_deref(),
             Some(

@@ -1,4 +1,4 @@
-//! Checks restart policies and update settings by Docker's rules. Also limits all times.
+//! Checks restart policies and update settings by Docker's rules, and limits their durations to one year.
 
 use super::require;
 use crate::model::service::{FailureAction, RestartPolicy, RollSettings};
@@ -6,34 +6,39 @@ use crate::refusal::Refusal;
 
 const PERIOD_MAX_MS: u64 = 365 * 86_400_000;
 pub(super) const PERIOD_LIMIT: &str = "at most 365 days";
+/// A ratio of 1 in parts per million.
 const WHOLE_PPM: u32 = 1_000_000;
 
-pub(super) fn fits(ms: u64) -> bool {
+pub(super) fn is_within_period_limit(ms: u64) -> bool {
     ms <= PERIOD_MAX_MS
 }
 
-pub(super) fn restart(policy: &RestartPolicy) -> Result<(), Refusal> {
-    let is_valid = fits(policy.delay_ms) && fits(policy.window_ms);
+pub(super) fn check_restart_policy(policy: &RestartPolicy) -> Result<(), Refusal> {
+    let is_valid = is_within_period_limit(policy.delay_ms) && is_within_period_limit(policy.window_ms);
     require(is_valid, "restart policy", || format!("its delay and window must be {PERIOD_LIMIT}"))
 }
 
-pub(super) fn update(settings: &RollSettings) -> Result<(), Refusal> {
-    roll("update", settings)
+pub(super) fn check_update(settings: &RollSettings) -> Result<(), Refusal> {
+    check_roll_settings("update", settings)
 }
 
 /// Checks rollback settings. A failed rollback cannot be rolled back again.
-pub(super) fn rollback(settings: &RollSettings) -> Result<(), Refusal> {
-    let can_end = settings.on_failure != FailureAction::Rollback;
-    require(can_end, "rollback failure action", || "it must be pause or continue")?;
-    roll("rollback", settings)
+pub(super) fn check_rollback(settings: &RollSettings) -> Result<(), Refusal> {
+    require(
+        settings.on_failure != FailureAction::Rollback,
+        "rollback failure action",
+        || "it must be pause or continue",
+    )?;
+    check_roll_settings("rollback", settings)
 }
 
-fn roll(name: &str, settings: &RollSettings) -> Result<(), Refusal> {
-    let part = format!("{name} settings");
-    let is_short = fits(settings.delay_ms) && fits(settings.monitor_ms);
-    require(is_short, &part, || format!("its delay and monitor must be {PERIOD_LIMIT}"))?;
-    let is_ratio = settings.max_failure_ppm <= WHOLE_PPM;
-    require(is_ratio, &part, || format!("{name}-maxfailureratio cannot be less than 0 or bigger than 1"))
+/// Checks the settings that updates and rollbacks share. `kind` is `update` or `rollback`.
+fn check_roll_settings(kind: &str, settings: &RollSettings) -> Result<(), Refusal> {
+    let part = format!("{kind} settings");
+    let has_valid_periods = is_within_period_limit(settings.delay_ms) && is_within_period_limit(settings.monitor_ms);
+    require(has_valid_periods, &part, || format!("its delay and monitor must be {PERIOD_LIMIT}"))?;
+    let has_valid_ratio = settings.max_failure_ppm <= WHOLE_PPM;
+    require(has_valid_ratio, &part, || format!("{kind}-maxfailureratio cannot be less than 0 or bigger than 1"))
 }
 
 #[cfg(test)]
@@ -45,19 +50,19 @@ mod tests {
         let text =
             |outcome: Result<(), Refusal>| outcome.map_err(|refusal| refusal.to_string()).err().unwrap_or_default();
         let settings = RollSettings::default();
-        assert_eq!(update(&settings).and(rollback(&settings)), Ok(()));
+        assert_eq!(check_update(&settings).and(check_rollback(&settings)), Ok(()));
         let whole = RollSettings { max_failure_ppm: 1_000_000, on_failure: FailureAction::Rollback, ..settings };
-        assert_eq!(update(&whole), Ok(()));
-        assert_eq!(text(rollback(&whole)), "invalid rollback failure action: it must be pause or continue");
+        assert_eq!(check_update(&whole), Ok(()));
+        assert_eq!(text(check_rollback(&whole)), "invalid rollback failure action: it must be pause or continue");
         let more = RollSettings { max_failure_ppm: 1_000_001, ..settings };
         assert_eq!(
-            text(update(&more)),
+            text(check_update(&more)),
             "invalid update settings: update-maxfailureratio cannot be less than 0 or bigger than 1"
         );
         let slow = RollSettings { monitor_ms: u64::MAX, ..settings };
-        assert!(text(rollback(&slow)).contains("at most 365 days"));
+        assert!(text(check_rollback(&slow)).contains("at most 365 days"));
         let policy = RestartPolicy { window_ms: u64::MAX, ..RestartPolicy::default() };
-        assert!(text(restart(&policy)).contains("at most 365 days"));
-        assert_eq!(restart(&RestartPolicy::default()), Ok(()));
+        assert!(text(check_restart_policy(&policy)).contains("at most 365 days"));
+        assert_eq!(check_restart_policy(&RestartPolicy::default()), Ok(()));
     }
 }

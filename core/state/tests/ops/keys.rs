@@ -55,7 +55,7 @@ pub(super) fn command(picks: Picks<'_>, action: Action) -> Command {
             let version = secret.as_ref().and_then(|secret| nth(secret.versions.keys(), other));
             Command::ShredSecret {
                 secret: secret.map_or_else(|| SecretId::new("none"), |secret| secret.id),
-                version: version.filter(|_| other.is_multiple_of(2)),
+                version: if other.is_multiple_of(2) { version } else { None },
                 expected: None,
             }
         }
@@ -71,11 +71,14 @@ pub(super) fn command(picks: Picks<'_>, action: Action) -> Command {
     }
 }
 
-/// The report of a manager, or of any node.
-fn record(picks: Picks<'_>, kek_epoch: u32, order: u64, manager: bool) -> Command {
-    let id = nth(picks.state.managers(), picks.pick).filter(|_| manager);
+/// A report of keys from a manager if `from_manager` is set, and from any node otherwise.
+fn record(picks: Picks<'_>, kek_epoch: u32, order: u64, from_manager: bool) -> Command {
+    let node = match nth(picks.state.managers(), picks.pick) {
+        Some(manager) if from_manager => manager.id,
+        _ => any_node(picks.state, picks.pick),
+    };
     Command::RecordKeys {
-        node: id.map_or_else(|| any_node(picks.state, picks.pick), |node| node.id),
+        node,
         keys: ManagerKeys {
             kek_epoch,
             locks: picks.other.is_multiple_of(2),

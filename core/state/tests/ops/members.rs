@@ -128,11 +128,14 @@ impl Picks<'_> {
     /// A certificate that expires soon, mostly from the newest root.
     fn certificate(self, key: &str) -> Certificate {
         let cluster = self.state.cluster().unwrap();
-        let older = cluster.retiring.first().filter(|_| self.other.is_multiple_of(5));
+        let issuer = match cluster.retiring.first() {
+            Some(oldest_root) if self.other.is_multiple_of(5) => &oldest_root.key_id,
+            _ => &cluster.root_key_id,
+        };
         Certificate {
             fingerprint: format!("cert-{}", self.index),
             key_fingerprint: key.to_owned(),
-            issuer: older.map_or(&cluster.root_key_id, |root| &root.key_id).clone(),
+            issuer: issuer.clone(),
             not_before_ms: 0,
             not_after_ms: 1_000 + i64::try_from(self.index).unwrap() + i64::try_from(self.other).unwrap(),
         }
@@ -140,7 +143,7 @@ impl Picks<'_> {
 
     /// A joining node, sometimes with an id or a Raft id that was used before.
     fn joiner(self, id: &str) -> Node {
-        let reused = nth(self.state.removed().keys(), self.pick).filter(|_| self.other % 5 == 4);
+        let reused = if self.other % 5 == 4 { nth(self.state.removed().keys(), self.pick) } else { None };
         let raft_id = match self.role() {
             Role::Manager => self.raft_id(),
             Role::Worker => 0,

@@ -177,7 +177,10 @@ impl Op {
     }
 
     fn on_retire_hook(&self, state: &State) -> Command {
-        let Some(secret) = nth(state.secrets().keys(), self.pick).filter(|_| state.format() >= 7) else {
+        if state.format() < 7 {
+            return note();
+        }
+        let Some(secret) = nth(state.secrets().keys(), self.pick) else {
             return note();
         };
         let change = match state.retire_hooks().get(&secret) {

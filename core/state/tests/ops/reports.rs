@@ -12,12 +12,12 @@ use super::{Action, Op, nth};
 
 impl Op {
     pub(super) fn report(&self, state: &State) -> Command {
-        let mut report = (Vec::new(), Vec::new());
+        let mut tasks = Vec::new();
+        let mut receipts = Vec::new();
         let mut node = self.node(state);
         match self.action {
             Action::Receipt => {
-                let file_record = nth(state.file_records().keys(), self.pick);
-                report.1.extend(file_record.map(|key| {
+                if let Some(key) = nth(state.file_records().keys(), self.pick) {
                     node = key.node.clone();
                     let states = [
                         FileRecordState::Erased,
@@ -25,35 +25,34 @@ impl Op {
                         FileRecordState::Present,
                         FileRecordState::Pending,
                     ];
-                    receipt(state, &key, states[self.other % 4], self.other < 60)
-                }));
+                    receipts.push(receipt(state, &key, states[self.other % 4], self.other < 60));
+                }
             }
             // A correct report: assigned files are present, and files to erase are erased.
             Action::GoodReceipts => {
-                report.1.extend(state.file_records_on(&node).filter(|(_, file_record)| file_record.is_live()).map(
-                    |(key, file_record)| {
-                        let reported = if file_record.erasure_pending {
-                            FileRecordState::Erased
-                        } else {
-                            FileRecordState::Present
-                        };
-                        receipt(state, key, reported, true)
-                    },
-                ));
+                for (key, file_record) in state.file_records_on(&node).filter(|(_, file_record)| file_record.is_live())
+                {
+                    let reported =
+                        if file_record.erasure_pending { FileRecordState::Erased } else { FileRecordState::Present };
+                    receipts.push(receipt(state, key, reported, true));
+                }
             }
             Action::Inventory => {
-                let kept =
-                    state.file_records_on(&node).enumerate().filter(|(place, _)| self.other >> (place % 6) & 1 == 1);
-                report.1.extend(kept.map(|(_, (key, _))| receipt(state, key, FileRecordState::Present, true)));
+                for (index, (key, _)) in state.file_records_on(&node).enumerate() {
+                    if self.has_bit(index) {
+                        receipts.push(receipt(state, key, FileRecordState::Present, true));
+                    }
+                }
             }
-            _ => report.0.extend(nth(state.tasks().values(), self.pick).map(|task| {
-                node = task.node.unwrap_or_else(|| self.node(state));
-                let states = [TaskState::Running, TaskState::Starting, TaskState::Failed, TaskState::Shutdown];
-                task_report(task.id, states[self.other % 4])
-            })),
+            _ => {
+                if let Some(task) = nth(state.tasks().values(), self.pick) {
+                    node = task.node.unwrap_or(node);
+                    let states = [TaskState::Running, TaskState::Starting, TaskState::Failed, TaskState::Shutdown];
+                    tasks.push(task_report(task.id, states[self.other % 4]));
+                }
+            }
         }
         let inventory = matches!(self.action, Action::Inventory);
-        let (tasks, receipts) = report;
         if state.format() < FORMAT {
             return Command::Report { node, tasks, receipts, inventory };
         }
@@ -80,23 +79,33 @@ impl Op {
     fn swarm_report(&self, state: &State, node: &NodeId) -> Option<SwarmReport> {
         let tasks = state.tasks().values().filter(|task| task.node.as_ref() == Some(node) && state.syncs_swarm(task));
         let task = nth(tasks, self.pick)?;
-        let has_bit = |place: usize| self.other >> (place % 6) & 1 == 1;
-        let named = |place, name: &str| Vec::from_iter(has_bit(place).then(|| name.to_owned()));
-        let service = |name| SwarmService { name, tasks: 1, ..SwarmService::default() };
+        let services = self.name_if_bit(2, "shop").into_iter();
         let copy = SwarmCopy {
-            names: named(1, "db"),
-            services: named(2, "shop").into_iter().map(service).collect(),
-            unreachable: named(3, "far"),
+            names: self.name_if_bit(1, "db"),
+            services: services.map(|name| SwarmService { name, tasks: 1, ..SwarmService::default() }).collect(),
+            unreachable: self.name_if_bit(3, "far"),
             ..SwarmCopy::default()
         };
-        let versions =
-            state.secrets().values().flat_map(|it| it.versions.keys().map(|number| (it.id.clone(), *number)));
-        let found = versions.enumerate().filter(|(place, _)| has_bit(*place));
+        let versions = state
+            .secrets()
+            .values()
+            .flat_map(|secret| secret.versions.keys().map(|number| (secret.id.clone(), *number)));
+        let chosen_versions = versions.enumerate().filter(|(index, _)| self.has_bit(*index));
         Some(SwarmReport {
             task: task.id,
             swarm_id: if self.pick == 5 { "another" } else { "swarm" }.to_owned(),
-            copies: found.map(|(_, version)| (version, copy.clone())).collect(),
-            is_complete: has_bit(4),
+            copies: chosen_versions.map(|(_, version)| (version, copy.clone())).collect(),
+            is_complete: self.has_bit(4),
         })
+    }
+
+    /// Whether a bit of `other` is set. The index wraps around after six bits.
+    fn has_bit(&self, index: usize) -> bool {
+        self.other >> (index % 6) & 1 == 1
+    }
+
+    /// A list with the name if that bit of `other` is set, and an empty list otherwise.
+    fn name_if_bit(&self, index: usize, name: &str) -> Vec<String> {
+        if self.has_bit(index) { vec![name.to_owned()] } else { Vec::new() }
     }
 }

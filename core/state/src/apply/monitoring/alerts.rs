@@ -8,43 +8,83 @@ use crate::command::FindingChanges;
 use crate::model::monitoring::{Delivery, Destination, Message, MessageKind, Monitoring, Mute, Receiver, Severity};
 use crate::refusal::{Noun, Refusal};
 
-/// The event of a change that could hide other alerts.
-pub(super) const CHANGED: &str = "alerts-changed";
+/// The name of the alert for a change that could hide other alerts, such as a mute or the removal of a receiver.
+pub(super) const ALERTS_CHANGED: &str = "alerts-changed";
 const RECEIVERS_MAX: usize = 16;
 const MUTES_MAX: usize = 200;
-/// The most messages that wait for one receiver. The oldest make way.
+/// The maximum number of messages that wait for one receiver. Beyond that, the oldest are dropped.
 const WAITING_MAX: usize = if cfg!(test) { 3 } else { 500 };
+/// The text that is recorded as a receiver's last accepted message after a successful test.
+const TEST_MESSAGE: &str = "a test message";
 
 impl Receiver {
-    fn add(&mut self, message: Message) {
+    /// Queues a message, and drops the oldest one if the queue is full.
+    fn enqueue(&mut self, message: Message) {
         self.waiting.push_back(message);
         if self.waiting.len() > WAITING_MAX {
-            self.waiting.pop_front();
-            self.dropped += 1;
+            self.drop_oldest_message();
         }
+    }
+
+    fn drop_oldest_message(&mut self) {
+        self.waiting.pop_front();
+        self.dropped += 1;
+    }
+
+    /// Removes the messages up to `last_number` from the queue, and records the newest of them as delivered.
+    fn mark_delivered(&mut self, last_number: u64, now_ms: i64) {
+        let delivered_count = self.waiting.partition_point(|message| message.number <= last_number);
+        let Some(newest) = self.waiting.drain(..delivered_count).next_back() else { return };
+        let text = match newest.kind {
+            MessageKind::Ended => format!("{} has ended", newest.name),
+            _ => newest.text,
+        };
+        self.delivered = Some((now_ms, text));
+    }
+
+    /// Records the latest error. If the receiver was already failing, the start time of the failure stays the same.
+    fn record_failure(&mut self, error: &str, now_ms: i64) {
+        let since_ms = match self.failure {
+            Some((since_ms, _)) => since_ms,
+            None => now_ms,
+        };
+        self.failure = Some((since_ms, shorten(error, 300)));
     }
 }
 
 impl Monitoring {
-    fn numbered(&mut self, message: Message) -> Message {
+    /// Gives the message the next number in the cluster's sequence of messages.
+    fn assign_number(&mut self, message: Message) -> Message {
         self.last_message += 1;
         Message { number: self.last_message, ..message }
     }
 
     fn notify_receivers(&mut self, message: Message) {
-        let message = self.numbered(message);
-        self.receivers.values_mut().for_each(|receiver| receiver.add(message.clone()));
+        let message = self.assign_number(message);
+        for receiver in self.receivers.values_mut() {
+            receiver.enqueue(message.clone());
+        }
+    }
+
+    /// Queues a message for a new receiver about each open finding of which the other receivers have been notified.
+    fn enqueue_open_findings(&mut self, receiver: &mut Receiver, now_ms: i64) {
+        let notified_findings = self.findings.values().filter(|finding| finding.told_as.is_some());
+        let messages: Vec<Message> =
+            notified_findings.map(|finding| finding.message(MessageKind::Began, now_ms)).collect();
+        for message in messages {
+            receiver.enqueue(self.assign_number(message));
+        }
     }
 }
 
 impl Transaction<'_> {
-    /// Tells the receivers of something that the actor has just done.
-    pub(in crate::apply) fn alert(&mut self, name: &str, what: &str) {
+    /// Notifies all receivers of something that the actor has just done.
+    pub(in crate::apply) fn alert(&mut self, name: &str, description: &str) {
         if self.state.monitoring().receivers.is_empty() {
             return;
         }
         let actor = self.actor;
-        let place = if actor.from.is_empty() { String::new() } else { format!(" from {}", actor.from) };
+        let origin = if actor.from.is_empty() { String::new() } else { format!(" from {}", actor.from) };
         let message = Message {
             number: 0,
             kind: MessageKind::Event,
@@ -52,13 +92,14 @@ impl Transaction<'_> {
             since_ms: self.now_ms,
             name: name.to_owned(),
             severity: Severity::Warning,
-            text: format!("{} (by {}{place})", shorten(what, 400), actor.name),
+            text: format!("{} (by {}{origin})", shorten(description, 400), actor.name),
             command: "wardroom audit ls".to_owned(),
         };
         self.edit_monitoring(|monitoring| monitoring.notify_receivers(message));
     }
 
-    /// Tells the receivers of an access that reveals values or keys, and of wrong unlock keys.
+    /// Raises an alert for an audited access that can reveal values or keys, and for an unlock after several wrong
+    /// keys.
     pub(in crate::apply) fn alert_if_sensitive_access(&mut self, action: &str, object: &str, detail: &str) {
         match action {
             "unlock-key.read" => self.alert("unlock-key-read", "the unlock key was read"),
@@ -66,7 +107,7 @@ impl Transaction<'_> {
             "task.enter" => self.alert("task-entered", &format!("the program {detail} was run in task {object}")),
             _ => {}
         }
-        // One wrong key is a typing error.
+        // A single wrong key is probably a typo, so it raises no alert.
         if let Some(Event::Unlocked { hostname, unlock }) = Event::parse(action, object, Outcome::Ok.as_str(), detail)
             && unlock.wrong_keys > 1
         {
@@ -75,14 +116,20 @@ impl Transaction<'_> {
     }
 }
 
+/// Removes resolved findings, stores new and changed ones, and queues the leader's messages about them.
 pub(super) fn record_findings(transaction: &mut Transaction<'_>, changes: &FindingChanges) {
     transaction.edit_monitoring(|monitoring| {
         monitoring.findings.retain(|name, _| !changes.ended.contains(name));
-        monitoring.findings.extend(changes.open.iter().map(|finding| (finding.name.clone(), finding.clone())));
-        changes.messages.iter().for_each(|message| monitoring.notify_receivers(message.clone()));
+        for finding in &changes.open {
+            monitoring.findings.insert(finding.name.clone(), finding.clone());
+        }
+        for message in &changes.messages {
+            monitoring.notify_receivers(message.clone());
+        }
     });
 }
 
+/// Mutes a finding until the given time, and deletes the mutes that have expired.
 pub(super) fn mute(transaction: &mut Transaction<'_>, name: &str, reason: &str, until_ms: i64) -> Result<(), Refusal> {
     let now_ms = transaction.now_ms;
     let mut mutes = transaction.state.monitoring().mutes.clone();
@@ -92,11 +139,12 @@ pub(super) fn mute(transaction: &mut Transaction<'_>, name: &str, reason: &str, 
     if mutes.len() > MUTES_MAX {
         return Err(Refusal::TooMany { noun: Noun::Mute, most: MUTES_MAX });
     }
+
     transaction.edit_monitoring(|monitoring| monitoring.mutes = mutes);
     let minutes = u64::try_from(until_ms.saturating_sub(now_ms)).unwrap_or(0).div_ceil(60_000);
     let detail = format!("for {}: {reason}", format_duration(minutes.saturating_mul(60_000)));
     transaction.audit("alert.mute", name, &detail);
-    transaction.alert(CHANGED, &format!("{name} was muted {detail}"));
+    transaction.alert(ALERTS_CHANGED, &format!("{name} was muted {detail}"));
     Ok(())
 }
 
@@ -109,6 +157,7 @@ pub(super) fn unmute(transaction: &mut Transaction<'_>, name: &str) -> Result<()
     Ok(())
 }
 
+/// Adds a receiver. If `replace` is set, an existing one with this name is replaced, and its queued messages are kept.
 pub(super) fn add_receiver(
     transaction: &mut Transaction<'_>,
     name: &str,
@@ -116,32 +165,28 @@ pub(super) fn add_receiver(
     replace: bool,
 ) -> Result<(), Refusal> {
     let receivers = &transaction.state.monitoring().receivers;
-    let before = receivers.get(name).cloned();
-    match before {
+    let existing = receivers.get(name).cloned();
+    match existing {
         Some(_) if !replace => return Err(Refusal::NameTaken { noun: Noun::Receiver, name: name.to_owned() }),
-        Some(_) => transaction.alert(CHANGED, &format!("the receiver {name} was replaced")),
+        Some(_) => transaction.alert(ALERTS_CHANGED, &format!("the receiver {name} was replaced")),
         None if receivers.len() >= RECEIVERS_MAX => {
             return Err(Refusal::TooMany { noun: Noun::Receiver, most: RECEIVERS_MAX });
         }
         None => {}
     }
+
     let now_ms = transaction.now_ms;
     transaction.edit_monitoring(|monitoring| {
         let mut receiver = Receiver {
             destination: destination.clone(),
             waiting: [].into(),
             dropped: 0,
-            delivered: Some((now_ms, TEST.to_owned())),
+            delivered: Some((now_ms, TEST_MESSAGE.to_owned())),
             failure: None,
         };
-        if let Some(before) = before {
-            receiver.waiting = before.waiting;
-        } else {
-            let told = monitoring.findings.values().filter(|finding| finding.told_as.is_some());
-            let open: Vec<Message> = told.map(|finding| finding.message(MessageKind::Began, now_ms)).collect();
-            for message in open {
-                receiver.add(monitoring.numbered(message));
-            }
+        match existing {
+            Some(existing) => receiver.waiting = existing.waiting,
+            None => monitoring.enqueue_open_findings(&mut receiver, now_ms),
         }
         monitoring.receivers.insert(name.to_owned(), receiver);
     });
@@ -155,39 +200,31 @@ pub(super) fn remove_receiver(transaction: &mut Transaction<'_>, name: &str) -> 
     }
     transaction.edit_monitoring(|monitoring| drop(monitoring.receivers.remove(name)));
     transaction.audit("alert.rm", name, "");
-    transaction.alert(CHANGED, &format!("the receiver {name} was removed"));
+    transaction.alert(ALERTS_CHANGED, &format!("the receiver {name} was removed"));
     Ok(())
 }
 
-/// What a receiver has last accepted, after a test.
-const TEST: &str = "a test message";
-
-/// Does nothing for a receiver that was removed meanwhile.
+/// Records the result of an attempt to reach a receiver. Does nothing if the receiver has been removed.
 pub(super) fn note_delivery(transaction: &mut Transaction<'_>, name: &str, delivery: &Delivery) {
     let now_ms = transaction.now_ms;
     transaction.edit_monitoring(|monitoring| {
         let Some(receiver) = monitoring.receivers.get_mut(name) else { return };
-        let failure = receiver.failure.take();
         match delivery {
-            Delivery::Messages(last) => {
-                let accepted = receiver.waiting.partition_point(|message| message.number <= *last);
-                let newest = receiver.waiting.drain(..accepted).next_back();
-                let text = |message: Message| match message.kind {
-                    MessageKind::Ended => format!("{} has ended", message.name),
-                    _ => message.text,
-                };
-                receiver.delivered = newest.map(|message| (now_ms, text(message))).or(receiver.delivered.take());
+            Delivery::Messages(last_number) => {
+                receiver.failure = None;
+                receiver.mark_delivered(*last_number, now_ms);
             }
-            Delivery::Test => receiver.delivered = Some((now_ms, TEST.to_owned())),
-            Delivery::Heartbeat => {}
-            Delivery::Failed(error) | Delivery::Refused { error, .. } => {
-                if let Delivery::Refused { number, .. } = delivery
-                    && receiver.waiting.front().is_some_and(|first| first.number == *number)
-                {
-                    receiver.waiting.pop_front();
-                    receiver.dropped += 1;
+            Delivery::Test => {
+                receiver.failure = None;
+                receiver.delivered = Some((now_ms, TEST_MESSAGE.to_owned()));
+            }
+            Delivery::Heartbeat => receiver.failure = None,
+            Delivery::Failed(error) => receiver.record_failure(error, now_ms),
+            Delivery::Refused { number, error } => {
+                if receiver.waiting.front().is_some_and(|oldest| oldest.number == *number) {
+                    receiver.drop_oldest_message();
                 }
-                receiver.failure = Some((failure.map_or(now_ms, |(since_ms, _)| since_ms), shorten(error, 300)));
+                receiver.record_failure(error, now_ms);
             }
         }
     });

@@ -4,72 +4,90 @@ use wardroom_records::audit::Event;
 
 use crate::apply::audit::{Outcome, counted, format_duration, shorten};
 use crate::apply::transaction::Transaction;
-use crate::model::monitoring::{Backup, BackupFile, BackupSchedule, Monitoring};
+use crate::model::monitoring::{Backup, BackupFile, BackupSchedule};
 use crate::refusal::{Noun, Refusal};
 
-/// The most records of backups that people have made, and of scheduled ones. Those on a manager that no longer leads
-/// stay beyond the number to keep.
+/// The maximum number of records of manual backups.
 const MANUAL_KEPT: usize = 50;
+/// The maximum number of records of scheduled backups. There can be more than the schedule keeps, because the files on
+/// a former leader are not deleted.
 const SCHEDULED_KEPT: usize = 500;
 
-pub(super) fn schedule(transaction: &mut Transaction<'_>, new: Option<&BackupSchedule>) {
-    let new = new.map(|new| BackupSchedule {
+/// Sets the backup schedule, or turns scheduled backups off if `new` is `None`.
+pub(super) fn set_schedule(transaction: &mut Transaction<'_>, new: Option<&BackupSchedule>) {
+    let schedule = new.map(|new| BackupSchedule {
         since_ms: transaction.now_ms,
         index: transaction.index,
         failure: None,
         ..new.clone()
     });
-    let detail = new.as_ref().map_or_else(
-        || "off".to_owned(),
-        |BackupSchedule { every_ms, recipients, folder, keep, .. }| {
-            let recipients = counted(recipients.len(), "recipient");
-            format!("every {} into {folder}, for {recipients}, {keep} kept", format_duration(*every_ms))
-        },
-    );
-    transaction.edit_monitoring(|monitoring| monitoring.backup_schedule = new);
+    let detail = match &schedule {
+        Some(schedule) => describe_schedule(schedule),
+        None => "off".to_owned(),
+    };
+    transaction.edit_monitoring(|monitoring| monitoring.backup_schedule = schedule);
     transaction.audit("backup.schedule", transaction.cluster_name(), &detail);
-    // Whoever names the recipients can read all later backups.
+    // This raises an alert, because whoever chooses the recipients can read all later backups.
     transaction.alert("backups-changed", &format!("the schedule of backups is now: {detail}"));
 }
 
+fn describe_schedule(schedule: &BackupSchedule) -> String {
+    let interval = format_duration(schedule.every_ms);
+    let recipients = counted(schedule.recipients.len(), "recipient");
+    format!("every {interval} into {}, for {recipients}, {} kept", schedule.folder, schedule.keep)
+}
+
+/// Records a backup that was written completely. A scheduled backup also clears the schedule's last failure.
 pub(super) fn record(transaction: &mut Transaction<'_>, backup: &Backup) {
-    let backup = Backup {
+    let record = Backup {
         at_ms: transaction.now_ms,
         by: transaction.actor.name.clone(),
         verified_at_ms: None,
         ..backup.clone()
     };
-    let is_scheduled = backup.is_scheduled;
-    let BackupFile { path, hostname } = backup.file.clone();
-    transaction.edit_monitoring(|Monitoring { backups, backup_schedule, .. }| {
-        backups.push(backup);
-        let mut alike = backups.iter().enumerate().filter(|(_, other)| other.is_scheduled == is_scheduled);
-        if let Some((oldest, _)) = alike.nth_back(if is_scheduled { SCHEDULED_KEPT } else { MANUAL_KEPT }) {
-            backups.remove(oldest);
-        }
-        if let Some(schedule) = backup_schedule.as_mut().filter(|_| is_scheduled) {
+    transaction.edit_monitoring(|monitoring| {
+        push_with_limit(&mut monitoring.backups, record);
+        if backup.is_scheduled
+            && let Some(schedule) = &mut monitoring.backup_schedule
+        {
             schedule.failure = None;
         }
     });
-    // A person's backup has its record since it was read.
-    if is_scheduled {
+
+    // A manual backup was already audited when its content was read.
+    if backup.is_scheduled {
         transaction.audit_event(&Event::BackupWritten {
             cluster: &transaction.cluster_name(),
-            path: &path,
-            hostname: &hostname,
+            path: &backup.file.path,
+            hostname: &backup.file.hostname,
         });
     }
 }
 
-pub(super) fn forget(transaction: &mut Transaction<'_>, files: &[BackupFile]) {
-    transaction.edit_monitoring(|it| it.backups.retain(|backup| !backup.is_scheduled || !files.contains(&backup.file)));
+/// Appends the record of a backup, and drops the oldest of its kind (manual or scheduled) if there are too many.
+fn push_with_limit(backups: &mut Vec<Backup>, backup: Backup) {
+    let is_scheduled = backup.is_scheduled;
+    let limit = if is_scheduled { SCHEDULED_KEPT } else { MANUAL_KEPT };
+    backups.push(backup);
+
+    let mut same_kind = backups.iter().enumerate().filter(|(_, other)| other.is_scheduled == is_scheduled);
+    if let Some((surplus_position, _)) = same_kind.nth_back(limit) {
+        backups.remove(surplus_position);
+    }
 }
 
-/// Only the first of several equal failures gets an audit record.
+/// Deletes the records of the scheduled backups whose files were removed.
+pub(super) fn forget(transaction: &mut Transaction<'_>, removed_files: &[BackupFile]) {
+    transaction.edit_monitoring(|monitoring| {
+        monitoring.backups.retain(|backup| !backup.is_scheduled || !removed_files.contains(&backup.file));
+    });
+}
+
+/// Records why a scheduled backup failed. A repetition of the previous failure is not audited again.
 pub(super) fn note_failure(transaction: &mut Transaction<'_>, reason: &str) {
     let Some(schedule) = &transaction.state.monitoring().backup_schedule else { return };
     let reason = shorten(reason, 500);
-    let is_repeated = schedule.failure.as_ref().is_some_and(|(_, before)| *before == reason);
+    let is_repeated = schedule.failure.as_ref().is_some_and(|(_, last_reason)| *last_reason == reason);
     let schedule = BackupSchedule { failure: Some((transaction.now_ms, reason.clone())), ..schedule.clone() };
     transaction.edit_monitoring(|monitoring| monitoring.backup_schedule = Some(schedule));
     if !is_repeated {
@@ -77,11 +95,13 @@ pub(super) fn note_failure(transaction: &mut Transaction<'_>, reason: &str) {
     }
 }
 
+/// Records that somebody has decrypted and checked the backup of this Raft index.
 pub(super) fn note_verified(transaction: &mut Transaction<'_>, index: u64) -> Result<(), Refusal> {
-    let found = transaction.state.monitoring().backups.iter().position(|backup| backup.index == index);
-    let at = found.ok_or_else(|| Refusal::NotFound { noun: Noun::Backup, reference: format!("of index {index}") })?;
+    let Some(position) = transaction.state.monitoring().backups.iter().position(|backup| backup.index == index) else {
+        return Err(Refusal::NotFound { noun: Noun::Backup, reference: format!("of index {index}") });
+    };
     let now_ms = transaction.now_ms;
-    transaction.edit_monitoring(|monitoring| monitoring.backups[at].verified_at_ms = Some(now_ms));
+    transaction.edit_monitoring(|monitoring| monitoring.backups[position].verified_at_ms = Some(now_ms));
     transaction.audit("backup.verify", transaction.cluster_name(), format!("the backup of index {index}"));
     Ok(())
 }

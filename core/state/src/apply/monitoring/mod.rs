@@ -1,10 +1,12 @@
-//! Changes the record of findings, alerts, forwarders and backups. The leader decides what a finding is, and this
-//! folder only stores that. Events are the exception: they get their message in the change that causes them.
+//! Stores findings, alerts, audit forwarders and backups.
+//!
+//! The leader detects findings and writes the messages about them; this module only stores them. Alerts about single
+//! events, such as a new admin, are instead queued by the command that causes them.
 
 mod alerts;
 mod backups;
 
-use super::audit::format_duration;
+use super::audit::{ChangeList, format_duration};
 use super::transaction::Transaction;
 use crate::command::MonitoringChange;
 use crate::event::ObjectKey;
@@ -31,7 +33,7 @@ pub(super) fn apply(transaction: &mut Transaction<'_>, change: &MonitoringChange
         MonitoringChange::NoteDelivery { receiver, delivery } => alerts::note_delivery(transaction, receiver, delivery),
         MonitoringChange::NoteForwarding { name, sequence } => note_forwarding(transaction, name, *sequence)?,
         MonitoringChange::RemoveForwarder { name } => remove_forwarder(transaction, name)?,
-        MonitoringChange::ScheduleBackups(schedule) => backups::schedule(transaction, schedule.as_ref()),
+        MonitoringChange::ScheduleBackups(schedule) => backups::set_schedule(transaction, schedule.as_ref()),
         MonitoringChange::RecordBackup(backup) => backups::record(transaction, backup),
         MonitoringChange::ForgetBackups(files) => backups::forget(transaction, files),
         MonitoringChange::NoteBackupFailure { reason } => backups::note_failure(transaction, reason),
@@ -42,6 +44,7 @@ pub(super) fn apply(transaction: &mut Transaction<'_>, change: &MonitoringChange
 }
 
 impl Transaction<'_> {
+    /// Changes the monitoring data, and emits an event if that makes a difference.
     pub(super) fn edit_monitoring(&mut self, edit: impl FnOnce(&mut Monitoring)) {
         let mut monitoring = self.state.monitoring().clone();
         edit(&mut monitoring);
@@ -49,24 +52,35 @@ impl Transaction<'_> {
     }
 }
 
+/// Changes the alert settings that are set in `new`, and keeps the others.
 fn configure(transaction: &mut Transaction<'_>, new: &MonitoringSettings) {
-    let or_any = |text: &str| if text.is_empty() { "any".to_owned() } else { text.to_owned() };
-    let details = [
-        new.delay_ms.map(|delay_ms| format!("delay {}", format_duration(delay_ms))),
-        new.hours.as_ref().map(|hours| format!("hours {}", or_any(hours))),
-        new.networks.as_ref().map(|networks| format!("networks {}", or_any(&networks.join(" ")))),
-    ];
-    let detail = details.into_iter().flatten().collect::<Vec<_>>().join(", ");
-    transaction.edit_monitoring(|Monitoring { settings, .. }| {
-        settings.delay_ms = new.delay_ms.or(settings.delay_ms);
-        settings.hours = new.hours.clone().or(settings.hours.take());
-        settings.networks = new.networks.clone().or(settings.networks.take());
-    });
+    let mut settings = transaction.state.monitoring().settings.clone();
+    let mut changes = ChangeList::default();
+    if let Some(delay_ms) = new.delay_ms {
+        settings.delay_ms = Some(delay_ms);
+        changes.push(format!("delay {}", format_duration(delay_ms)));
+    }
+    if let Some(hours) = &new.hours {
+        settings.hours = Some(hours.clone());
+        changes.push(format!("hours {}", or_any(hours)));
+    }
+    if let Some(networks) = &new.networks {
+        settings.networks = Some(networks.clone());
+        changes.push(format!("networks {}", or_any(&networks.join(" "))));
+    }
+
+    transaction.edit_monitoring(|monitoring| monitoring.settings = settings);
+    let detail = changes.join();
     transaction.audit("alert.update", transaction.cluster_name(), &detail);
-    transaction.alert(alerts::CHANGED, &format!("the settings of alerts were changed to {detail}"));
+    transaction.alert(alerts::ALERTS_CHANGED, &format!("the settings of alerts were changed to {detail}"));
 }
 
-/// Writes no audit record, which would have to be forwarded in its turn.
+fn or_any(text: &str) -> &str {
+    if text.is_empty() { "any" } else { text }
+}
+
+/// Records up to which audit record a forwarder has got. This is not audited, because that record would have to be
+/// forwarded too, endlessly.
 fn note_forwarding(transaction: &mut Transaction<'_>, name: &str, sequence: u64) -> Result<(), Refusal> {
     let forwarders = &transaction.state.monitoring().forwarders;
     if !forwarders.contains_key(name) && forwarders.len() >= FORWARDERS_MAX {
@@ -84,14 +98,16 @@ fn remove_forwarder(transaction: &mut Transaction<'_>, name: &str) -> Result<(),
     transaction.edit_monitoring(|monitoring| _ = monitoring.forwarders.remove(name));
     let detail = format!("the audit forwarder {name} is no longer expected");
     transaction.audit("alert.update", transaction.cluster_name(), &detail);
-    transaction.alert(alerts::CHANGED, &detail);
+    transaction.alert(alerts::ALERTS_CHANGED, &detail);
     Ok(())
 }
 
-fn note_former_operator(transaction: &mut Transaction<'_>, former: &FormerOperator) {
-    let former = FormerOperator { removed_at_ms: transaction.now_ms, ..former.clone() };
-    transaction.edit_monitoring(|Monitoring { former_operators: all, .. }| {
-        all.push(former);
-        all.drain(..all.len().saturating_sub(FORMER_OPERATORS_KEPT));
+/// Records a removed operator with the secrets that it could read. Keeps the newest [`FORMER_OPERATORS_KEPT`].
+fn note_former_operator(transaction: &mut Transaction<'_>, operator: &FormerOperator) {
+    let operator = FormerOperator { removed_at_ms: transaction.now_ms, ..operator.clone() };
+    transaction.edit_monitoring(|monitoring| {
+        monitoring.former_operators.push(operator);
+        let surplus_count = monitoring.former_operators.len().saturating_sub(FORMER_OPERATORS_KEPT);
+        monitoring.former_operators.drain(..surplus_count);
     });
 }

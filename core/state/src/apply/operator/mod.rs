@@ -1,4 +1,4 @@
-//! Changes who has access. This file adds and removes operators.
+//! Adds and removes operators. The submodules change teams, and record the history of access.
 
 pub(super) mod history;
 pub(super) mod team;
@@ -13,47 +13,40 @@ use crate::model::ids::{NodeId, OperatorId};
 use crate::model::operator::{Operator, OperatorRole};
 use crate::model::runner::Runner;
 use crate::refusal::{Noun, Refusal};
+use crate::store::State;
 use crate::validate;
 
-/// `runner` is what an operator with the role runner may do.
+/// Adds an operator. `runner` is given for the role runner, and says what its token allows.
 pub(super) fn add(
     transaction: &mut Transaction<'_>,
     operator: &Operator,
     runner: Option<&Runner>,
 ) -> Result<(), Refusal> {
     validate::operator_name(&operator.name)?;
-    runner.map_or(Ok(()), |runner| validate::secret_patterns(&runner.secrets))?;
-    let noun = Noun::Operator;
-    let id = operator.id.to_string();
-    if transaction.state.subject_removed(&id) {
-        return Err(Refusal::IdRetired { noun, id });
+    if let Some(runner) = runner {
+        validate::secret_patterns(&runner.secrets)?;
     }
-    // A certificate contains only the id, so a node and an operator cannot have the same one.
-    let is_a_node = transaction.state.nodes().contains_key(&NodeId::new(id.as_str()));
-    if is_a_node || transaction.state.operators().contains_key(&operator.id) {
-        return Err(Refusal::IdTaken { noun, id });
+    check_id_is_unused(transaction.state, &operator.id)?;
+
+    // The name of a runner whose token has expired can be reused, which removes that runner.
+    if let Some((namesake, is_expired)) = transaction.state.operator_named(&operator.name, transaction.now_ms) {
+        if !is_expired {
+            return Err(Refusal::NameTaken { noun: Noun::Operator, name: operator.name.clone() });
+        }
+        let namesake_id = namesake.id.clone();
+        remove(transaction, &namesake_id, "whose token had ended")?;
     }
-    let ended = match transaction.state.operator_named(&operator.name, transaction.now_ms) {
-        Some((_, false)) => return Err(Refusal::NameTaken { noun, name: operator.name.clone() }),
-        ended => ended.map(|(operator, _)| operator.id.clone()),
-    };
-    if let Some(ended) = ended {
-        remove(transaction, &ended, "whose token had ended")?;
-    }
+
     let new =
         Operator { created_at_ms: transaction.now_ms, created_by: transaction.actor.name.clone(), ..operator.clone() };
     transaction.insert(operator.id.clone(), new);
     backfill_root_key_id(transaction, &operator.certificate);
     let mut note = String::new();
     if let Some(runner) = runner {
-        runner::put(transaction, &operator.id, Some(runner.clone()));
-        let left_ms = u64::try_from(runner.ends_at_ms.saturating_sub(transaction.now_ms)).unwrap_or(0);
-        let limit = match &runner.identity {
-            Some(identity) => format!("with an identity of {}", identity.issuer),
-            None => format!("ends in {}", format_duration(left_ms)),
-        };
-        note = format!("for {}, {limit}", runner.secrets.join(" "));
+        runner::store(transaction, &operator.id, Some(runner.clone()));
+        note = describe_runner(runner, transaction.now_ms);
     }
+
     transaction.audit_event(&Event::OperatorAdded { name: &operator.name, role: operator.role.as_str(), note: &note });
     match operator.role {
         OperatorRole::Admin => transaction.alert("new-admin", &format!("{} was added as an admin", operator.name)),
@@ -63,14 +56,37 @@ pub(super) fn add(
     Ok(())
 }
 
-pub(super) fn remove(transaction: &mut Transaction<'_>, id: &OperatorId, why: &str) -> Result<(), Refusal> {
+/// Checks that no operator or node has this id, or has had it. A certificate contains only the id, so a node and an
+/// operator cannot share one.
+fn check_id_is_unused(state: &State, id: &OperatorId) -> Result<(), Refusal> {
+    if state.subject_removed(id.as_str()) {
+        return Err(Refusal::IdRetired { noun: Noun::Operator, id: id.to_string() });
+    }
+    if state.nodes().contains_key(&NodeId::new(id)) || state.operators().contains_key(id) {
+        return Err(Refusal::IdTaken { noun: Noun::Operator, id: id.to_string() });
+    }
+    Ok(())
+}
+
+/// Describes what a runner's token allows, such as `for prod.*, ends in 30d`.
+fn describe_runner(runner: &Runner, now_ms: i64) -> String {
+    let remaining_ms = u64::try_from(runner.ends_at_ms.saturating_sub(now_ms)).unwrap_or(0);
+    let limit = match &runner.identity {
+        Some(identity) => format!("with an identity of {}", identity.issuer),
+        None => format!("ends in {}", format_duration(remaining_ms)),
+    };
+    format!("for {}, {limit}", runner.secrets.join(" "))
+}
+
+/// Removes an operator together with its runner token and its team membership. `note` is added to the audit record.
+pub(super) fn remove(transaction: &mut Transaction<'_>, id: &OperatorId, note: &str) -> Result<(), Refusal> {
     let operator = transaction.state.require(id)?;
     let name = operator.name.clone();
     let role = operator.role;
-    runner::put(transaction, id, None);
+    runner::store(transaction, id, None);
     transaction.edit_teams(|teams| _ = teams.members.remove(id));
     transaction.remove_operator(id);
-    transaction.audit_event(&Event::OperatorRemoved { name: &name, role: role.as_str(), note: why });
+    transaction.audit_event(&Event::OperatorRemoved { name: &name, role: role.as_str(), note });
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use crate::command::TeamChange;
 use crate::event::ObjectKey;
 use crate::model::ids::OperatorId;
 use crate::model::operator::OperatorRole;
-use crate::model::team::{Teams, overlap};
+use crate::model::team::{Teams, patterns_overlap};
 use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::store::indexes::TEAMS;
@@ -31,13 +31,15 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &TeamCh
 }
 
 impl Transaction<'_> {
+    /// Changes the teams, and emits an event if that makes a difference.
     pub(super) fn edit_teams(&mut self, edit: impl FnOnce(&mut Teams)) {
         let mut teams = self.state.teams().clone();
         edit(&mut teams);
         self.set_part(TEAMS, |state| &mut state.format6.teams, ObjectKey::Teams, teams);
     }
 
-    /// The owner of a service decides what members see of it, and which nodes run it.
+    /// Emits an event for every service and task. This is needed after teams change, because the team that owns a
+    /// service determines what members see of it and which nodes may run it.
     fn emit_all_services_and_tasks(&mut self) {
         let services = self.state.services().keys().cloned().map(ObjectKey::Service);
         let tasks = self.state.tasks().keys().cloned().map(ObjectKey::Task);
@@ -47,7 +49,8 @@ impl Transaction<'_> {
     }
 }
 
-fn patterns_of<'a>(state: &'a State, team: &str) -> Result<&'a Vec<String>, Refusal> {
+/// The patterns of the team, or a `NotFound` refusal.
+fn require_team<'a>(state: &'a State, team: &str) -> Result<&'a Vec<String>, Refusal> {
     state.teams().patterns.get(team).ok_or_else(|| Refusal::NotFound { noun: Noun::Team, reference: team.to_owned() })
 }
 
@@ -61,53 +64,75 @@ fn create(transaction: &mut Transaction<'_>, name: &str, patterns: &[String]) ->
     Ok(())
 }
 
+/// Removes patterns from a team, then adds others.
 fn update(transaction: &mut Transaction<'_>, name: &str, add: &[String], remove: &[String]) -> Result<(), Refusal> {
-    let mut kept = patterns_of(transaction.state, name)?.clone();
+    let mut patterns = require_team(transaction.state, name)?.clone();
     for pattern in remove {
-        let missing = || Refusal::NotFound { noun: Noun::Pattern, reference: pattern.clone() };
-        kept.remove(kept.iter().position(|known| known.eq_ignore_ascii_case(pattern)).ok_or_else(missing)?);
+        let Some(position) = patterns.iter().position(|existing| existing.eq_ignore_ascii_case(pattern)) else {
+            return Err(Refusal::NotFound { noun: Noun::Pattern, reference: pattern.clone() });
+        };
+        patterns.remove(position);
     }
-    set_patterns(transaction, name, kept, add)?;
+    set_patterns(transaction, name, patterns, add)?;
     transaction.emit_all_services_and_tasks();
-    let changes = remove.iter().map(|pattern| format!("-{pattern}")).chain(add.iter().map(|it| format!("+{it}")));
-    transaction.audit("team.update", name, changes.collect::<Vec<_>>().join(" "));
+
+    let removals = remove.iter().map(|pattern| format!("-{pattern}"));
+    let additions = add.iter().map(|pattern| format!("+{pattern}"));
+    let changes: Vec<String> = removals.chain(additions).collect();
+    transaction.audit("team.update", name, changes.join(" "));
     Ok(())
 }
 
+/// Checks the `additions`, and stores them together with `patterns` as the patterns of the team. Duplicates are
+/// skipped.
 fn set_patterns(
     transaction: &mut Transaction<'_>,
     name: &str,
-    mut all: Vec<String>,
-    add: &[String],
+    mut patterns: Vec<String>,
+    additions: &[String],
 ) -> Result<(), Refusal> {
-    if !add.is_empty() {
-        validate::team_patterns(add)?;
+    if !additions.is_empty() {
+        validate::team_patterns(additions)?;
     }
-    for pattern in add {
-        for (team, patterns) in transaction.state.teams().patterns.iter().filter(|(team, _)| *team != name) {
-            if let Some(other) = patterns.iter().find(|other| overlap(pattern, other)) {
-                return Err(Refusal::PatternsOverlap {
-                    pattern: pattern.clone(),
-                    other: other.clone(),
-                    team: team.clone(),
-                });
-            }
-        }
-        if !all.iter().any(|known| known.eq_ignore_ascii_case(pattern)) {
-            all.push(pattern.clone());
+    for pattern in additions {
+        check_no_overlap(transaction.state, name, pattern)?;
+        if !patterns.iter().any(|existing| existing.eq_ignore_ascii_case(pattern)) {
+            patterns.push(pattern.clone());
         }
     }
-    validate::team_patterns(&all)?;
-    transaction.edit_teams(|teams| _ = teams.patterns.insert(name.to_owned(), all));
+    validate::team_patterns(&patterns)?;
+    transaction.edit_teams(|teams| _ = teams.patterns.insert(name.to_owned(), patterns));
     Ok(())
 }
 
-/// A member without its team would reach everything.
+/// Checks that no name can match both this pattern and a pattern of another team.
+fn check_no_overlap(state: &State, own_team: &str, pattern: &str) -> Result<(), Refusal> {
+    for (team, patterns) in &state.teams().patterns {
+        if team != own_team
+            && let Some(other) = patterns.iter().find(|other| patterns_overlap(pattern, other))
+        {
+            return Err(Refusal::PatternsOverlap {
+                pattern: pattern.to_owned(),
+                other: other.clone(),
+                team: team.clone(),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Removes a team. Refused while it has members, because an operator without a team can access everything.
 fn remove(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
-    let patterns = patterns_of(transaction.state, name)?.join(" ");
-    let members = transaction.state.teams().members.iter().filter(|(_, team)| *team == name);
-    let members = members.filter_map(|(id, _)| Some(transaction.state.operators().get(id)?.name.clone()));
-    let members: Vec<String> = members.collect();
+    let patterns = require_team(transaction.state, name)?.join(" ");
+    let members: Vec<String> = transaction
+        .state
+        .teams()
+        .members
+        .iter()
+        .filter(|(_, team)| *team == name)
+        .filter_map(|(id, _)| transaction.state.operators().get(id))
+        .map(|operator| operator.name.clone())
+        .collect();
     if !members.is_empty() {
         return Err(Refusal::TeamHasMembers { team: name.to_owned(), members });
     }
@@ -116,10 +141,11 @@ fn remove(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> 
     Ok(())
 }
 
+/// Moves an operator into a team, or out of its team if `team` is `None`.
 fn set_team(transaction: &mut Transaction<'_>, id: &OperatorId, team: Option<&str>) -> Result<(), Refusal> {
     let operator = transaction.state.require(id)?.clone();
     if let Some(team) = team {
-        patterns_of(transaction.state, team)?;
+        require_team(transaction.state, team)?;
         if operator.role == OperatorRole::Admin {
             return Err(Refusal::AdminInTeam);
         }
@@ -127,25 +153,28 @@ fn set_team(transaction: &mut Transaction<'_>, id: &OperatorId, team: Option<&st
     if transaction.state.teams().members.get(id).map(String::as_str) == team {
         return Ok(());
     }
+
     transaction.edit_teams(|teams| match team {
         Some(team) => _ = teams.members.insert(id.clone(), team.to_owned()),
         None => _ = teams.members.remove(id),
     });
     transaction.emit_change(ObjectKey::Operator(id.clone()));
     transaction.emit_all_services_and_tasks();
-    transaction.audit(
-        "operator.update",
-        operator.name,
-        team.map_or("no team".to_owned(), |team| format!("team {team}")),
-    );
+
+    let detail = match team {
+        Some(team) => format!("team {team}"),
+        None => "no team".to_owned(),
+    };
+    transaction.audit("operator.update", operator.name, detail);
     Ok(())
 }
 
+/// Lets a Unix user act as this operator at the managers' local sockets.
 fn set_unix_user(transaction: &mut Transaction<'_>, id: &OperatorId, user: &str) -> Result<(), Refusal> {
     validate::unix_user(user)?;
     let name = transaction.state.require(id)?.name.clone();
-    if let Some(other) =
-        transaction.state.teams().unix_users.get(user).and_then(|id| transaction.state.operators().get(id))
+    if let Some(other_id) = transaction.state.teams().unix_users.get(user)
+        && let Some(other) = transaction.state.operators().get(other_id)
     {
         return Err(Refusal::UnixUserTaken { user: user.to_owned(), operator: other.name.clone() });
     }
@@ -155,6 +184,7 @@ fn set_unix_user(transaction: &mut Transaction<'_>, id: &OperatorId, user: &str)
     Ok(())
 }
 
+/// Changes the role of an operator who is a Unix user. Other operators have their role in their certificate.
 fn set_role(transaction: &mut Transaction<'_>, id: &OperatorId, role: OperatorRole) -> Result<(), Refusal> {
     let operator = transaction.state.require(id)?.clone();
     if operator.role == role {
@@ -174,8 +204,10 @@ fn set_role(transaction: &mut Transaction<'_>, id: &OperatorId, role: OperatorRo
     Ok(())
 }
 
+/// Sets whether members of the socket's Unix group are admins if they have no role of their own.
 fn allow_group_admins(transaction: &mut Transaction<'_>, allowed: bool) {
-    if transaction.state.teams().refuses_group_admins != allowed {
+    let was_allowed = !transaction.state.teams().refuses_group_admins;
+    if was_allowed == allowed {
         return;
     }
     transaction.edit_teams(|teams| teams.refuses_group_admins = !allowed);

@@ -1,7 +1,24 @@
-//! Moves credentials through their life cycle, and records each step at the other system.
+//! Records the withdrawal of credentials: database accounts, and keys with a retire hook (invariant I13).
 //!
-//! The leader decides what still uses a credential. It records the beginning of a step before it asks the other system,
-//! and from then on nothing can begin to use the value. A step whose end is not recorded is repeated.
+//! The leader performs each step at the other system. It proposes `Begin`, waits until that is applied, calls the other
+//! system, and then proposes `End` with the result.
+//!
+//! # Guarantees
+//!
+//! - `Begin` is refused while the cluster uses a version with the same account or key, unless that version was revoked
+//!   or its step has already begun. It is also refused after a restore, while the old cluster may still run.
+//! - While a step runs, and after it has succeeded, the value can neither become current nor be pinned (see
+//!   `State::check_value_works`). Recording `Begin` first closes the race between the leader's check and its call.
+//! - A credential becomes `Disabled` or `Closed` only through an `End` that reports success. Giving up is recorded as
+//!   `WrittenOff`, because the credential may still work.
+//! - An old version is destroyed once all its credentials have stopped working, so that nobody can roll back to it.
+//! - A record with steps left outlives its secret.
+//!
+//! # Assumptions
+//!
+//! - The leader has checked the uses that this module does not check, such as programs that have read the value and
+//!   rendered files. `Begin` checks only the uses that can have started since the leader looked.
+//! - A step can safely be repeated. If a leader fails before `End` is recorded, the next one performs the step again.
 
 use wardroom_records::audit::Event;
 
@@ -18,6 +35,7 @@ use crate::model::ids::{SecretId, VersionId};
 use crate::model::keys::DekOrderReason;
 use crate::model::secret::{Schedule, Version};
 use crate::refusal::Refusal;
+use crate::store::State;
 use crate::store::indexes::{CREDENTIALS, REMOVED_WITH_CREDENTIALS};
 
 pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &CredentialChange) -> Result<(), Refusal> {
@@ -27,31 +45,38 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &Creden
             version::note_same_value(transaction, secret, id, *fingerprint)?;
         }
         CredentialChange::CheckNotRetired { secret, key } => transaction.state.check_key_works(secret, *key)?,
-        CredentialChange::Wait { key, uses } => wait(transaction, key, uses)?,
-        CredentialChange::Begin { key } => begin(transaction, key)?,
-        CredentialChange::End { key, result } => end(transaction, key, result)?,
+        CredentialChange::Wait { key, uses } => record_uses(transaction, key, uses)?,
+        CredentialChange::Begin { key } => begin_step(transaction, key)?,
+        CredentialChange::End { key, result } => end_step(transaction, key, result)?,
         CredentialChange::Retry { secret } => {
-            take_up_accounts(transaction, secret);
-            retry(transaction, secret);
+            reopen_written_off_accounts(transaction, secret);
+            clear_failures(transaction, secret);
         }
-        CredentialChange::WriteOff { keys, reason } => keys.iter().for_each(|key| write_off(transaction, key, reason)),
+        CredentialChange::WriteOff { keys, reason } => {
+            for key in keys {
+                write_off(transaction, key, reason);
+            }
+        }
     }
     Ok(())
 }
 
+/// Creates the record of a version's credential, unless it exists. A key is tracked only if the secret has a retire
+/// hook.
 fn track(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
-    version: &VersionId,
+    version_id: &VersionId,
     identity: &Identity,
 ) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
-    let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
+    let version = secret.require_version(version_id)?;
     let key = CredentialKey { secret: id.clone(), version: version.number, kind: identity.kind() };
-    let has_no_hook = key.kind == Kind::Key && !transaction.state.retire_hooks().contains_key(id);
-    if has_no_hook || transaction.state.credential(&key).is_some() {
+    let is_key_without_hook = key.kind == Kind::Key && !transaction.state.retire_hooks().contains_key(id);
+    if is_key_without_hook || transaction.state.credential(&key).is_some() {
         return Ok(());
     }
+
     let credential = Credential {
         secret_name: secret.name.to_string(),
         identity: identity.clone(),
@@ -64,15 +89,18 @@ fn track(
         kept: None,
     };
     if key.kind == Kind::Account && secret.current == Some(key.version) {
-        move_to_other_account(transaction, id, identity);
+        move_earlier_records_to_other_account(transaction, id, identity);
     }
     store(transaction, &key, Some(credential));
     Ok(())
 }
 
-/// A new version gets the account of the one that it replaces only after a restore, when the database has shown that
-/// the old cluster had moved on to the other account. That one is then left to be disabled.
-fn move_to_other_account(transaction: &mut Transaction<'_>, id: &SecretId, issued: &Identity) {
+/// Makes earlier records that still claim the newly `issued` account refer to the role's other account instead.
+///
+/// Versions normally alternate between the two accounts. The same account is issued twice in a row only after a
+/// restore, when the old cluster had already moved to the other account. That other account is then the one that must
+/// be disabled.
+fn move_earlier_records_to_other_account(transaction: &mut Transaction<'_>, id: &SecretId, issued: &Identity) {
     for key in keys_where(transaction, id, |_, earlier| earlier.works() && issued.covers(&earlier.identity)) {
         edit(transaction, &key, |earlier| {
             if let Identity::Account { names, others, .. } = &mut earlier.identity {
@@ -82,16 +110,21 @@ fn move_to_other_account(transaction: &mut Transaction<'_>, id: &SecretId, issue
     }
 }
 
-fn open_credential<'a>(transaction: &'a Transaction<'_>, key: &CredentialKey) -> Result<&'a Credential, Refusal> {
-    transaction.state.credential(key).filter(|credential| credential.is_open()).ok_or(Refusal::OutOfSequence)
+/// Returns the credential if it still has a step to do. Otherwise the leader has planned with an outdated state.
+fn require_open<'a>(state: &'a State, key: &CredentialKey) -> Result<&'a Credential, Refusal> {
+    match state.credential(key) {
+        Some(credential) if credential.is_open() => Ok(credential),
+        _ => Err(Refusal::OutOfSequence),
+    }
 }
 
-fn wait(transaction: &mut Transaction<'_>, key: &CredentialKey, uses: &[Use]) -> Result<(), Refusal> {
-    open_credential(transaction, key)?;
+/// Records what still uses the credential, and therefore delays its next step.
+fn record_uses(transaction: &mut Transaction<'_>, key: &CredentialKey, uses: &[Use]) -> Result<(), Refusal> {
+    require_open(transaction.state, key)?;
     let now_ms = transaction.now_ms;
     edit(transaction, key, |credential| {
         credential.uses = uses.to_vec();
-        // A value whose hook has failed can be pinned again.
+        // After a failed step the value still works, so a service may have pinned it again.
         if credential.stage == Stage::Unused && !credential.is_running && !credential.is_revoked {
             credential.stage = Stage::InUse;
             credential.since_ms = now_ms;
@@ -100,24 +133,20 @@ fn wait(transaction: &mut Transaction<'_>, key: &CredentialKey, uses: &[Use]) ->
     Ok(())
 }
 
-fn begin(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), Refusal> {
-    let identity = open_credential(transaction, key)?.identity.clone();
-    // The leader has checked much more. These are the uses that can have begun since.
-    let is_needed = |other: &CredentialKey, credential: &Credential| {
-        let is_waited_for = credential.works() && !credential.is_revoked && !credential.is_running;
-        is_waited_for
-            && identity.overlaps(&credential.identity)
-            && transaction.state.reason_in_use(&key.secret, other.version).is_some()
-    };
-    if transaction.state.outside_held_since_ms().is_some()
-        || !keys_where(transaction, &key.secret, is_needed).is_empty()
-    {
+/// Records that the leader is about to withdraw the credential, and with it all others that it covers. Refused if it is
+/// still in use, or if the cluster from before a restore may still run.
+fn begin_step(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), Refusal> {
+    let identity = require_open(transaction.state, key)?.identity.clone();
+    let old_cluster_may_run = transaction.state.outside_held_since_ms().is_some();
+    if old_cluster_may_run || is_identity_in_use(transaction.state, &key.secret, &identity) {
         return Err(Refusal::OutOfSequence);
     }
+
     let now_ms = transaction.now_ms;
-    for covered in keys_where(transaction, &key.secret, |_, other| other.is_open() && identity.covers(&other.identity))
-    {
-        edit(transaction, &covered, |credential| {
+    let covered_keys =
+        keys_where(transaction, &key.secret, |_, other| other.is_open() && identity.covers(&other.identity));
+    for covered_key in covered_keys {
+        edit(transaction, &covered_key, |credential| {
             credential.is_running = true;
             credential.uses.clear();
             if credential.stage == Stage::InUse {
@@ -129,41 +158,60 @@ fn begin(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), R
     Ok(())
 }
 
-fn end(transaction: &mut Transaction<'_>, key: &CredentialKey, result: &StepResult) -> Result<(), Refusal> {
-    let attempted = open_credential(transaction, key)?.clone();
-    if !attempted.is_running {
+/// Whether withdrawing this account or key would break a version that the cluster uses. Versions that are revoked, or
+/// whose withdrawal has already begun, do not count.
+fn is_identity_in_use(state: &State, id: &SecretId, identity: &Identity) -> bool {
+    state.credentials_of(id).any(|(key, credential)| {
+        credential.must_keep_working()
+            && identity.overlaps(&credential.identity)
+            && state.reason_in_use(id, key.version).is_some()
+    })
+}
+
+/// Records the result of a step for the credential and for all others that it covers. If they have stopped working,
+/// also destroys their values.
+fn end_step(transaction: &mut Transaction<'_>, key: &CredentialKey, result: &StepResult) -> Result<(), Refusal> {
+    let credential = require_open(transaction.state, key)?;
+    if !credential.is_running {
         return Err(Refusal::OutOfSequence);
     }
-    let covered =
-        keys_where(transaction, &key.secret, |_, other| other.is_running && attempted.identity.covers(&other.identity));
-    for covered_key in &covered {
+    let identity = credential.identity.clone();
+
+    let covered_keys =
+        keys_where(transaction, &key.secret, |_, other| other.is_running && identity.covers(&other.identity));
+    for covered_key in &covered_keys {
         match result {
-            StepResult::StillWorks { error, sql } => fail(transaction, covered_key, error, sql),
+            StepResult::StillWorks { error, sql } => record_failure(transaction, covered_key, error, sql),
             StepResult::SessionsRemain { error, sql } => {
-                reach(transaction, covered_key, Stage::Disabled, 0);
-                fail(transaction, covered_key, error, sql);
+                advance_to_stage(transaction, covered_key, Stage::Disabled, 0);
+                record_failure(transaction, covered_key, error, sql);
             }
-            StepResult::Closed { sessions } => reach(transaction, covered_key, Stage::Closed, *sessions),
+            StepResult::Closed { sessions } => advance_to_stage(transaction, covered_key, Stage::Closed, *sessions),
         }
     }
     if matches!(result, StepResult::Closed { .. }) {
-        narrow_to_other_account(transaction, &key.secret, &attempted.identity);
+        remove_closed_accounts_from_disabled(transaction, &key.secret, &identity);
     }
-    if !matches!(result, StepResult::StillWorks { .. }) {
-        for covered_key in &covered {
-            release_value(transaction, covered_key);
-            destroy_version(transaction, covered_key)?;
+
+    let has_stopped_working = !matches!(result, StepResult::StillWorks { .. });
+    if has_stopped_working {
+        for covered_key in &covered_keys {
+            delete_retained_value(transaction, covered_key);
+            destroy_withdrawn_version(transaction, covered_key)?;
         }
     }
     Ok(())
 }
 
-/// A revoked credential whose sessions could not be ended stands for both accounts. Once later versions use them, their
-/// sessions end one after the other.
-fn narrow_to_other_account(transaction: &mut Transaction<'_>, id: &SecretId, closed: &Identity) {
-    let is_partly_closed =
-        |_: &CredentialKey, it: &Credential| it.stage == Stage::Disabled && closed.overlaps(&it.identity);
-    for key in keys_where(transaction, id, is_partly_closed) {
+/// Removes the accounts that were just closed from the disabled credentials that also list them.
+///
+/// The credential of a revoked secret lists both accounts of the role. If their sessions could not be ended, later
+/// versions reuse the accounts and close them one at a time.
+fn remove_closed_accounts_from_disabled(transaction: &mut Transaction<'_>, id: &SecretId, closed: &Identity) {
+    let partly_closed_keys = keys_where(transaction, id, |_, credential| {
+        credential.stage == Stage::Disabled && closed.overlaps(&credential.identity)
+    });
+    for key in partly_closed_keys {
         edit(transaction, &key, |credential| {
             if let Identity::Account { names, .. } = &mut credential.identity {
                 names.retain(|name| !closed.accounts().contains(&name.as_str()));
@@ -172,29 +220,30 @@ fn narrow_to_other_account(transaction: &mut Transaction<'_>, id: &SecretId, clo
     }
 }
 
-fn fail(transaction: &mut Transaction<'_>, key: &CredentialKey, error: &str, statements: &Statements) {
-    let Some(before) = transaction.state.credential(key).cloned() else { return };
+/// Records that a step has failed, together with the SQL with which an admin can perform it by hand.
+fn record_failure(transaction: &mut Transaction<'_>, key: &CredentialKey, error: &str, statements: &Statements) {
+    let Some(credential) = transaction.state.credential(key).cloned() else { return };
     let error = shorten(error, 500);
-    // A database that is down for a day must not fill the audit log.
-    if before.failure.as_ref().is_none_or(|failure| failure.error != error) {
-        let (action, subject) = match key.kind {
-            Kind::Key => ("secret.retire.failed", format!("hook {}", hook_name(transaction, key))),
-            Kind::Account if before.works() => ("secret.disable.failed", before.identity.accounts().join(" and ")),
-            Kind::Account => ("secret.disconnect.failed", before.identity.accounts().join(" and ")),
-        };
-        let detail = format!("v{}: {subject}: {error}", key.version);
-        transaction.audit_outcome(action, before.secret_name, Outcome::Failed, detail);
+
+    // A repeated error is not audited, so that a database that is down for a day does not fill the audit log.
+    let is_repeated = credential.failure.as_ref().is_some_and(|failure| failure.error == error);
+    if !is_repeated {
+        audit_failure(transaction, key, &credential, &error);
     }
-    let sql = before.identity.issued_accounts().into_iter().filter_map(|account| statements.get(account));
-    let sql = sql.map(String::as_str).collect::<Vec<_>>().join(" ");
-    let (count, first_at_ms) =
-        before.failure.map_or((0, transaction.now_ms), |failure| (failure.count, failure.first_at_ms));
+
+    let accounts = credential.identity.issued_accounts();
+    let sql: Vec<&str> =
+        accounts.into_iter().filter_map(|account| statements.get(account)).map(String::as_str).collect();
+    let (earlier_count, first_at_ms) = match &credential.failure {
+        Some(earlier) => (earlier.count, earlier.first_at_ms),
+        None => (0, transaction.now_ms),
+    };
     let failure = StepFailure {
-        count: count.saturating_add(1),
+        count: earlier_count.saturating_add(1),
         first_at_ms,
         last_at_ms: transaction.now_ms,
         error,
-        sql: shorten(&sql, 500),
+        sql: shorten(&sql.join(" "), 500),
     };
     edit(transaction, key, |credential| {
         credential.is_running = false;
@@ -202,21 +251,42 @@ fn fail(transaction: &mut Transaction<'_>, key: &CredentialKey, error: &str, sta
     });
 }
 
-fn reach(transaction: &mut Transaction<'_>, key: &CredentialKey, stage: Stage, sessions: u32) {
-    let Some(before) = transaction.state.credential(key).filter(|before| before.stage < stage).cloned() else { return };
-    let (secret, version) = (before.secret_name.as_str(), key.version);
-    let accounts = before.identity.accounts();
-    if key.kind == Kind::Key {
-        transaction.audit_event(&Event::Retired { secret, version, hook: &hook_name(transaction, key) });
-    } else {
-        if before.works() {
-            transaction.audit("secret.disable", secret, format!("v{version}, {}", accounts.join(" and ")));
-        }
-        if stage == Stage::Closed {
-            let note = format!("{} ended", counted(usize::try_from(sessions).unwrap_or(usize::MAX), "session"));
-            transaction.audit_event(&Event::Disconnected { secret, version, accounts, note: &note });
+/// Writes the audit record for a failure to retire a key, to disable an account, or to end its sessions.
+fn audit_failure(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: &Credential, error: &str) {
+    let (action, subject) = match key.kind {
+        Kind::Key => ("secret.retire.failed", format!("hook {}", hook_name(transaction, key))),
+        Kind::Account if credential.works() => ("secret.disable.failed", credential.identity.accounts().join(" and ")),
+        Kind::Account => ("secret.disconnect.failed", credential.identity.accounts().join(" and ")),
+    };
+    let detail = format!("v{}: {subject}: {error}", key.version);
+    transaction.audit_outcome(action, &credential.secret_name, Outcome::Failed, detail);
+}
+
+/// Moves a credential forward to `Disabled` or `Closed`, and writes the audit records. Does nothing if it has already
+/// reached that stage.
+fn advance_to_stage(transaction: &mut Transaction<'_>, key: &CredentialKey, stage: Stage, ended_sessions: u32) {
+    let Some(old) = transaction.state.credential(key).cloned() else { return };
+    if old.stage >= stage {
+        return;
+    }
+
+    let secret = old.secret_name.as_str();
+    let version = key.version;
+    match key.kind {
+        Kind::Key => transaction.audit_event(&Event::Retired { secret, version, hook: &hook_name(transaction, key) }),
+        Kind::Account => {
+            let accounts = old.identity.accounts();
+            if old.works() {
+                transaction.audit("secret.disable", secret, format!("v{version}, {}", accounts.join(" and ")));
+            }
+            if stage == Stage::Closed {
+                let session_count = usize::try_from(ended_sessions).unwrap_or(usize::MAX);
+                let note = format!("{} ended", counted(session_count, "session"));
+                transaction.audit_event(&Event::Disconnected { secret, version, accounts, note: &note });
+            }
         }
     }
+
     let now_ms = transaction.now_ms;
     edit(transaction, key, |credential| {
         credential.stage = stage;
@@ -226,59 +296,71 @@ fn reach(transaction: &mut Transaction<'_>, key: &CredentialKey, stage: Stage, s
     });
 }
 
+/// The name of the secret's retire hook, or an empty string if it has none.
 fn hook_name(transaction: &Transaction<'_>, key: &CredentialKey) -> String {
     transaction.state.retire_hooks().get(&key.secret).map(|hook| hook.name.clone()).unwrap_or_default()
 }
 
-/// Deletes the copy of a revoked value that was kept for the hook.
-fn release_value(transaction: &mut Transaction<'_>, key: &CredentialKey) {
+/// Deletes the copy of a revoked value that was retained for the retire hook, if there is one.
+fn delete_retained_value(transaction: &mut Transaction<'_>, key: &CredentialKey) {
     let Some(credential) = transaction.state.credential(key).cloned() else { return };
-    let Some(kept) = credential.kept else { return };
+    let Some(retained_value) = credential.kept else { return };
     edit(transaction, key, |credential| credential.kept = None);
     version::finish_revocation(transaction, &key.secret, key.version);
-    if kept.is_shredded {
+
+    // Snapshots written since the shred contain the copy, so the managers must replace their DEKs once more.
+    if retained_value.is_shredded {
         let name = credential.secret_name;
         let reason =
             DekOrderReason::Shred { secret: key.secret.clone(), name: name.clone(), versions: vec![key.version] };
-        let order = manager_keys::order_new_deks(transaction, reason);
-        let erasure_pending = manager_keys::pending(transaction.state, order);
-        transaction.audit("secret.shred", name, format!("v{}: DEK order {order}, {erasure_pending}", key.version));
+        let dek_order = manager_keys::order_new_deks(transaction, reason);
+        let pending_managers = manager_keys::describe_pending_managers(transaction.state, dek_order);
+        transaction.audit("secret.shred", name, format!("v{}: DEK order {dek_order}, {pending_managers}", key.version));
     }
 }
 
-/// Destroys a value that no longer works, so that nobody can return to it.
-fn destroy_version(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), Refusal> {
+/// Destroys the old version whose credential has stopped working, so that nobody can roll back to it. Keeps the version
+/// if it has another credential that still has to be withdrawn.
+fn destroy_withdrawn_version(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), Refusal> {
     let CredentialKey { secret, version, kind } = key;
     let is_old = transaction.state.version(secret, *version).is_some_and(Version::is_old);
     if !is_old || transaction.state.awaits_withdrawal(secret, *version) {
         return Ok(());
     }
-    // A worker may have reported the file again meanwhile.
+
+    // A worker may have reported the file again during the step. A revoke waits until that file is erased.
     if transaction.state.reason_in_use(secret, *version).is_some() {
         return revoke::apply(transaction, secret, Some(*version), None);
     }
-    let why = match kind {
+    let reason = match kind {
         Kind::Account => "its database account is disabled",
         Kind::Key => "retired at its provider",
     };
-    destroy_with_file_records(transaction, secret, *version, why);
+    destroy_with_file_records(transaction, secret, *version, reason);
     Ok(())
 }
 
-pub(super) fn retry(transaction: &mut Transaction<'_>, id: &SecretId) {
+/// Clears the failures of the secret's open credentials, so that the leader retries them without waiting.
+pub(super) fn clear_failures(transaction: &mut Transaction<'_>, id: &SecretId) {
     for key in keys_where(transaction, id, |_, credential| credential.is_open()) {
         edit(transaction, &key, |credential| credential.failure = None);
     }
 }
 
-/// No program may use the accounts of a revoked secret, so it is safe to try them again.
-fn take_up_accounts(transaction: &mut Transaction<'_>, id: &SecretId) {
-    let Some(secret) = transaction.state.secrets().get(id).filter(|secret| secret.current.is_none()) else { return };
-    let Some(Schedule::Follow { from, .. }) = secret.schedule.as_deref().cloned() else { return };
-    let is_given_up = |_: &CredentialKey, it: &Credential| {
-        it.stage == Stage::WrittenOff && it.identity.source_path().is_some_and(|own| is_same_role(own, &from))
-    };
-    for key in keys_where(transaction, id, is_given_up) {
+/// Resumes the withdrawal of the written-off accounts of the secret's database role. This happens only if the secret
+/// has no current version, because no program may use its accounts then.
+fn reopen_written_off_accounts(transaction: &mut Transaction<'_>, id: &SecretId) {
+    let Some(secret) = transaction.state.secrets().get(id) else { return };
+    if secret.current.is_some() {
+        return;
+    }
+    let Some(Schedule::Follow { from, .. }) = secret.schedule.as_deref() else { return };
+
+    let written_off_keys = keys_where(transaction, id, |_, credential| {
+        credential.stage == Stage::WrittenOff
+            && credential.identity.source_path().is_some_and(|path| is_same_role(path, from))
+    });
+    for key in written_off_keys {
         edit(transaction, &key, |credential| {
             credential.stage = Stage::Unused;
             credential.is_revoked = true;
@@ -286,22 +368,30 @@ fn take_up_accounts(transaction: &mut Transaction<'_>, id: &SecretId) {
     }
 }
 
-/// Stops managing the keys of a secret that loses its hook. The old ones stay on record, because they may still work.
+/// Stops managing the keys of a secret whose retire hook is being removed. The current key is forgotten. Old keys are
+/// written off instead, so that the record shows that they may still work.
 pub(super) fn give_up_keys(transaction: &mut Transaction<'_>, id: &SecretId) {
-    let current = transaction.state.secrets().get(id).and_then(|secret| secret.current);
-    let current =
-        current.and_then(|number| transaction.state.credential_of(id, number, Kind::Key)).map(|it| it.identity.clone());
-    forget(transaction, id, |_, credential| Some(&credential.identity) == current.as_ref());
+    if let Some(current) = transaction.state.current_version_number(id)
+        && let Some(current_key) = transaction.state.credential_of(id, current, Kind::Key)
+    {
+        let current_identity = current_key.identity.clone();
+        forget(transaction, id, |_, credential| credential.identity == current_identity);
+    }
     for key in keys_where(transaction, id, |key, _| key.kind == Kind::Key) {
         write_off(transaction, &key, "its retire hook was removed");
     }
 }
 
+/// Gives up on the remaining steps of an open credential, which may therefore keep working.
 fn write_off(transaction: &mut Transaction<'_>, key: &CredentialKey, reason: &str) {
-    let Some(credential) = transaction.state.credential(key).filter(|credential| credential.is_open()) else { return };
+    let Some(credential) = transaction.state.credential(key) else { return };
+    if !credential.is_open() {
+        return;
+    }
+
     let name = credential.secret_name.clone();
     transaction.audit_event(&Event::GivenUp { secret: &name, version: key.version, reason: &shorten(reason, 500) });
-    release_value(transaction, key);
+    delete_retained_value(transaction, key);
     let now_ms = transaction.now_ms;
     edit(transaction, key, |credential| {
         credential.stage = Stage::WrittenOff;
@@ -313,85 +403,103 @@ fn write_off(transaction: &mut Transaction<'_>, key: &CredentialKey, reason: &st
     version::destroy_surplus_versions(transaction, &key.secret);
 }
 
-/// Stops waiting for the programs that use these versions. Called while the versions still have their values.
+/// Marks the open credentials of the selected versions as revoked, so that their withdrawal no longer waits for
+/// programs. Must be called before the values are deleted, because it retains a copy of each key for the retire hook.
 pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, id: &SecretId, is_revoked: impl Fn(u32) -> bool) {
     for key in keys_where(transaction, id, |key, credential| credential.is_open() && is_revoked(key.version)) {
-        let version = transaction.state.version(id, key.version).filter(|_| key.kind == Kind::Key);
-        let kept = version.and_then(|version| {
-            Some(KeptValue { version: version.id.clone(), encrypted: version.encrypted.clone()?, is_shredded: false })
-        });
+        let retained_value = copy_value_for_hook(transaction.state, &key);
         edit(transaction, &key, |credential| {
             credential.is_revoked = true;
             credential.uses.clear();
             credential.failure = None;
-            if kept.is_some() {
-                credential.kept = kept;
+            if retained_value.is_some() {
+                credential.kept = retained_value;
             }
         });
     }
 }
 
-/// Makes the newest credential stand for both accounts, because a rotation that was never stored leaves the other one
-/// enabled.
+/// Copies the encrypted value that the retire hook needs. Returns `None` if the value is already deleted, and for an
+/// account, which is disabled by its name.
+fn copy_value_for_hook(state: &State, key: &CredentialKey) -> Option<KeptValue> {
+    if key.kind != Kind::Key {
+        return None;
+    }
+    let version = state.version(&key.secret, key.version)?;
+    let encrypted = version.encrypted.clone()?;
+    Some(KeptValue { version: version.id.clone(), encrypted, is_shredded: false })
+}
+
+/// Adds the role's other account to the credential of the current version, so that both accounts are withdrawn. A
+/// rotation that failed before its version was stored may have left the other account enabled.
 pub(in crate::apply) fn include_other_account(transaction: &mut Transaction<'_>, id: &SecretId) {
-    let Some(current) = transaction.state.secrets().get(id).and_then(|secret| secret.current) else { return };
-    edit(transaction, &CredentialKey { secret: id.clone(), version: current, kind: Kind::Account }, |credential| {
+    let Some(current) = transaction.state.current_version_number(id) else { return };
+    let key = CredentialKey { secret: id.clone(), version: current, kind: Kind::Account };
+    edit(transaction, &key, |credential| {
         if let Identity::Account { names, others, .. } = &mut credential.identity {
             names.extend(others.iter().cloned());
         }
     });
 }
 
+/// Marks the retained values of these versions as shredded, so that deleting them orders new DEKs again.
 pub(in crate::apply) fn mark_shredded(transaction: &mut Transaction<'_>, id: &SecretId, versions: &[u32]) {
     for key in keys_where(transaction, id, |key, _| versions.contains(&key.version)) {
-        edit(transaction, &key, |credential| credential.kept.iter_mut().for_each(|kept| kept.is_shredded = true));
+        edit(transaction, &key, |credential| {
+            if let Some(retained_value) = &mut credential.kept {
+                retained_value.is_shredded = true;
+            }
+        });
     }
 }
 
-/// Refuses to remove a secret whose keys still work. Unlike a database account, a key cannot be issued again, so only
-/// a revoke passes the current one to the hook.
+/// Refuses to remove a secret while one of its keys is not retired. Unlike a database account, a key cannot be issued
+/// again, so the current key is passed to the hook only after an explicit revoke.
 pub(super) fn check_keys_are_retired(transaction: &Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let mut credentials = transaction.state.credentials_of(id);
-    let Some((key, credential)) = credentials.rfind(|(key, credential)| key.kind == Kind::Key && credential.is_open())
-    else {
+    let newest_open_key = credentials.rfind(|(key, credential)| key.kind == Kind::Key && credential.is_open());
+    let Some((key, credential)) = newest_open_key else {
         return Ok(());
     };
-    let (secret, version) = (credential.secret_name.clone(), key.version);
+
+    let secret = credential.secret_name.clone();
     if credential.is_revoked {
-        return Err(Refusal::NotRetired { secret, version });
+        return Err(Refusal::NotRetired { secret, version: key.version });
     }
-    Err(Refusal::KeyStillWorks { secret, version })
+    Err(Refusal::KeyStillWorks { secret, version: key.version })
 }
 
-/// Keeps the records of a removed secret that still have a step to do.
+/// Deletes the records of a secret that was just removed, except those that still have a step to do.
 pub(super) fn keep_only_open(transaction: &mut Transaction<'_>, id: &SecretId) {
     for key in keys_where(transaction, id, |_, _| true) {
         let credential = transaction.state.credential(&key).cloned();
-        store(transaction, &key, credential);
+        store_for_removed_secret(transaction, &key, credential);
     }
 }
 
-/// Stops managing the credentials that `is_meant` selects. They keep working.
+/// Deletes the records of the selected credentials, without withdrawing them at the other system.
 pub(in crate::apply) fn forget(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
-    is_meant: impl Fn(&CredentialKey, &Credential) -> bool,
+    is_selected: impl Fn(&CredentialKey, &Credential) -> bool,
 ) {
-    for key in keys_where(transaction, id, is_meant) {
-        release_value(transaction, &key);
+    for key in keys_where(transaction, id, is_selected) {
+        delete_retained_value(transaction, &key);
         store(transaction, &key, None);
     }
 }
 
+/// The keys of the secret's credentials that `is_selected` accepts, oldest version first.
 fn keys_where(
     transaction: &Transaction<'_>,
     id: &SecretId,
-    is_meant: impl Fn(&CredentialKey, &Credential) -> bool,
+    is_selected: impl Fn(&CredentialKey, &Credential) -> bool,
 ) -> Vec<CredentialKey> {
-    let meant = transaction.state.credentials_of(id).filter(|(key, credential)| is_meant(key, credential));
-    meant.map(|(key, _)| key.clone()).collect()
+    let selection = transaction.state.credentials_of(id).filter(|(key, credential)| is_selected(key, credential));
+    selection.map(|(key, _)| key.clone()).collect()
 }
 
+/// Changes a credential, if it exists. Writes nothing if the change makes no difference.
 fn edit(transaction: &mut Transaction<'_>, key: &CredentialKey, change: impl FnOnce(&mut Credential)) {
     let Some(mut credential) = transaction.state.credential(key).cloned() else { return };
     change(&mut credential);
@@ -400,21 +508,31 @@ fn edit(transaction: &mut Transaction<'_>, key: &CredentialKey, change: impl FnO
     }
 }
 
-/// The secret's `version_index` stays, so that a retry does not invalidate the plan that an operator is reading.
+/// Stores a credential, or deletes it if `credential` is `None`. The secret's `version_index` stays the same, so that
+/// the leader's retries do not invalidate a plan that an operator is reviewing.
 fn store(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Option<Credential>) {
-    let id = &key.secret;
-    if transaction.state.secrets().contains_key(id) {
+    if transaction.state.secrets().contains_key(&key.secret) {
         transaction.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential);
-        return transaction.emit_change(ObjectKey::Secret(id.clone()));
+        transaction.emit_change(ObjectKey::Secret(key.secret.clone()));
+    } else {
+        store_for_removed_secret(transaction, key, credential);
     }
-    transaction.set_entry(
-        CREDENTIALS,
-        |state| &mut state.format8.credentials,
-        key,
-        credential.filter(Credential::is_open),
-    );
-    let removed_ms = transaction.state.format8.removed_with_credentials.get(id).copied().unwrap_or(transaction.now_ms);
-    let entry = transaction.state.credentials_of(id).next().map(|_| removed_ms);
+}
+
+/// Stores a credential of a removed secret if it still has a step to do, and deletes it otherwise. The secret is listed
+/// in `removed_with_credentials` for as long as it has any credential left.
+fn store_for_removed_secret(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Option<Credential>) {
+    let open_credential = match credential {
+        Some(credential) if credential.is_open() => Some(credential),
+        _ => None,
+    };
+    transaction.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, open_credential);
+
+    let id = &key.secret;
+    let removed_at_ms =
+        transaction.state.format8.removed_with_credentials.get(id).copied().unwrap_or(transaction.now_ms);
+    let has_credentials = transaction.state.credentials_of(id).next().is_some();
+    let entry = if has_credentials { Some(removed_at_ms) } else { None };
     transaction.set_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.format8.removed_with_credentials, id, entry);
     transaction.emit_change(ObjectKey::Cluster);
 }

@@ -1,7 +1,20 @@
-//! Sets and removes retire hooks, and says which old values they are owed.
+//! Sets and removes retire hooks, and determines which old values a hook still has to retire. A retire hook is a
+//! program that revokes a replaced key at its provider.
 //!
-//! Format 7 records the runs of a hook here. Logs of that format must give the same state as ever, so its rules stay,
-//! but no leader proposes such a run any more: since format 8, runs are steps of [`super::credential`].
+//! # Guarantees
+//!
+//! - An old value is not pruned or destroyed while it waits for the hook, because the hook needs it as its input.
+//! - The value of the current version never waits for the hook, even if an old version has the same value.
+//! - Versions that were already replaced when the secret got its hook are exempt, unless a running rotation involves
+//!   them.
+//! - If a revoke, or the removal of the hook or the secret, means that the hook will never get a value, the audit log
+//!   says so, because the key may still work.
+//!
+//! # Assumptions
+//!
+//! - Since format 8, each run of a hook is a step of [`super::credential`], which decides whether it may begin.
+//! - Format 7 recorded the runs here instead. No leader proposes such a run any more, but old log entries must still
+//!   give the same state, so the rules for them must not change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +28,7 @@ use crate::apply::version::{destroy_surplus_versions, destroy_with_file_records}
 use crate::command::RetireChange;
 use crate::event::ObjectKey;
 use crate::model::credential::{Credential, Kind};
-use crate::model::file_record::{FileRecordKey, Reading};
+use crate::model::file_record::FileRecordKey;
 use crate::model::ids::SecretId;
 use crate::model::rotation::RotationPhase;
 use crate::model::secret::{RetireAttempt, RetireHook, Secret, Version};
@@ -25,91 +38,116 @@ use crate::store::State;
 use crate::store::indexes::RETIRE_HOOKS;
 use crate::validate;
 
-const FAILED: &str = "secret.retire.failed";
+const FAILED_ACTION: &str = "secret.retire.failed";
 
 impl State {
-    /// The versions that the secret's hook still has to retire: the newest of each old value.
+    /// The old versions that the secret's retire hook still has to retire. If several have the same value, only the
+    /// newest is listed.
+    // RENAME: unretired_versions
     pub fn unretired(&self, id: &SecretId) -> BTreeSet<u32> {
-        let found = self.retire_hooks().get(id).and_then(|hook| Some((hook, self.secrets().get(id)?)));
-        let Some((hook, secret)) = found else { return BTreeSet::new() };
-        let old = secret.versions.values().filter(|it| it.is_old() && !hook.exempt.contains(&it.number));
-        let mut by_value: BTreeMap<_, _> = old.map(|version| (version.fingerprint, version.number)).collect();
-        if let Some(current) = secret.current.and_then(|number| secret.versions.get(&number)) {
-            by_value.remove(&current.fingerprint);
+        let Some(hook) = self.retire_hooks().get(id) else { return BTreeSet::new() };
+        let Some(secret) = self.secrets().get(id) else { return BTreeSet::new() };
+
+        let mut newest_by_value = BTreeMap::new();
+        for version in secret.versions.values() {
+            if version.is_old() && !hook.exempt.contains(&version.number) {
+                newest_by_value.insert(version.fingerprint, version.number);
+            }
         }
-        let is_erasure_pending =
-            |number: &u32| self.credential_of(id, *number, Kind::Key).is_none_or(Credential::is_open);
-        by_value.into_values().filter(is_erasure_pending).collect()
+        if let Some(current) = secret.current_version() {
+            newest_by_value.remove(&current.fingerprint);
+        }
+
+        // A key whose credential is closed or written off needs no further run.
+        newest_by_value
+            .into_values()
+            .filter(|number| self.credential_of(id, *number, Kind::Key).is_none_or(Credential::is_open))
+            .collect()
     }
 
-    /// Whether the version has to stay until its account is disabled or its hook has run. Its holdings say which
-    /// programs use it.
+    /// Whether the version must be kept until its account is disabled or its key is retired. The hook needs its value,
+    /// and its file records show which programs still use the credential.
     pub(in crate::apply) fn awaits_withdrawal(&self, id: &SecretId, number: u32) -> bool {
-        let works = |kind| self.credential_of(id, number, kind).is_some_and(Credential::works);
-        works(Kind::Account) || works(Kind::Key) || self.unretired(id).contains(&number)
+        self.credential_of(id, number, Kind::Account).is_some_and(Credential::works)
+            || self.credential_of(id, number, Kind::Key).is_some_and(Credential::works)
+            || self.unretired(id).contains(&number)
     }
 
-    fn retire_attempt(&self, id: &SecretId, number: u32) -> Option<&RetireAttempt> {
-        self.retire_hooks().get(id)?.attempts.get(&number)
+    /// Whether a run of the hook for this version has begun and not ended. Format 7 only.
+    fn is_retire_attempt_running(&self, id: &SecretId, number: u32) -> bool {
+        let Some(hook) = self.retire_hooks().get(id) else { return false };
+        hook.attempts.get(&number).is_some_and(|attempt| attempt.is_running)
     }
 
-    /// Whether format 7 lets the hook run for this version now.
+    /// Whether the hook may run for this version now. Format 7 only.
     pub(in crate::apply) fn may_retire(&self, id: &SecretId, number: u32) -> bool {
         let Some(secret) = self.secrets().get(id) else { return false };
         if self.outside_held_since_ms().is_some() || !self.unretired(id).contains(&number) {
             return false;
         }
-        // An earlier leader has begun the run, and nothing could use the value since.
-        if self.retire_attempt(id, number).is_some_and(|attempt| attempt.is_running) {
+        // An earlier leader has begun the run, and nothing could start to use the value since.
+        if self.is_retire_attempt_running(id, number) {
             return true;
         }
-        // After a rotation that has failed, the old value may be the only one that works.
-        let last = self.rotations_of(id).max_by_key(|rotation| rotation.to);
-        let is_settled = last.is_some_and(|it| matches!(it.phase, RotationPhase::Done | RotationPhase::RolledBack));
-        let is_unused = |version: &Version| {
-            let mut file_records = self.file_records_of_version(id, version.number);
-            self.reason_in_use(id, version.number).is_none()
-                && !file_records.any(|(key, _)| self.may_be_in_program(key))
-        };
-        is_settled && secret.current.is_some() && with_value_of(secret, number).all(is_unused)
+
+        // After a failed rotation, the old value may be the only one that works.
+        let Some(last_rotation) = self.rotations_of(id).max_by_key(|rotation| rotation.to) else { return false };
+        if !matches!(last_rotation.phase, RotationPhase::Done | RotationPhase::RolledBack) {
+            return false;
+        }
+        secret.current.is_some()
+            && versions_with_same_value(secret, number).all(|version| self.is_unused_by_programs(id, version.number))
     }
 
-    /// Whether a running program has read this version last, or may have, even though its file is gone.
+    /// Whether nothing in the cluster uses the version, and no running program may have it in memory.
+    fn is_unused_by_programs(&self, id: &SecretId, number: u32) -> bool {
+        self.reason_in_use(id, number).is_none()
+            && !self.file_records_of_version(id, number).any(|(key, _)| self.may_be_in_program(key))
+    }
+
+    /// Whether a running program may have the value of this file in memory, even if the file is erased.
     fn may_be_in_program(&self, key: &FileRecordKey) -> bool {
         if let Some(copy) = self.unconfirmed_copy(key).and_then(UnconfirmedCopy::swarm) {
             return copy.running_service().is_some();
         }
-        if self.tasks().get(&key.task).is_none_or(|task| task.status.state.is_final() || self.syncs_swarm(task)) {
+        let Some(task) = self.tasks().get(&key.task) else { return false };
+        if task.status.state.is_final() || self.syncs_swarm(task) {
             return false;
         }
-        let versions = self.file_records_of_task(&key.task).filter(|(other, _)| other.target == key.target);
-        let reads = versions.filter_map(|(other, file_record)| match self.reading(other)? {
-            Reading::Read(at_ms) => Some((at_ms, file_record.is_live(), other)),
-            Reading::Watched => None,
-        });
-        reads.max().map_or_else(|| self.reading(key).is_none(), |(.., last)| last == key)
+
+        // If two reads have the same time, the file that still exists counts as the later one.
+        let last_read = self
+            .reads_at_same_target(key)
+            .max_by_key(|&(other, read_at_ms)| (read_at_ms, self.file_records()[other].is_live(), other));
+        match last_read {
+            Some((last_read_key, _)) => last_read_key == key,
+            // No read is recorded, but if the worker does not watch the file, the program may still have read it.
+            None => self.reading(key).is_none(),
+        }
     }
 
-    /// The versions for which the hook runs now.
-    fn being_retired<'a>(&'a self, secret: &'a Secret) -> impl Iterator<Item = &'a Version> {
-        let attempts = self.retire_hooks().get(&secret.id).into_iter().flat_map(|hook| &hook.attempts);
-        let running = attempts.filter(|(_, attempt)| attempt.is_running);
-        running.filter_map(|(number, _)| secret.versions.get(number)).filter(|version| version.is_old())
+    /// The old versions for which the hook is running. Format 7 only.
+    fn versions_being_retired<'a>(&'a self, secret: &'a Secret) -> impl Iterator<Item = &'a Version> {
+        let old_versions = secret.versions.values().filter(|version| version.is_old());
+        old_versions.filter(|version| self.is_retire_attempt_running(&secret.id, version.number))
     }
 
-    /// Refuses a value that no longer works, or that is being retired.
+    /// Refuses a value that has been withdrawn at another system, or is being withdrawn.
     pub(in crate::apply) fn check_value_not_withdrawn(
         &self,
         secret: &Secret,
         fingerprint: [u8; 32],
     ) -> Result<(), Refusal> {
         self.check_value_works(secret, fingerprint)?;
-        let same = self.being_retired(secret).find(|version| version.fingerprint == fingerprint);
-        same.map_or(Ok(()), |it| Err(Refusal::BeingRetired { secret: secret.name.to_string(), version: it.number }))
+        match self.versions_being_retired(secret).find(|version| version.fingerprint == fingerprint) {
+            Some(version) => Err(Refusal::BeingRetired { secret: secret.name.to_string(), version: version.number }),
+            None => Ok(()),
+        }
     }
 }
 
-fn with_value_of(secret: &Secret, number: u32) -> impl Iterator<Item = &Version> {
+/// The versions that have the same value as version `number`, including that version itself.
+fn versions_with_same_value(secret: &Secret, number: u32) -> impl Iterator<Item = &Version> {
     let fingerprint = secret.versions.get(&number).map(|version| version.fingerprint);
     secret.versions.values().filter(move |version| Some(version.fingerprint) == fingerprint)
 }
@@ -123,146 +161,196 @@ pub(in crate::apply) fn apply(
     match change {
         RetireChange::SetHook(Some(name)) => set_hook(transaction, id, name),
         RetireChange::SetHook(None) => remove_hook(transaction, id),
-        _ if transaction.state.format() >= 8 => Err(Refusal::OutOfSequence),
-        RetireChange::Begin { version } if transaction.state.may_retire(id, *version) => {
-            edit_attempt(transaction, id, *version, |attempt| attempt.is_running = true);
-            Ok(())
-        }
-        RetireChange::End { version, error }
-            if transaction.state.retire_attempt(id, *version).is_some_and(|attempt| attempt.is_running) =>
-        {
-            end(transaction, id, *version, error.as_deref())
-        }
-        RetireChange::Begin { .. } | RetireChange::End { .. } => Err(Refusal::OutOfSequence),
+        RetireChange::Begin { version } => begin_attempt(transaction, id, *version),
+        RetireChange::End { version, error } => end_attempt(transaction, id, *version, error.as_deref()),
     }
 }
 
+/// Sets or replaces the secret's retire hook. Clears earlier failures, so that the leader retries at once.
 fn set_hook(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> Result<(), Refusal> {
     validate::hook(name)?;
     let secret = transaction.state.require(id)?;
-    let mut hook = transaction.state.retire_hooks().get(id).cloned().unwrap_or_else(|| {
-        let rotation = transaction.state.running_rotation(id);
-        let is_rotating = |number: &u32| rotation.is_some_and(|it| it.from == Some(*number) || it.to == *number);
-        let old = secret.versions.values().filter(|version| version.is_old()).map(|version| version.number);
-        let exempt = old.filter(|number| !is_rotating(number)).collect();
-        RetireHook { name: String::new(), exempt, attempts: BTreeMap::new() }
-    });
+    let mut hook = match transaction.state.retire_hooks().get(id) {
+        Some(existing) => existing.clone(),
+        None => RetireHook {
+            name: String::new(),
+            exempt: exempt_versions(transaction.state, secret),
+            attempts: BTreeMap::new(),
+        },
+    };
     name.clone_into(&mut hook.name);
     hook.attempts.retain(|_, attempt| attempt.is_running);
-    credential::retry(transaction, id);
-    if store(transaction, id, Some(hook)) {
-        transaction.audit("secret.update", transaction.state.secret_name(id).to_owned(), format!("retire hook {name}"));
+
+    credential::clear_failures(transaction, id);
+    let is_changed = store_hook(transaction, id, Some(hook));
+    if is_changed {
+        super::audit_update(transaction, id, format!("retire hook {name}"));
     }
     Ok(())
 }
 
+/// The versions that a new hook will not retire: all old ones, except those that the running rotation involves.
+fn exempt_versions(state: &State, secret: &Secret) -> BTreeSet<u32> {
+    let old_versions = secret.versions.values().filter(|version| version.is_old());
+    let mut exempt: BTreeSet<u32> = old_versions.map(|version| version.number).collect();
+    if let Some(rotation) = state.running_rotation(&secret.id) {
+        exempt.retain(|number| !rotation.involves(*number));
+    }
+    exempt
+}
+
+/// Removes the secret's retire hook, and gives up on the old keys that it has not retired. Refused while the hook runs.
 fn remove_hook(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = transaction.state.require(id)?;
     let name = secret.name.to_string();
-    // In a restored cluster the run is that of the old one, and would not end here.
-    if let Some(version) = running_version(transaction.state, secret)
+    // After a restore, a recorded run belongs to the old cluster and would never end here, so it does not count.
+    if let Some(version) = version_with_running_hook(transaction.state, secret)
         && transaction.state.outside_held_since_ms().is_none()
     {
         return Err(Refusal::BeingRetired { secret: name, version });
     }
+
     let current = secret.current;
     audit_unretired_versions(transaction, id, |number| Some(number) != current, "given up");
     credential::give_up_keys(transaction, id);
-    if store(transaction, id, None) {
+    let had_hook = store_hook(transaction, id, None);
+    if had_hook {
         transaction.audit("secret.update", name, "no retire hook");
         destroy_surplus_versions(transaction, id);
     }
     Ok(())
 }
 
-/// The version for which the hook runs now.
-fn running_version(state: &State, secret: &Secret) -> Option<u32> {
+/// The oldest version for which the retire hook is running.
+fn version_with_running_hook(state: &State, secret: &Secret) -> Option<u32> {
     if state.format() < 8 {
-        return state.being_retired(secret).next().map(|version| version.number);
+        return state.versions_being_retired(secret).next().map(|version| version.number);
     }
     let mut credentials = state.credentials_of(&secret.id);
     credentials.find(|(key, credential)| key.kind == Kind::Key && credential.is_running).map(|(key, _)| key.version)
 }
 
-fn end(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&str>) -> Result<(), Refusal> {
-    let secret = transaction.state.require(id)?;
-    let name = secret.name.to_string();
-    let same: Vec<u32> = with_value_of(secret, number).filter(|it| it.is_old()).map(|it| it.number).collect();
-    let mut hook = transaction.state.retire_hooks().get(id).cloned().ok_or(Refusal::OutOfSequence)?;
-    if let Some(error) = error {
-        let error = shorten(error, 500);
-        transaction.audit_outcome(FAILED, name, Outcome::Failed, format!("v{number}: hook {}: {error}", hook.name));
-        let failed_at_ms = transaction.now_ms;
-        edit_attempt(transaction, id, number, |attempt| {
-            let failures = attempt.failures.saturating_add(1);
-            *attempt = RetireAttempt { is_running: false, failures, failed_at_ms, error };
-        });
-        return Ok(());
+/// Records that the leader is about to run the hook for a version. Format 7 only.
+fn begin_attempt(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) -> Result<(), Refusal> {
+    if transaction.state.format() >= 8 || !transaction.state.may_retire(id, number) {
+        return Err(Refusal::OutOfSequence);
     }
-    transaction.audit_event(&Event::Retired { secret: &name, version: number, hook: &hook.name });
-    // First, so that these versions do not count as lost below.
-    hook.exempt.extend(&same);
-    store(transaction, id, Some(hook.clone()));
-    let is_old = |state: &State, number: u32| state.version(id, number).is_some_and(Version::is_old);
-    for number in same {
-        if !is_old(transaction.state, number) {
+    edit_attempt(transaction, id, number, |attempt| attempt.is_running = true);
+    Ok(())
+}
+
+/// Records the result of a run of the hook. After a success, destroys every old version with that value. Format 7 only.
+fn end_attempt(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    number: u32,
+    error: Option<&str>,
+) -> Result<(), Refusal> {
+    if transaction.state.format() >= 8 || !transaction.state.is_retire_attempt_running(id, number) {
+        return Err(Refusal::OutOfSequence);
+    }
+    let name = transaction.state.secret_name(id).to_owned();
+    let hook = transaction.state.retire_hooks().get(id).cloned().ok_or(Refusal::OutOfSequence)?;
+
+    let Some(error) = error else {
+        transaction.audit_event(&Event::Retired { secret: &name, version: number, hook: &hook.name });
+        return destroy_retired_value(transaction, id, number, hook);
+    };
+    let error = shorten(error, 500);
+    transaction.audit_outcome(FAILED_ACTION, name, Outcome::Failed, format!("v{number}: hook {}: {error}", hook.name));
+    let failed_at_ms = transaction.now_ms;
+    edit_attempt(transaction, id, number, |attempt| {
+        let failures = attempt.failures.saturating_add(1);
+        *attempt = RetireAttempt { is_running: false, failures, failed_at_ms, error };
+    });
+    Ok(())
+}
+
+/// Destroys every old version that has the value of the retired version, and removes them from the hook's record.
+fn destroy_retired_value(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    retired_number: u32,
+    mut hook: RetireHook,
+) -> Result<(), Refusal> {
+    let secret = transaction.state.require(id)?;
+    let old_versions = versions_with_same_value(secret, retired_number).filter(|version| version.is_old());
+    let numbers: Vec<u32> = old_versions.map(|version| version.number).collect();
+
+    // The versions are exempted first, so that a revoke below does not report them as unretired.
+    hook.exempt.extend(&numbers);
+    store_hook(transaction, id, Some(hook.clone()));
+
+    for number in numbers {
+        if !is_old_version(transaction.state, id, number) {
             continue;
         }
-        // A worker may have reported the file again meanwhile.
+        // A worker may have reported the file again during the run. A revoke waits until that file is erased.
         if transaction.state.reason_in_use(id, number).is_some() {
             revoke::apply(transaction, id, Some(number), None)?;
         } else {
             destroy_with_file_records(transaction, id, number, "retired at its provider");
         }
     }
-    hook.exempt.retain(|number| is_old(transaction.state, *number));
-    hook.attempts.retain(|number, _| is_old(transaction.state, *number));
-    store(transaction, id, Some(hook));
+
+    hook.exempt.retain(|number| is_old_version(transaction.state, id, *number));
+    hook.attempts.retain(|number, _| is_old_version(transaction.state, id, *number));
+    store_hook(transaction, id, Some(hook));
     Ok(())
 }
 
-/// Refuses to remove a secret with old values that are not retired.
+fn is_old_version(state: &State, id: &SecretId, number: u32) -> bool {
+    state.version(id, number).is_some_and(Version::is_old)
+}
+
+/// Deletes the hook of a secret that is being removed. Refuses the removal if the hook still has a key to retire.
 pub(super) fn remove_hook_with_secret(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     credential::check_keys_are_retired(transaction, id)?;
     if let Some(version) = transaction.state.unretired(id).pop_first() {
         return Err(Refusal::NotRetired { secret: transaction.state.secret_name(id).to_owned(), version });
     }
     audit_unretired_versions(transaction, id, |_| true, "removed");
-    store(transaction, id, None);
+    store_hook(transaction, id, None);
     Ok(())
 }
 
-/// Records that the hook will not get these versions, if they are current or wait for it.
+/// Warns in the audit log that the hook will never retire the selected versions, if they are current or wait for it.
+/// `cause` says what has happened to them, such as `revoked`. Does nothing for a secret without a hook.
 pub(in crate::apply) fn audit_unretired_versions(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
-    is_lost: impl Fn(u32) -> bool,
-    how: &str,
+    is_selected: impl Fn(u32) -> bool,
+    cause: &str,
 ) {
-    let Some(secret) =
-        transaction.state.secrets().get(id).filter(|_| transaction.state.retire_hooks().contains_key(id))
-    else {
+    if !transaction.state.retire_hooks().contains_key(id) {
         return;
-    };
-    let erasure_pending = transaction.state.unretired(id).into_iter().chain(secret.current);
-    // A credential has a record that says what has become of it.
-    let lost = erasure_pending
-        .filter(|number| is_lost(*number) && transaction.state.credential_of(id, *number, Kind::Key).is_none());
-    for number in lost.collect::<Vec<u32>>() {
-        let detail = format!("v{number}: {how} before it was retired, and may still be valid at its provider");
-        transaction.audit_outcome(FAILED, transaction.state.secret_name(id).to_owned(), Outcome::Failed, detail);
+    }
+    let mut numbers: Vec<u32> = transaction.state.unretired(id).into_iter().collect();
+    if let Some(current) = transaction.state.current_version_number(id) {
+        numbers.push(current);
+    }
+
+    for number in numbers {
+        // A key with a credential needs no warning, because the credential records what becomes of it.
+        let has_credential = transaction.state.credential_of(id, number, Kind::Key).is_some();
+        if is_selected(number) && !has_credential {
+            let name = transaction.state.secret_name(id).to_owned();
+            let detail = format!("v{number}: {cause} before it was retired, and may still be valid at its provider");
+            transaction.audit_outcome(FAILED_ACTION, name, Outcome::Failed, detail);
+        }
     }
 }
 
+/// Changes the record of the hook's runs for a version, and creates it if necessary.
 fn edit_attempt(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, edit: impl FnOnce(&mut RetireAttempt)) {
     let Some(mut hook) = transaction.state.retire_hooks().get(id).cloned() else { return };
     edit(hook.attempts.entry(number).or_default());
-    store(transaction, id, Some(hook));
+    store_hook(transaction, id, Some(hook));
 }
 
-/// Returns whether anything has changed. The secret's `version_index` stays, so that a retry does not invalidate the
-/// plan that an operator is reading.
-fn store(transaction: &mut Transaction<'_>, id: &SecretId, hook: Option<RetireHook>) -> bool {
+/// Stores or deletes the secret's hook, and returns whether that has changed anything. The secret's `version_index`
+/// stays the same, so that the leader's retries do not invalidate a plan that an operator is reviewing.
+fn store_hook(transaction: &mut Transaction<'_>, id: &SecretId, hook: Option<RetireHook>) -> bool {
     let is_changed = transaction.state.retire_hooks().get(id) != hook.as_ref();
     if is_changed {
         transaction.set_entry(RETIRE_HOOKS, |state| &mut state.format7.retire_hooks, id, hook);

@@ -1,6 +1,7 @@
 //! Tests which parts of a worker's report are accepted.
 
 use crate::command::{Command, Receipt, TaskChange};
+use crate::model::file_record::FileRecord;
 use crate::model::file_record::FileRecordState::{Erased, Failed, Pending, Present};
 use crate::model::ids::TaskId;
 use crate::model::secret::VersionState;
@@ -197,4 +198,17 @@ fn a_revoke_waits_for_a_file_that_was_erased_by_its_lease() {
         &script.play(receipts("n1", vec![receipt("t1", "db", 1, Erased)])),
         "holding s-db v1 t1: Erased\nsecret.erase db v1 -> ember web.1 [ok] target db",
     );
+}
+
+#[test]
+fn a_file_that_could_not_be_erased_outlives_its_task() {
+    let mut script = Script::with_web(&["db"]).upgraded(5);
+    script.play(receipts("n1", vec![receipt("t1", "db", 1, Present)]));
+    script.play(change(TaskChange::Files { task: TaskId::new("t1"), files: Vec::new() }));
+    script.play(receipts("n1", vec![receipt("t1", "db", 1, Failed)]));
+    script.play(status("n1", "t1", Shutdown));
+    let is_live = |script: &Script| script.state.file_records().values().any(FileRecord::is_live);
+    assert!(is_live(&script), "the worker still has the file");
+    script.play(receipts("n1", vec![receipt("t1", "db", 1, Erased)]));
+    assert!(!is_live(&script));
 }

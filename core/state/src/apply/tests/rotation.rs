@@ -145,3 +145,13 @@ fn the_oldest_finished_rotations_are_forgotten() {
     }
     assert_eq!(script.state.rotations().len(), crate::apply::rotation::ROTATIONS_KEPT + 1);
 }
+
+#[test]
+fn a_version_skips_the_names_of_other_secrets() {
+    let mut script = Script::new().upgraded(6);
+    for name in ["db", "db_v2", "DB_v3"] {
+        script.play(create(name));
+    }
+    assert!(script.play(rotate("db", 2)).ends_with("v1 -> v4 (db_v4), 12 bytes"));
+    assert_eq!(script.state.find_secret("db_v2").map(|secret| secret.name.as_str()), Ok("db_v2"));
+}

@@ -3,7 +3,7 @@
 use crate::command::Command;
 use crate::model::constraint::Constraint;
 use crate::model::ids::SecretId;
-use crate::model::service::{Grant, Mode, OnChange, RunSpec, ServiceSpec};
+use crate::model::service::{Executor, Grant, Mode, Mount, MountKind, OnChange, RunSpec, ServiceSpec};
 use crate::testing::{Script, create, expect, files_wanted, grant, revoke, service, service_id, spec, update};
 
 fn with_grants(grants: Vec<Grant>) -> ServiceSpec {
@@ -149,4 +149,26 @@ fn constraints_are_checked_and_recorded() {
         "service svc-web\nservice.update web [ok] on nodes with node.id==n1",
     );
     expect(&script.play(update("web", with(&[]))), "service svc-web\nservice.update web [ok] on any node");
+}
+
+#[test]
+fn only_a_service_without_secrets_may_mount_something_in_their_place() {
+    for (format, secrets, target, is_accepted) in [
+        (6, &[][..], "/run/secrets", true),
+        (5, &[], "/run/secrets", false),
+        (6, &["db"], "/run//secrets", false),
+        (6, &["db"], "/run/secrets/db", false),
+        (6, &["db"], "/run/secrets2", true),
+    ] {
+        let mut script = Script::new();
+        script.play(Command::RaiseFormat { format });
+        script.play(create("db"));
+        let mount = Mount { kind: MountKind::Tmpfs, source: String::new(), target: target.into(), read_only: false };
+        let run =
+            RunSpec { executor: Executor::Container, image: "a:1".into(), mounts: vec![mount], ..RunSpec::default() };
+        let spec = ServiceSpec { run, ..spec("web", secrets) };
+        let reported = script.play(Command::CreateService { id: service_id("web"), spec });
+        assert_eq!(reported.contains("service.create"), is_accepted, "{reported}");
+        assert_eq!(reported.contains("would hide the secrets"), !is_accepted, "{reported}");
+    }
 }

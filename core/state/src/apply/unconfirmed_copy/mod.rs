@@ -1,5 +1,18 @@
-//! Opens and closes the records of copies whose erasure no worker will confirm. Those in a Docker Swarm have
-//! their own rules, in `swarm`.
+//! Opens and closes the records of unconfirmed copies, which are copies whose erasure no worker will confirm. Copies in
+//! a Docker Swarm have their own rules, in `swarm`.
+//!
+//! # Guarantees
+//!
+//! - Since format 6, a record is opened for each file on a removed node, and for each value that `wardroom render` may
+//!   write into other files. It outlives its task, version and secret, so that a value is not reported as erased while
+//!   such a copy may exist.
+//! - A record is closed only if `render` has checked its files or an admin writes it off. Both are audited.
+//! - Beyond [`NAMED_COPIES_MAX`] copies of one version, further ones are only counted, so that the state stays bounded.
+//!
+//! # Assumptions
+//!
+//! - The proposer of `Closure::Erased` has checked the rendered files. The state can check only that the task no longer
+//!   has the version, and so cannot render it again.
 
 pub(super) mod swarm;
 
@@ -10,112 +23,142 @@ use super::file_record;
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::file_record::{FileRecordKey, FileRecordState};
-use crate::model::ids::{NodeId, TaskId};
+use crate::model::ids::{NodeId, OperatorId, TaskId};
 use crate::model::unconfirmed_copy::{Closure, Holder, NAMED_COPIES_MAX, RENDERED_FILES_LABEL, UnconfirmedCopy};
+use crate::store::State;
 use crate::store::indexes::UNCONFIRMED_COPIES;
 
 const PATHS_CHARACTERS_MAX: usize = 4_096;
+/// The target in the key of a rendered copy. No real target contains `..`, so no receipt can refer to such a key.
+const RENDERED_TARGET: &str = "../rendered";
 
-/// Keeps the record of a file whose node is removed. The caller marks its holding as unconfirmed.
+/// Opens the record of a file whose node is removed. The caller marks the file record as unconfirmed.
 pub(super) fn open_for_removed_node(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let holder = match transaction.state.format5.runner_nodes.get(&key.node) {
-        Some(operator) => {
-            let name = transaction.state.operators().get(operator).map(|operator| &operator.name);
-            let removed = || transaction.state.removed().get(operator.as_str()).map(|tombstone| &tombstone.name);
-            Holder::LostRunner { operator: name.or_else(removed).cloned().unwrap_or_default() }
-        }
+        Some(operator) => Holder::LostRunner { operator: operator_name(transaction.state, operator) },
         None => Holder::RemovedNode,
     };
     open(transaction, key, holder);
 }
 
-/// Keeps the records of the files that were lost before the cluster had format 6, as far as they are still known.
+/// The name of an existing or removed operator, or an empty string if it is unknown.
+fn operator_name(state: &State, id: &OperatorId) -> String {
+    if let Some(operator) = state.operators().get(id) {
+        return operator.name.clone();
+    }
+    state.removed().get(id.as_str()).map(|tombstone| tombstone.name.clone()).unwrap_or_default()
+}
+
+/// During the upgrade to format 6, opens records for the files that are still listed on removed nodes.
 pub(super) fn backfill_removed_nodes(transaction: &mut Transaction<'_>) {
-    let lost = transaction
+    let keys: Vec<FileRecordKey> = transaction
         .state
         .file_records()
         .iter()
-        .filter(|(_, file_record)| file_record.state == FileRecordState::Unconfirmed);
-    let lost: Vec<FileRecordKey> = lost.map(|(key, _)| key.clone()).collect();
-    for key in &lost {
+        .filter(|(_, file_record)| file_record.state == FileRecordState::Unconfirmed)
+        .map(|(key, _)| key.clone())
+        .collect();
+    for key in &keys {
         open_for_removed_node(transaction, key);
     }
 }
 
-/// Records the other files into which the task's program renders the file with this key, if it does.
+/// If the task of the `source` file belongs to `wardroom render`, opens a record for the files that it writes.
 pub(super) fn open_for_rendered_files(transaction: &mut Transaction<'_>, source: &FileRecordKey) {
-    let service =
-        transaction.state.tasks().get(&source.task).and_then(|task| transaction.state.services().get(&task.service));
-    let spec = service.map(|service| &service.spec).filter(|spec| spec.one_off);
-    let Some(paths) = spec.and_then(|spec| spec.labels.get(RENDERED_FILES_LABEL)) else { return };
-    let paths = shorten(paths, PATHS_CHARACTERS_MAX);
-    // No target of a task contains `..`, so no receipt is about this key.
-    let key = FileRecordKey { target: "../rendered".to_owned(), ..source.clone() };
-    if open(transaction, &key, Holder::RenderedFiles { paths }) {
+    let Some(task) = transaction.state.tasks().get(&source.task) else { return };
+    let Some(service) = transaction.state.services().get(&task.service) else { return };
+    if !service.spec.one_off {
+        return;
+    }
+    let Some(paths) = service.spec.labels.get(RENDERED_FILES_LABEL) else { return };
+
+    let holder = Holder::RenderedFiles { paths: shorten(paths, PATHS_CHARACTERS_MAX) };
+    let key = FileRecordKey { target: RENDERED_TARGET.to_owned(), ..source.clone() };
+    let is_new_record = open(transaction, &key, holder);
+    if is_new_record {
         file_record::insert(transaction, key, FileRecordState::Unconfirmed);
     }
 }
 
-/// Returns whether the copy has got a record of its own.
+/// Opens the record of a copy, and returns whether it has created one under `key`. It has not if the record exists, if
+/// the format is too old, or if the version has so many copies that this one is only counted.
 fn open(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) -> bool {
-    if transaction.state.format() < 6 || transaction.state.unconfirmed_copy(key).is_some() {
+    let state = &*transaction.state;
+    if state.format() < 6 || state.unconfirmed_copy(key).is_some() {
         return false;
     }
-    let secret_name = transaction.state.name_of_held_secret(key).unwrap_or_default().to_owned();
-    let of_version = transaction.state.file_records_of_version(&key.secret, key.version);
-    if of_version.filter(|(other, _)| transaction.state.unconfirmed_copy(other).is_some()).count() >= NAMED_COPIES_MAX {
-        count_unnamed(transaction, key, secret_name);
+
+    let secret_name = state.name_of_held_secret(key).unwrap_or_default().to_owned();
+    let file_records = state.file_records_of_version(&key.secret, key.version);
+    let copy_count = file_records.filter(|(other, _)| state.unconfirmed_copy(other).is_some()).count();
+    if copy_count >= NAMED_COPIES_MAX {
+        count_unnamed_copy(transaction, key, secret_name);
         return false;
     }
-    let task_name = transaction.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default();
+
+    let task_name = state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default();
     let copy = UnconfirmedCopy { secret_name, hostname: transaction.hostname(&key.node), task_name, holder };
-    set(transaction, key, Some(copy));
+    store(transaction, key, Some(copy));
     true
 }
 
-fn count_unnamed(transaction: &mut Transaction<'_>, copy: &FileRecordKey, secret_name: String) {
-    let key = FileRecordKey::new(&copy.secret, copy.version, &NodeId::new(""), &TaskId::new(""), "");
-    let before = match transaction.state.unconfirmed_copy(&key) {
+/// Counts a copy in the one record that stands for all copies of its version beyond the limit. The key of that record
+/// has an empty node, task and target.
+fn count_unnamed_copy(transaction: &mut Transaction<'_>, copy_key: &FileRecordKey, secret_name: String) {
+    let counter_key = FileRecordKey::new(&copy_key.secret, copy_key.version, &NodeId::new(""), &TaskId::new(""), "");
+    let old_count = match transaction.state.unconfirmed_copy(&counter_key) {
         Some(UnconfirmedCopy { holder: Holder::Others { count }, .. }) => *count,
         _ => 0,
     };
-    let holder = Holder::Others { count: before.saturating_add(1) };
-    set(
-        transaction,
-        &key,
-        Some(UnconfirmedCopy { secret_name, hostname: String::new(), task_name: String::new(), holder }),
-    );
-    file_record::insert(transaction, key, FileRecordState::Unconfirmed);
+    let holder = Holder::Others { count: old_count.saturating_add(1) };
+    let counter = UnconfirmedCopy { secret_name, hostname: String::new(), task_name: String::new(), holder };
+    store(transaction, &counter_key, Some(counter));
+    file_record::insert(transaction, counter_key, FileRecordState::Unconfirmed);
 }
 
-fn set(transaction: &mut Transaction<'_>, key: &FileRecordKey, copy: Option<UnconfirmedCopy>) {
-    transaction.set_entry(UNCONFIRMED_COPIES, |state| &mut state.format6.unconfirmed_copies, key, copy);
-    transaction.emit_change(ObjectKey::FileRecord(key.clone()));
-}
-
-/// Closes the copies. Leaves out those that are closed already, and those that cannot be erased yet.
+/// Closes the records of these copies. Skips those that are already closed, and those that are reported as erased but
+/// cannot count as erased yet.
 pub(super) fn close(transaction: &mut Transaction<'_>, keys: &[FileRecordKey], closure: &Closure) {
     for key in keys {
         let Some(copy) = transaction.state.unconfirmed_copy(key) else { continue };
         let secret = copy.secret_name.clone();
         let versions = Versions::one(&secret, key.version);
-        let place = shorten(&copy.place(), 500);
+        let location = shorten(&copy.place(), 500);
         match closure {
-            Closure::Erased if !can_be_erased(transaction, key, copy) => continue,
-            Closure::Erased => transaction.audit_event(&Event::CopyErased { versions, place: &place }),
+            Closure::Erased if !can_count_as_erased(transaction, key, copy) => continue,
+            Closure::Erased => transaction.audit_event(&Event::CopyErased { versions, place: &location }),
             Closure::WrittenOff { reason } => {
-                transaction.audit_event(&Event::WrittenOff { versions, place: &place, reason: &shorten(reason, 500) });
+                transaction.audit_event(&Event::WrittenOff {
+                    versions,
+                    place: &location,
+                    reason: &shorten(reason, 500),
+                });
             }
         }
-        set(transaction, key, None);
-        transaction.remove_file_record(key);
+        remove(transaction, key);
     }
 }
 
-/// Only rendered files can be checked, and only once their task no longer has the version.
-fn can_be_erased(transaction: &Transaction<'_>, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
-    let is_same_version = |other: &FileRecordKey| other.secret == key.secret && other.version == key.version;
-    let mut of_task = transaction.state.file_records_of_task(&key.task);
-    matches!(copy.holder, Holder::RenderedFiles { .. })
-        && !of_task.any(|(other, file_record)| is_same_version(other) && file_record.is_live())
+/// Whether a report that the copy is erased can be accepted. Only rendered files can be checked, and only once their
+/// task no longer has the version, because it could render the value again until then.
+fn can_count_as_erased(transaction: &Transaction<'_>, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
+    if !matches!(copy.holder, Holder::RenderedFiles { .. }) {
+        return false;
+    }
+    let task_has_version = transaction
+        .state
+        .file_records_of_task(&key.task)
+        .any(|(other, file_record)| other.has_same_version(key) && file_record.is_live());
+    !task_has_version
+}
+
+/// Deletes the record of a copy together with its file record.
+fn remove(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+    store(transaction, key, None);
+    transaction.remove_file_record(key);
+}
+
+fn store(transaction: &mut Transaction<'_>, key: &FileRecordKey, copy: Option<UnconfirmedCopy>) {
+    transaction.set_entry(UNCONFIRMED_COPIES, |state| &mut state.format6.unconfirmed_copies, key, copy);
+    transaction.emit_change(ObjectKey::FileRecord(key.clone()));
 }

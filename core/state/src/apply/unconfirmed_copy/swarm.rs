@@ -1,11 +1,21 @@
-//! Follows the values that services of the swarm executor put into a Docker Swarm.
+//! Tracks the values that sync services, which have the swarm executor, put into a Docker Swarm.
 //!
-//! The record of a copy is opened when the value is assigned, because the task may die between writing it and reporting
-//! that. It passes to each task of the service that reports it, and is closed once a complete report leaves it out.
+//! # Guarantees
+//!
+//! - The record of a copy is opened when the value is assigned, because the task may die after writing the value and
+//!   before reporting it.
+//! - The record belongs to the service's name, not to one task. It moves to whichever live task reports the copy.
+//! - This module closes a record only if a complete report omits the copy and the value is not on its way to the task,
+//!   or if the task was rejected before any report.
+//!
+//! # Assumptions
+//!
+//! - The task reports what Docker tells it. wardroom cannot verify deliveries or erasures inside the Swarm, and the
+//!   audit records say so.
 
 use wardroom_records::audit::{DOCKER_SWARM, Event, Receipt, ReceiptKind};
 
-use super::set;
+use super::{remove, store};
 use crate::apply::audit::shorten;
 use crate::apply::file_record;
 use crate::apply::transaction::Transaction;
@@ -15,24 +25,28 @@ use crate::model::ids::{NodeId, TaskId};
 use crate::model::task::TaskState;
 use crate::model::unconfirmed_copy::{Holder, SwarmCopy, UnconfirmedCopy};
 
-/// No target of a task contains `..`, so no receipt is about a key with this one.
-const TARGET: &str = "../swarm";
+/// The target in the key of a Swarm copy. No real target contains `..`, so no receipt can refer to such a key.
+const SWARM_TARGET: &str = "../swarm";
 
-/// Opens the record for a file that is assigned, if its task puts it into a Swarm.
-pub(in crate::apply) fn expect(transaction: &mut Transaction<'_>, file: &FileRecordKey) {
-    let Some(service) = service_of(transaction, &file.task) else { return };
-    let mut known = transaction.state.swarm_copies_of(&file.secret);
-    if known.any(|(key, copy)| key.version == file.version && copy.service == service) {
+/// If the task of a newly assigned file syncs it into a Docker Swarm, opens a record for that copy. Does nothing if the
+/// service already has a record for this version.
+pub(in crate::apply) fn open_for_assigned_file(transaction: &mut Transaction<'_>, file: &FileRecordKey) {
+    let Some(service) = sync_service_name(transaction, &file.task) else { return };
+    let has_record = transaction
+        .state
+        .swarm_copies_of(&file.secret)
+        .any(|(key, copy)| key.version == file.version && copy.service == service);
+    if has_record {
         return;
     }
-    drop(known);
-    let key = FileRecordKey { target: TARGET.to_owned(), ..file.clone() };
-    put(transaction, &key, SwarmCopy { service, ..SwarmCopy::default() }, None);
+    let key = FileRecordKey { target: SWARM_TARGET.to_owned(), ..file.clone() };
+    store_swarm_copy(transaction, &key, SwarmCopy { service, ..SwarmCopy::default() }, None);
 }
 
-/// A rejected task has not written to the Swarm.
+/// If the task was rejected, deletes its records that no report has confirmed, because it never wrote to the Swarm.
 pub(in crate::apply) fn forget_if_rejected(transaction: &mut Transaction<'_>, task: &TaskId) {
-    if transaction.state.tasks().get(task).is_none_or(|task| task.status.state != TaskState::Rejected) {
+    let is_rejected = transaction.state.tasks().get(task).is_some_and(|task| task.status.state == TaskState::Rejected);
+    if !is_rejected {
         return;
     }
     for key in transaction.file_record_keys_of(task) {
@@ -42,12 +56,13 @@ pub(in crate::apply) fn forget_if_rejected(transaction: &mut Transaction<'_>, ta
     }
 }
 
-/// Orders the removal of the copy from the Swarm's services, if the key is that of such a copy.
+/// Marks a Swarm copy as revoked, so that the sync task takes it away from the Swarm's services. Does nothing if the
+/// key is not that of a Swarm copy.
 pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
-    let Some(mut open) = transaction.state.unconfirmed_copy(key).cloned() else { return };
-    if let Holder::Swarm(copy) = &mut open.holder {
+    let Some(mut record) = transaction.state.unconfirmed_copy(key).cloned() else { return };
+    if let Holder::Swarm(copy) = &mut record.holder {
         copy.revoked = true;
-        set(transaction, key, Some(open));
+        store(transaction, key, Some(record));
     }
 }
 
@@ -57,51 +72,87 @@ pub(in crate::apply) fn apply_reports(transaction: &mut Transaction<'_>, node: &
     }
 }
 
-fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
-    let task =
-        transaction.state.tasks().get(&report.task).filter(|task| task.is_live() && task.node.as_ref() == Some(node));
-    let Some(service) = task.and_then(|task| service_of(transaction, &task.id)) else { return };
-    let is_of_swarm = |copy: &SwarmCopy| copy.swarm_id.is_empty() || copy.swarm_id == report.swarm_id;
-    let known = transaction.state.swarm_copies().filter(|(_, copy)| copy.service == service && is_of_swarm(copy));
-    let mut known: Vec<(FileRecordKey, SwarmCopy)> = known.map(|(key, copy)| (key.clone(), copy.clone())).collect();
+/// A Swarm copy as it was recorded before the report.
+struct RecordedCopy {
+    key: FileRecordKey,
+    copy: SwarmCopy,
+}
 
+/// Updates the records of a sync service from one report. Ignores the report unless its task is live on this node.
+fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
+    let Some(task) = transaction.state.tasks().get(&report.task) else { return };
+    if !task.is_live() || task.node.as_ref() != Some(node) {
+        return;
+    }
+    let Some(service) = sync_service_name(transaction, &task.id) else { return };
+
+    let mut unreported = recorded_copies(transaction, &service, &report.swarm_id);
     for ((secret, version), reported) in &report.copies {
-        let key = FileRecordKey::new(secret, *version, node, &report.task, TARGET);
-        let place = known.iter().position(|(known, _)| known.secret == *secret && known.version == *version);
-        let before = place.map(|place| known.swap_remove(place));
-        // The copy of a destroyed value has no record only if an admin has written it off.
-        if before.is_none() && transaction.state.version_with_value(secret, *version).is_none() {
+        let key = FileRecordKey::new(secret, *version, node, &report.task, SWARM_TARGET);
+        let position = unreported.iter().position(|recorded| recorded.key.has_same_version(&key));
+        let recorded = position.map(|position| unreported.swap_remove(position));
+        // If a deleted value has no record, an admin has written the copy off, so it must not be recorded again.
+        if recorded.is_none() && transaction.state.version_with_value(secret, *version).is_none() {
             continue;
         }
-        let (earlier_key, earlier) = before.unzip();
-        let earlier = earlier.unwrap_or_default();
-        let mut copy = SwarmCopy {
-            service: service.clone(),
-            swarm_id: report.swarm_id.clone(),
-            revoked: earlier.revoked,
-            ..reported.clone()
-        };
-        // A new task does not know what the one before it has found.
-        for user in &mut copy.services {
-            let before = earlier.services.iter().find(|before| before.name == user.name);
-            user.reverted_at_ms = user.reverted_at_ms.max(before.map_or(0, |before| before.reverted_at_ms));
-        }
-        if earlier_key.as_ref() != Some(&key) || earlier != copy {
-            put(transaction, &key, copy.clone(), earlier_key.as_ref());
-            audit_changes(transaction, &key, &earlier, &copy);
-        }
+        let copy = SwarmCopy { service: service.clone(), swarm_id: report.swarm_id.clone(), ..reported.clone() };
+        update_record(transaction, &key, copy, recorded);
     }
-    for (key, earlier) in known.iter().filter(|_| report.is_complete) {
-        if !is_on_its_way(transaction, &report.task, key) {
-            audit_changes(transaction, key, earlier, &SwarmCopy::default());
-            remove(transaction, key);
+
+    if report.is_complete {
+        for RecordedCopy { key, copy } in &unreported {
+            if !is_on_its_way(transaction, &report.task, key) {
+                audit_changes(transaction, key, copy, &SwarmCopy::default());
+                remove(transaction, key);
+            }
         }
     }
 }
 
+/// The copies that the service has in this Swarm, including those whose Swarm has not been reported yet.
+fn recorded_copies(transaction: &Transaction<'_>, service: &str, swarm_id: &str) -> Vec<RecordedCopy> {
+    transaction
+        .state
+        .swarm_copies()
+        .filter(|(_, copy)| copy.service == service && (copy.swarm_id.is_empty() || copy.swarm_id == swarm_id))
+        .map(|(key, copy)| RecordedCopy { key: key.clone(), copy: copy.clone() })
+        .collect()
+}
+
+/// Stores a reported copy under `key` in place of the `recorded` one, and audits the differences.
+fn update_record(
+    transaction: &mut Transaction<'_>,
+    key: &FileRecordKey,
+    mut copy: SwarmCopy,
+    recorded: Option<RecordedCopy>,
+) {
+    let (old_key, old_copy) = match recorded {
+        Some(recorded) => (Some(recorded.key), recorded.copy),
+        None => (None, SwarmCopy::default()),
+    };
+
+    // Only the managers decide what is revoked, and a new task does not know what its predecessor has observed.
+    copy.revoked = old_copy.revoked;
+    for service in &mut copy.services {
+        let old_reverted_at_ms = match old_copy.services.iter().find(|old| old.name == service.name) {
+            Some(old) => old.reverted_at_ms,
+            None => 0,
+        };
+        service.reverted_at_ms = service.reverted_at_ms.max(old_reverted_at_ms);
+    }
+
+    if old_key.as_ref() != Some(key) || old_copy != copy {
+        store_swarm_copy(transaction, key, copy.clone(), old_key.as_ref());
+        audit_changes(transaction, key, &old_copy, &copy);
+    }
+}
+
 /// The name of the task's service, if the task has the swarm executor.
-fn service_of(transaction: &Transaction<'_>, task: &TaskId) -> Option<String> {
-    let task = transaction.state.tasks().get(task).filter(|task| transaction.state.syncs_swarm(task))?;
+fn sync_service_name(transaction: &Transaction<'_>, task: &TaskId) -> Option<String> {
+    let task = transaction.state.tasks().get(task)?;
+    if !transaction.state.syncs_swarm(task) {
+        return None;
+    }
     Some(transaction.state.services().get(&task.service)?.spec.name.clone())
 }
 
@@ -109,62 +160,78 @@ fn swarm_copy<'a>(transaction: &'a Transaction<'_>, key: &FileRecordKey) -> Opti
     transaction.state.unconfirmed_copy(key)?.swarm()
 }
 
-/// Whether the task was sent the value, and may have made its report before it got it.
-fn is_on_its_way(transaction: &Transaction<'_>, task: &TaskId, copy: &FileRecordKey) -> bool {
-    transaction.state.file_records_of_task(task).any(|(key, file_record)| {
-        key.secret == copy.secret
-            && key.version == copy.version
-            && file_record.state == FileRecordState::Pending
-            && !file_record.erasure_pending
-    })
+/// Whether the copy's value is still being delivered to the task, whose report may therefore predate it.
+fn is_on_its_way(transaction: &Transaction<'_>, task: &TaskId, copy_key: &FileRecordKey) -> bool {
+    let mut file_records = transaction.state.file_records_of_task(task);
+    file_records.any(|(key, file_record)| key.has_same_version(copy_key) && file_record.is_on_its_way())
 }
 
-/// Stores the record under `key`, in place of the `earlier` one.
-fn put(transaction: &mut Transaction<'_>, key: &FileRecordKey, copy: SwarmCopy, earlier: Option<&FileRecordKey>) {
-    let named = earlier.unwrap_or(key);
-    let open = UnconfirmedCopy {
-        secret_name: transaction.state.name_of_held_secret(named).unwrap_or_default().to_owned(),
+/// Stores the record of a Swarm copy under `key`. If it was stored under `old_key`, moves it and keeps its start time.
+fn store_swarm_copy(
+    transaction: &mut Transaction<'_>,
+    key: &FileRecordKey,
+    copy: SwarmCopy,
+    old_key: Option<&FileRecordKey>,
+) {
+    let old_key = old_key.unwrap_or(key);
+    let record = UnconfirmedCopy {
+        secret_name: transaction.state.name_of_held_secret(old_key).unwrap_or_default().to_owned(),
         hostname: DOCKER_SWARM.to_owned(),
         task_name: transaction.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default(),
         holder: Holder::Swarm(copy),
     };
-    let since_ms =
-        transaction.state.file_records().get(named).map_or(transaction.now_ms, |file_record| file_record.since_ms);
-    if let Some(earlier) = earlier.filter(|earlier| *earlier != key) {
-        remove(transaction, earlier);
+    let since_ms = match transaction.state.file_records().get(old_key) {
+        Some(file_record) => file_record.since_ms,
+        None => transaction.now_ms,
+    };
+
+    if old_key != key {
+        remove(transaction, old_key);
     }
-    set(transaction, key, Some(open));
+    store(transaction, key, Some(record));
     if !transaction.state.file_records().contains_key(key) {
         file_record::insert(transaction, key.clone(), FileRecordState::Unconfirmed);
         transaction.edit_file_record(key, |file_record| file_record.since_ms = since_ms);
     }
 }
 
-fn remove(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
-    set(transaction, key, None);
-    transaction.remove_file_record(key);
+/// Audits a delivery for each location in the Swarm that has gained the value, and an erasure for each that has lost
+/// it.
+fn audit_changes(transaction: &mut Transaction<'_>, key: &FileRecordKey, old: &SwarmCopy, new: &SwarmCopy) {
+    let old_locations = locations(old);
+    let new_locations = locations(new);
+    for location in &new_locations {
+        if !old_locations.contains(location) {
+            audit_location(transaction, key, ReceiptKind::Delivery, location);
+        }
+    }
+    for location in &old_locations {
+        if !new_locations.contains(location) {
+            audit_location(transaction, key, ReceiptKind::Erasure, location);
+        }
+    }
 }
 
-/// Records where the value has arrived and where it has gone: in Docker's store, and in the Swarm's services.
-fn audit_changes(transaction: &mut Transaction<'_>, key: &FileRecordKey, before: &SwarmCopy, after: &SwarmCopy) {
-    let places = |copy: &SwarmCopy| {
-        let store = (!copy.names.is_empty()).then(|| Receipt::SWARM_STORE.to_owned());
-        store.into_iter().chain(copy.services.iter().map(|user| shorten(&user.name, 100))).collect::<Vec<_>>()
-    };
-    let (before, after) = (places(before), places(after));
-    let arrived = after.iter().filter(|place| !before.contains(place)).map(|place| (ReceiptKind::Delivery, place));
-    let gone = before.iter().filter(|place| !after.contains(place)).map(|place| (ReceiptKind::Erasure, place));
-    let secret = transaction.state.name_of_held_secret(key).unwrap_or_default().to_owned();
-    for (kind, place) in arrived.chain(gone) {
-        let receipt = Receipt {
-            kind,
-            has_failed: false,
-            secret: &secret,
-            version: key.version,
-            hostname: DOCKER_SWARM,
-            task: place,
-            note: "as Docker reports; not verified",
-        };
-        transaction.audit_event(&Event::Receipt(receipt));
+/// Where in the Swarm the value is: in Docker's store, and in the Swarm's services.
+fn locations(copy: &SwarmCopy) -> Vec<String> {
+    let mut locations = Vec::new();
+    if !copy.names.is_empty() {
+        locations.push(Receipt::SWARM_STORE.to_owned());
     }
+    locations.extend(copy.services.iter().map(|service| shorten(&service.name, 100)));
+    locations
+}
+
+fn audit_location(transaction: &mut Transaction<'_>, key: &FileRecordKey, kind: ReceiptKind, location: &str) {
+    let secret = transaction.state.name_of_held_secret(key).unwrap_or_default().to_owned();
+    let receipt = Receipt {
+        kind,
+        has_failed: false,
+        secret: &secret,
+        version: key.version,
+        hostname: DOCKER_SWARM,
+        task: location,
+        note: "as Docker reports; not verified",
+    };
+    transaction.audit_event(&Event::Receipt(receipt));
 }

@@ -7,22 +7,28 @@ pub use wardroom_records::finding::Severity;
 
 use crate::model::ids::SecretId;
 
+/// One problem that the leader has detected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// `CHECK` or `CHECK/OBJECT`.
+    /// A stable name of the form `CHECK` or `CHECK/OBJECT`.
     pub name: String,
-    /// The worst that it has had.
+    /// The highest severity that the finding has had.
     pub severity: Severity,
     pub since_ms: i64,
+    /// A description of the problem.
     pub what: String,
+    /// The cause of the problem. May be empty.
     pub why: String,
+    /// The command that an operator should run next.
     pub command: String,
     pub secrets: Vec<SecretId>,
-    /// The severity with which the receivers were told of it, if they were.
+    /// The severity with which the receivers were notified; `None` if they have not been notified.
+    // RENAME: notified_severity
     pub told_as: Option<Severity>,
 }
 
 impl Finding {
+    /// Builds a message about this finding. Its number is assigned when it is queued.
     pub fn message(&self, kind: MessageKind, at_ms: i64) -> Message {
         Message {
             number: 0,
@@ -47,16 +53,17 @@ pub struct Mute {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MessageKind {
     Began,
-    /// The receivers were told of the finding with this lower severity.
+    /// The finding has become more severe. The value is the severity of the previous notification.
     Worsened(Severity),
     Ended,
-    /// Something has happened once, and has no end.
+    /// A single event, such as the addition of an admin. No `Ended` message follows it.
     Event,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// From 1, in the order of all messages of the cluster. Set when the message is stored.
+    /// All messages of the cluster are numbered in one sequence from 1. The number is assigned when the message is
+    /// queued.
     pub number: u64,
     pub kind: MessageKind,
     pub at_ms: i64,
@@ -81,37 +88,38 @@ pub struct Destination {
     pub kind: ReceiverKind,
     /// The host of the address, or the name of the hook.
     pub target: String,
-    /// Sealed under the cluster's sealing root, as the key is.
+    /// The address, encrypted with the cluster's master key.
     pub encrypted_address: Vec<u8>,
-    /// The key that signs the messages.
+    /// The key that signs the messages, encrypted with the cluster's master key.
     pub encrypted_key: Option<Vec<u8>>,
     pub ca_pem: String,
-    /// 0: no heartbeats.
+    /// The time between two heartbeats; 0 turns them off.
     pub heartbeat_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiver {
     pub destination: Destination,
-    /// Oldest first. A message stays until the receiver has accepted it, so that the next leader sends it again.
+    /// The queued messages, oldest first. A message stays until the receiver accepts it, so that a new leader sends it
+    /// again.
     pub waiting: VecDeque<Message>,
-    /// The number of messages that were dropped, because too many waited or the receiver refused them.
+    /// The number of messages that were dropped, because the queue was full or the receiver refused them.
     pub dropped: u64,
-    /// When it last accepted a message, and the text.
+    /// The time and the text of the last message that the receiver accepted.
     pub delivered: Option<(i64, String)>,
-    /// Since when it accepts nothing, and the last error.
+    /// If deliveries are failing: the time of the first failure, and the latest error.
     pub failure: Option<(i64, String)>,
 }
 
 /// The result of an attempt to reach a receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Delivery {
-    /// It has accepted the messages up to this number.
+    /// The receiver has accepted all messages up to this number.
     Messages(u64),
     Heartbeat,
     Test,
     Failed(String),
-    /// It will never accept the message with this number, which is dropped. Since format 7.
+    /// The receiver will never accept the message with this number, so it is dropped. Since format 7.
     Refused {
         number: u64,
         error: String,

@@ -6,11 +6,13 @@ use serde::{Deserialize, Serialize};
 pub struct BackupSchedule {
     pub every_ms: u64,
     pub recipients: Vec<String>,
-    /// On whichever manager leads.
+    /// The directory for the backups, on whichever manager is the leader.
+    // RENAME: directory
     pub folder: String,
+    /// How many backups to keep.
     pub keep: u32,
     pub since_ms: i64,
-    /// The Raft index at which it was set. A backup of an earlier state does not count for it.
+    /// The Raft index at which the schedule was set. Backups of earlier states do not count for this schedule.
     pub index: u64,
     /// When and why the last backup failed.
     pub failure: Option<(i64, String)>,
@@ -25,13 +27,13 @@ pub struct BackupFile {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
-    /// The Raft index of the state in it.
+    /// The Raft index of the state that the backup contains.
     pub index: u64,
     pub file: BackupFile,
     pub bytes: u64,
     pub is_scheduled: bool,
     pub at_ms: i64,
     pub by: String,
-    /// When somebody last opened it with its key.
+    /// When somebody last verified the backup by decrypting it.
     pub verified_at_ms: Option<i64>,
 }

@@ -1,4 +1,4 @@
-//! Defines what the leader has found, who is told of it, and the backups. Since format 6.
+//! Defines the monitoring data: findings, alert receivers, audit forwarders and backups. Since format 6.
 
 mod alerts;
 mod backups;
@@ -11,13 +11,13 @@ pub use self::alerts::{Delivery, Destination, Finding, Message, MessageKind, Mut
 pub use self::backups::{Backup, BackupFile, BackupSchedule};
 use crate::model::ids::SecretId;
 
-/// The delay of a cluster whose admins have set none.
+/// The alert delay, unless an admin has set another one.
 const DEFAULT_DELAY_MS: u64 = 30_000;
 
+/// All monitoring data. The maps are keyed by name, and the lists are sorted oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Monitoring {
     pub settings: MonitoringSettings,
-    /// By name, as the next three are.
     pub findings: BTreeMap<String, Finding>,
     pub mutes: BTreeMap<String, Mute>,
     pub receivers: BTreeMap<String, Receiver>,
@@ -25,29 +25,28 @@ pub struct Monitoring {
     /// The number of the newest message.
     pub last_message: u64,
     pub backup_schedule: Option<BackupSchedule>,
-    /// Oldest first, as the next one is.
     pub backups: Vec<Backup>,
     pub former_operators: Vec<FormerOperator>,
 }
 
 impl Monitoring {
-    /// How long a finding lasts before it is recorded, and is gone before it ends.
+    /// How long a problem must last before it becomes a finding, and how long it must be gone before it is resolved.
     pub fn delay_ms(&self) -> u64 {
         self.settings.delay_ms.unwrap_or(DEFAULT_DELAY_MS)
     }
 }
 
-/// `None` is the default. In a change, it leaves the setting as it is.
+/// The settings of alerts. In the state, `None` means the default. In a command, it leaves the setting unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MonitoringSettings {
     pub delay_ms: Option<u64>,
-    /// When people are expected, as an admin has written it. Empty: always.
+    /// The hours in which operators are expected to work, as an admin wrote them. Empty means at any time.
     pub hours: Option<String>,
-    /// From where people are expected, such as `10.0.0.0/8`. Empty: from anywhere.
+    /// The networks from which operators are expected to connect, such as `10.0.0.0/8`. Empty means from anywhere.
     pub networks: Option<Vec<String>>,
 }
 
-/// How far a program has forwarded the audit records.
+/// The progress of a program that forwards audit records to another system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forwarder {
     pub sequence: u64,
@@ -62,6 +61,6 @@ pub struct FormerOperator {
     pub actor: String,
     pub removed_at_ms: i64,
     pub patterns: Vec<String>,
-    /// The secrets that it could read besides those that match.
+    /// The secrets that it could read although they do not match `patterns`.
     pub shared: Vec<SecretId>,
 }

@@ -1,4 +1,4 @@
-//! Defines secrets: a name, a policy, and immutable versions with sealed values.
+//! Defines secrets: a name, a policy, and immutable versions with encrypted values.
 
 mod versions;
 
@@ -10,23 +10,23 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use self::versions::Versions;
 use crate::model::ids::{SecretId, VersionId};
 
-/// A secret: a stable name, and versions that never change. A cluster has many, so rare data is boxed, and names have a
-/// type that stores up to 24 bytes in place.
+/// A stable name with a policy and a list of immutable versions. A cluster can have very many secrets, so rarely used
+/// fields are boxed, and short names are stored inline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {
     pub id: SecretId,
     #[serde(deserialize_with = "crate::encoding::text::deserialize")]
     pub name: CompactString,
     pub labels: BTreeMap<String, String>,
-    /// Number of the current version. `None` once all versions are revoked.
+    /// The number of the current version; `None` after that version is revoked.
     pub current: Option<u32>,
-    /// By number from 1, oldest first.
+    /// The versions, oldest first. They are numbered from 1.
     pub versions: Versions,
-    /// Age at which the current version is due for rotation; 0: no policy.
+    /// The age at which the current version is due for rotation; 0 means never.
     pub max_age_ms: u64,
     /// The number of superseded versions to keep for a rollback. Older ones are destroyed.
     pub keep_versions: u32,
-    /// A worker that reaches no manager for so long erases its files; 0: never.
+    /// A worker that cannot reach a manager for this long erases the secret's files; 0 means never.
     pub lease_ms: u64,
     /// Superseded versions older than this are destroyed; 0: no limit by age.
     pub keep_ms: u64,
@@ -42,16 +42,22 @@ pub struct Secret {
     pub version_index: u64,
 }
 
-/// Whether a secret with these labels must not appear elsewhere. That of a region or a time zone may.
+/// Whether the value of a secret with these labels is confidential. A secret that holds something harmless, such as a
+/// region, can opt out with `wardroom.sensitive=false`.
 pub fn is_sensitive(labels: &BTreeMap<String, String>) -> bool {
     labels.get("wardroom.sensitive").is_none_or(|value| value != "false")
 }
 
 impl Secret {
+    pub(crate) fn current_version(&self) -> Option<&Version> {
+        self.versions.get(&self.current?)
+    }
+
     /// Whether the last rotation failed or could not begin, or a revoked version is not erased everywhere.
     pub(crate) fn has_problem(&self) -> bool {
-        let newest = self.versions.last_key_value().map(|(_, version)| version.state);
-        newest == Some(VersionState::Failed)
+        let has_newest_failed =
+            self.versions.values().next_back().is_some_and(|newest| newest.state == VersionState::Failed);
+        has_newest_failed
             || self.schedule_failure.is_some()
             || self.versions.values().any(|version| version.state == VersionState::Revoked)
     }
@@ -66,11 +72,12 @@ pub enum Template {
     Golang,
 }
 
+/// How the next value of a secret is created automatically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Schedule {
     /// The leader generates this number of characters of `[A-Za-z0-9]`.
     Generate(u32),
-    /// The output of this program in the leader's hooks folder.
+    /// The output of this program in the leader's hooks directory.
     Hook(String),
     /// The value of an entry at a source: `NAME:PATH`, or `NAME:PATH#FIELD`. Since format 4.
     Follow {
@@ -97,7 +104,7 @@ impl Schedule {
 pub struct Version {
     pub id: VersionId,
     pub number: u32,
-    /// Docker name: `db_password`, then `db_password_v2`.
+    /// The version's name in Docker: `db_password` for the first, then `db_password_v2` and so on.
     #[serde(deserialize_with = "crate::encoding::text::deserialize")]
     pub name: CompactString,
     /// Size of the plaintext in bytes.
@@ -107,7 +114,7 @@ pub struct Version {
     pub created_at_ms: i64,
     #[serde(deserialize_with = "crate::encoding::text::deserialize")]
     pub created_by: CompactString,
-    /// `None` once destroyed. The key that opens the value is deleted with it.
+    /// The encrypted value together with its data key; `None` once the version is revoked or destroyed.
     pub encrypted: Option<EncryptedValue>,
     /// HMAC-SHA256 of the plaintext under the version's receipt key. A correct receipt has the same digest.
     pub receipt_digest: [u8; 32],
@@ -117,16 +124,16 @@ pub struct Version {
 }
 
 impl Version {
-    /// Whether another version is current, and this one still has its value.
+    /// Whether this version was superseded or rolled back, and still has its value.
     pub fn is_old(&self) -> bool {
         matches!(self.state, VersionState::Superseded | VersionState::Failed) && self.encrypted.is_some()
     }
 }
 
-/// A sealed value. `wardroom-keys` seals and opens it.
+/// An encrypted value. `wardroom-keys` encrypts and decrypts it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncryptedValue {
-    /// The wrapped key and then the ciphertext, which need less memory together.
+    /// The wrapped key followed by the ciphertext. One allocation for both saves memory.
     bytes: Box<[u8]>,
     key_length: u32,
     /// First 4 bytes of a check value of the data key.
@@ -139,7 +146,7 @@ impl EncryptedValue {
         Self { bytes: [wrapped_key, ciphertext].concat().into(), key_length, key_check }
     }
 
-    /// The version's data key, wrapped under the cluster's sealing root.
+    /// The version's data key, wrapped under the cluster's master key.
     pub fn wrapped_key(&self) -> &[u8] {
         &self.bytes[..self.key_length as usize]
     }
@@ -150,7 +157,7 @@ impl EncryptedValue {
     }
 }
 
-/// A byte string in the encoding.
+/// A wrapper that is encoded as one byte string instead of byte by byte.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(serialize = "T: AsRef<[u8]>", deserialize = "T: From<Vec<u8>>"))]
 struct Bytes<T>(#[serde(with = "crate::encoding::bytes")] T);
@@ -173,39 +180,49 @@ impl<'de> Deserialize<'de> for EncryptedValue {
 pub enum VersionState {
     Current,
     Superseded,
-    /// Revoked and its sealed value deleted, but some erasures are not confirmed yet.
+    /// The version was revoked and its value deleted, but an erasure or the retire hook is still pending.
     Revoked,
-    /// The sealed value is deleted, and every erasure is confirmed.
+    /// The value is deleted and no erasure is pending. Unconfirmed copies may still exist.
     Destroyed,
     /// A rotation to it was rolled back.
     Failed,
 }
 
-/// An old version, and when its retention ends. Ordered by that time.
+impl VersionState {
+    /// Whether a version in this state has lost its encrypted value.
+    pub(crate) fn is_without_value(self) -> bool {
+        matches!(self, Self::Revoked | Self::Destroyed)
+    }
+}
+
+/// An old version with the time at which its retention expires. These are ordered by that time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ExpiringVersion {
+    // RENAME: expires_at_ms
     pub end_ms: i64,
     pub secret: SecretId,
     pub version: u32,
 }
 
-/// When the value of a version stops working. Since format 6.
+/// The expiry date of a version's value. Since format 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// RENAME: ValueExpiry
 pub struct ValueEnd {
     pub at_ms: i64,
-    /// If the value is a certificate: the names that it is for.
+    /// If the value is a certificate, the names that it was issued for.
     pub names: Vec<String>,
 }
 
 /// The hook that revokes the replaced values of a secret at their provider. Since format 7.
 ///
-/// A retired value is destroyed, so every old one that is left is owed to it.
+/// A version is destroyed once its value is retired, so an old version that still has its value is normally waiting for
+/// the hook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetireHook {
     pub name: String,
-    /// The versions that had been replaced before the secret got a hook.
+    /// The versions that the hook does not retire, because they were replaced before the secret got a hook.
     pub exempt: BTreeSet<u32>,
-    /// The last run of the hook for each version, in format 7.
+    /// The last run of the hook for each version. Only format 7 uses this.
     pub attempts: BTreeMap<u32, RetireAttempt>,
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::model::secret::Version;
 
-/// The versions by number, oldest first. The encoding is that of a map.
+/// The versions of a secret, sorted by number. They are encoded like a map from the number to the version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Versions(Content);
 
@@ -16,96 +16,100 @@ pub struct Versions(Content);
 #[allow(clippy::large_enum_variant, reason = "most secrets have one version, which then needs no memory of its own")]
 enum Content {
     One(Version),
-    Others(Vec<Version>),
+    /// No version, or more than one.
+    Many(Vec<Version>),
 }
 
 impl Default for Content {
     fn default() -> Self {
-        Self::Others(Vec::new())
+        Self::Many(Vec::new())
     }
 }
 
 impl Versions {
-    fn all(&self) -> &[Version] {
+    fn as_slice(&self) -> &[Version] {
         match &self.0 {
             Content::One(version) => slice::from_ref(version),
-            Content::Others(versions) => versions,
+            Content::Many(versions) => versions,
         }
     }
 
-    fn all_mut(&mut self) -> &mut [Version] {
+    fn as_mut_slice(&mut self) -> &mut [Version] {
         match &mut self.0 {
             Content::One(version) => slice::from_mut(version),
-            Content::Others(versions) => versions,
+            Content::Many(versions) => versions,
         }
     }
 
-    fn place(&self, number: u32) -> Result<usize, usize> {
-        self.all().binary_search_by_key(&number, |version| version.number)
+    /// The position of the version with this number, or else the position at which it would be inserted.
+    fn search(&self, number: u32) -> Result<usize, usize> {
+        self.as_slice().binary_search_by_key(&number, |version| version.number)
     }
 
     pub fn get(&self, number: &u32) -> Option<&Version> {
-        self.place(*number).ok().map(|place| &self.all()[place])
+        let position = self.search(*number).ok()?;
+        Some(&self.as_slice()[position])
     }
 
     pub(crate) fn get_mut(&mut self, number: u32) -> Option<&mut Version> {
-        self.place(number).ok().map(|place| &mut self.all_mut()[place])
+        let position = self.search(number).ok()?;
+        Some(&mut self.as_mut_slice()[position])
     }
 
     pub fn contains_key(&self, number: &u32) -> bool {
-        self.place(*number).is_ok()
+        self.search(*number).is_ok()
     }
 
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &u32> + ExactSizeIterator {
-        self.all().iter().map(|version| &version.number)
+        self.as_slice().iter().map(|version| &version.number)
     }
 
     pub fn values(&self) -> std::slice::Iter<'_, Version> {
-        self.all().iter()
+        self.as_slice().iter()
     }
 
     pub(crate) fn values_mut(&mut self) -> std::slice::IterMut<'_, Version> {
-        self.all_mut().iter_mut()
+        self.as_mut_slice().iter_mut()
     }
 
     pub fn last_key_value(&self) -> Option<(&u32, &Version)> {
-        self.all().last().map(|version| (&version.number, version))
+        self.as_slice().last().map(|version| (&version.number, version))
     }
 
     pub fn len(&self) -> usize {
-        self.all().len()
+        self.as_slice().len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.all().is_empty()
+        self.as_slice().is_empty()
     }
 
     pub(crate) fn retain(&mut self, keep: impl Fn(&Version) -> bool) {
-        let mut kept: Vec<Version> = self.all().iter().filter(|version| keep(version)).cloned().collect();
-        self.0 = if kept.len() == 1 { Content::One(kept.remove(0)) } else { Content::Others(kept) };
+        let mut versions: Vec<Version> = self.values().filter(|version| keep(version)).cloned().collect();
+        self.0 = if versions.len() == 1 { Content::One(versions.remove(0)) } else { Content::Many(versions) };
     }
 
     /// Adds a version, or replaces the one with its number.
     pub(crate) fn insert(&mut self, version: Version) {
-        let place = match self.place(version.number) {
-            Ok(place) => {
-                self.all_mut()[place] = version;
+        let position = match self.search(version.number) {
+            Ok(position) => {
+                self.as_mut_slice()[position] = version;
                 return;
             }
-            Err(place) => place,
+            Err(position) => position,
         };
         let mut versions = match mem::take(&mut self.0) {
-            Content::Others(versions) if versions.is_empty() => {
+            Content::Many(versions) if versions.is_empty() => {
                 self.0 = Content::One(version);
                 return;
             }
             Content::One(first) => vec![first],
-            Content::Others(versions) => versions,
+            Content::Many(versions) => versions,
         };
-        // Otherwise the vector would reserve space for four.
+        // A plain insert would reserve space for more versions than most secrets ever get.
         versions.reserve_exact(1);
-        versions.insert(place, version);
-        self.0 = Content::Others(versions);
+        versions.insert(position, version);
+        self.0 = Content::Many(versions);
     }
 }
 
@@ -119,7 +123,7 @@ impl Index<&u32> for Versions {
 
 impl Serialize for Versions {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.all().iter().map(|version| (version.number, version)))
+        serializer.collect_map(self.as_slice().iter().map(|version| (version.number, version)))
     }
 }
 
@@ -170,7 +174,7 @@ mod tests {
         assert_eq!(postcard::to_allocvec(versions).unwrap(), encoded);
         let decoded = postcard::from_bytes::<Versions>(&encoded);
         assert_eq!(decoded.as_ref(), Ok(versions));
-        let exact = matches!(decoded.unwrap().0, Content::Others(versions) if versions.capacity() == 3);
+        let exact = matches!(decoded.unwrap().0, Content::Many(versions) if versions.capacity() == 3);
         assert!(exact, "memory for each secret");
         let misplaced: BTreeMap<u32, &Version> =
             versions.values().map(|version| (version.number + 1, version)).collect();

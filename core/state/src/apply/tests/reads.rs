@@ -1,9 +1,8 @@
-//! Tests the changes that only format 4 has: reads, the format itself, and groups of commands.
+//! Tests how the reads of files are recorded.
 
 use crate::command::{Command, ReadReceipt};
 use crate::model::file_record::{FileRecordState, Reading};
 use crate::model::ids::{NodeId, TaskId};
-use crate::model::node::Availability;
 use crate::testing::{Script, expect, receipt, receipts, rotate, secret};
 
 fn reads(node: &str, version: u32, reading: Option<Reading>) -> Command {
@@ -53,16 +52,6 @@ fn a_worker_can_report_that_reads_are_unknown() {
 }
 
 #[test]
-fn the_format_can_be_raised_only_once() {
-    let mut script = Script::of_format_3(&["db"]);
-    assert_eq!((script.state.format(), script.state.encode()[0]), (3, 3));
-    let raise = Command::RaiseFormat { format: 4 };
-    expect(&script.play(raise.clone()), "cluster\ncluster.upgrade demo [ok] format 3 -> 4, understood by 1 manager");
-    assert_eq!((script.state.format(), script.state.encode()[0]), (4, 4));
-    expect(&script.play(raise), "");
-}
-
-#[test]
 fn a_raise_to_format_5_keeps_what_format_4_recorded() {
     let mut script = Script::with_web(&["db"]);
     script.play(reads("n1", 1, Some(Reading::Watched)));
@@ -70,17 +59,6 @@ fn a_raise_to_format_5_keeps_what_format_4_recorded() {
     assert_eq!((script.state.format(), script.state.encode()[0]), (5, 5));
     let key = script.state.file_records().keys().next().unwrap();
     assert_eq!(script.state.reading(key), Some(Reading::Watched));
-}
-
-#[test]
-fn a_group_of_changes_is_applied_completely_or_not_at_all() {
-    let drain = || Command::SetAvailability { node: NodeId::new("n1"), availability: Availability::Drain };
-    let mut script = Script::with_web(&["db"]);
-    let refused = Command::All(vec![drain(), rotate("db", 2), rotate("no", 3)]);
-    expect(&script.play(refused), "NotFound: secret s-no not found");
-    let nested = Command::All(vec![drain(), Command::All(Vec::new())]);
-    expect(&script.play(nested), "Conflict: a group of changes cannot contain another group; propose one flat list");
-    expect(&script.play(Command::All(vec![drain(), drain()])), "node n1\nnode.availability ember [ok] active -> drain");
 }
 
 #[test]
