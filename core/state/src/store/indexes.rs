@@ -271,9 +271,9 @@ pub(crate) trait Id: Ord + Clone + Serialize + 'static {
 
 /// Implements the items of [`Id`] that follow from the field of [`BaseState`] and the variant of [`ObjectKey`].
 macro_rules! stored_in {
-    ($map:ident, $kind:ident) => {
+    ($map:ident, $kind:ident, $name_in_digest:literal) => {
         const NOUN: Noun = Noun::$kind;
-        const MAP: &'static str = stringify!($map);
+        const MAP: &'static str = $name_in_digest;
 
         fn objects(base: &BaseState) -> &Objects<Self, Self::Object> {
             &base.$map
@@ -291,7 +291,7 @@ macro_rules! stored_in {
 
 impl Id for NodeId {
     type Object = Node;
-    stored_in!(nodes, Node);
+    stored_in!(nodes, Node, "nodes");
 
     fn mark_changed(node: &mut Node, index: u64, _now_ms: i64) {
         node.version_index = index;
@@ -310,7 +310,7 @@ impl Id for NodeId {
 
 impl Id for OperatorId {
     type Object = Operator;
-    stored_in!(operators, Operator);
+    stored_in!(operators, Operator, "operators");
 
     fn mark_changed(operator: &mut Operator, index: u64, _now_ms: i64) {
         operator.version_index = index;
@@ -323,7 +323,7 @@ impl Id for OperatorId {
 
 impl Id for SecretId {
     type Object = Secret;
-    stored_in!(secrets, Secret);
+    stored_in!(secrets, Secret, "secrets");
 
     fn mark_changed(secret: &mut Secret, index: u64, now_ms: i64) {
         secret.version_index = index;
@@ -338,7 +338,7 @@ impl Id for SecretId {
 
 impl Id for ServiceId {
     type Object = Service;
-    stored_in!(services, Service);
+    stored_in!(services, Service, "services");
 
     fn mark_changed(service: &mut Service, index: u64, now_ms: i64) {
         service.version_index = index;
@@ -355,7 +355,7 @@ impl Id for ServiceId {
 
 impl Id for TaskId {
     type Object = Task;
-    stored_in!(tasks, Task);
+    stored_in!(tasks, Task, "tasks");
 
     fn mark_changed(task: &mut Task, index: u64, _now_ms: i64) {
         task.version_index = index;
@@ -376,7 +376,7 @@ impl Id for TaskId {
 
 impl Id for RotationId {
     type Object = Rotation;
-    stored_in!(rotations, Rotation);
+    stored_in!(rotations, Rotation, "rotations");
 
     fn mark_changed(rotation: &mut Rotation, index: u64, _now_ms: i64) {
         rotation.version_index = index;
@@ -392,7 +392,7 @@ impl Id for RotationId {
 
 impl Id for FileRecordKey {
     type Object = FileRecord;
-    stored_in!(file_records, FileRecord);
+    stored_in!(file_records, FileRecord, "holdings");
 
     fn update_indexes(&self, _file_record: &Arc<FileRecord>, indexes: &mut Indexes, change: IndexChange) {
         update_group(&mut indexes.file_records_by_task, &self.task, self, change);
