@@ -92,14 +92,14 @@ impl Agent {
     /// even for the other role, the next connection uses it and no task is affected.
     pub fn start(config: AgentConfig, tls: NodeTls, dependencies: AgentDependencies) -> Result<Self, StartError> {
         check(&config, &tls)?;
-        let leftovers = Leftovers::of(&*dependencies.files);
-        leftovers.erase_others(&*dependencies.files)?;
+        let leftovers = Leftovers::find(&*dependencies.files);
+        leftovers.erase_unadoptable(&*dependencies.files)?;
         if !leftovers.adoptable.is_empty() {
             tracing::info!(tasks = leftovers.adoptable.len(), "adopting the tasks from the previous run");
         }
         let outbox = Arc::new(Outbox::default());
         let read_outbox = Arc::clone(&outbox);
-        let report_reading = move |file, reading| read_outbox.change(|ledger| ledger.reading(&file, reading));
+        let report_reading = move |file, reading| read_outbox.change(|ledger| ledger.record_reading(&file, reading));
         let shared = Shared {
             templates: Arc::default(),
             files: dependencies.files,
@@ -107,7 +107,7 @@ impl Agent {
             values: Arc::default(),
             outbox,
             logs: Arc::default(),
-            reads: Reads::begin(dependencies.reads, Arc::new(report_reading)),
+            reads: Reads::start(dependencies.reads, Arc::new(report_reading)),
             node: Arc::new(Node { id: config.node_id.clone(), hostname: config.hostname.clone() }),
             timings: config.pace,
             restart: CancellationToken::new(),
@@ -163,7 +163,8 @@ impl Agent {
             // The timeout is needed because a task retries a failed erasure without end. `leave` erases what such a
             // task still has.
             let _ = timeout(grace + KILL_TIMEOUT, ending).await;
-            let kept = if shared.restart.is_cancelled() { Leftovers::of(&*shared.files).ids() } else { [].into() };
+            let kept =
+                if shared.restart.is_cancelled() { Leftovers::find(&*shared.files).adoptable_ids() } else { [].into() };
             let left = if kept.is_empty() { shared.files.leave() } else { shared.files.wipe_except(&kept) };
             let is_served = self.session.served_by.borrow().is_some();
             if is_served {

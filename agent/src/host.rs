@@ -42,15 +42,15 @@ impl Host {
     /// Fails while an agent of the node runs.
     pub(crate) fn prepare(&self) -> Result<Prepared, RootError> {
         let files = TmpfsFiles::new(lock_root(&self.node_id)?).owned_by(self.state_dir.clone());
-        let kept = Leftovers::of(&files).ids();
+        let kept = Leftovers::find(&files).adoptable_ids();
         self.remove_workloads(files, &kept)
     }
 
     /// For a node whose agent cannot run yet: ends the tasks that it could not adopt, and counts the others.
     pub fn keep_tasks(&self) -> Result<usize, HostError> {
         let Prepared { files, .. } = self.prepare()?;
-        let leftovers = Leftovers::of(&files);
-        leftovers.erase_others(&files)?;
+        let leftovers = Leftovers::find(&files);
+        leftovers.erase_unadoptable(&files)?;
         if leftovers.adoptable.is_empty() {
             files.leave()?;
         }
@@ -72,8 +72,8 @@ impl Host {
 
     /// Stops the units that are bound to the path of any service, before a daemon stops for good.
     pub async fn stop_units(&self) {
-        if let Some(folder) = &self.service_paths {
-            stop_bound_units(folder, &["*".to_owned()]).await;
+        if let Some(base_dir) = &self.service_paths {
+            stop_bound_units(base_dir, &["*".to_owned()]).await;
         }
     }
 
@@ -83,20 +83,20 @@ impl Host {
 
     fn remove_workloads(&self, files: TmpfsFiles, kept: &BTreeSet<TaskId>) -> Result<Prepared, RootError> {
         let containers = self.containers().adopting(kept);
-        let service_paths = self.service_paths.clone().map(|folder| Arc::new(ServicePaths::new(folder)));
+        let service_paths = self.service_paths.clone().map(|base_dir| Arc::new(ServicePaths::new(base_dir)));
         let directories: Vec<PathBuf> = kept.iter().map(|task| files.directory(task)).collect();
         block_on(async {
             if let Some(paths) = &service_paths {
-                let lost = paths.services_without(&directories);
+                let lost = paths.stale_services(&directories);
                 // A unit has copies of the files, which the managers are about to count as erased.
-                stop_bound_units(paths.folder(), &lost).await;
+                stop_bound_units(paths.base_dir(), &lost).await;
                 for service in &lost {
                     paths.unlink(service);
                 }
             }
             // A task without a record may have a lease, which does not wait for a grace period. The caller erases the
             // other files, and reports a failure.
-            let _ = files.wipe_except(&Leftovers::of(&files).ids_with_records());
+            let _ = files.wipe_except(&Leftovers::find(&files).ids_with_records());
             containers.sweep().await;
         });
         wipe_other_roots(&self.node_id, files.root())?;

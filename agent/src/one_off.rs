@@ -25,7 +25,7 @@ pub use wardroom_engine::ports::PortBinding;
 use wardroom_engine::ports::publish;
 use wardroom_engine::{Engine as Docker, EngineError, LocalEngineError, ProgramOutput, escaped, json};
 
-use crate::executor::{ContainerError, Job, LocalEngine, Remover, attached_body, images, kill, remove_container};
+use crate::executor::{ContainerError, Job, LocalEngine, Remover, images, kill, remove_container, standalone_request};
 
 /// The limits for input that was typed and not read yet.
 const PIECES_MAX: usize = 16;
@@ -85,11 +85,11 @@ pub fn run_attached<'a>(
     Box::pin(async move {
         let docker = engine.connect().await?;
         // A proxy in front of the engine may allow only requests about containers.
-        let relabels = docker.info().await.is_ok_and(|info| info.needs_labels());
+        let needs_selinux_labels = docker.info().await.is_ok_and(|info| info.needs_labels());
         let remover = Remover::start(engine).map_err(OneOffError::Remover)?;
         let attachment = one_off.attachment;
         let path = format!("/containers/create?name={}", escaped(one_off.name.as_deref().unwrap_or_default()));
-        let mut request = create_request(one_off, secrets_dir, relabels);
+        let mut request = create_request(one_off, secrets_dir, needs_selinux_labels);
         request["Labels"] = remover.labels();
         let created = docker.post(&path, &request).await;
         // Its variables can be secret values. The program's allocator wipes them now instead of after the container's
@@ -119,9 +119,9 @@ pub fn run_attached<'a>(
     })
 }
 
-fn create_request(one_off: OneOff, secrets_dir: PathBuf, relabels: bool) -> Value {
+fn create_request(one_off: OneOff, secrets_dir: PathBuf, needs_selinux_labels: bool) -> Value {
     let OneOff { run, network, ports, attachment, .. } = one_off;
-    let mut body = attached_body(&Job { run: Arc::new(run), secrets_dir, ..Job::default() }, relabels);
+    let mut body = standalone_request(&Job { run: Arc::new(run), secrets_dir, ..Job::default() }, needs_selinux_labels);
     publish(&mut body, ports);
     // This also works if the remover is killed together with this process.
     body["HostConfig"]["AutoRemove"] = true.into();

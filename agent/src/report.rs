@@ -111,132 +111,132 @@ enum Kind {
 #[derive(Default)]
 pub(crate) struct Ledger {
     /// The latest state of each assigned task, and the receipts of all files that are present.
-    known: Batch,
+    current: Batch,
     /// What is not acknowledged yet and not in flight.
-    erasure_pending: Batch,
+    pending: Batch,
     /// Receipts that are sent before all others, and that no later one replaces: of files that were erased because
     /// their lease expired, and of files that outlast their task.
     first: BTreeMap<ReceiptKey, Receipt>,
     /// The report that was sent and is not acknowledged yet.
     in_flight: Option<(Batch, Kind)>,
-    inventory_owed: bool,
+    inventory_pending: bool,
     /// When read receipts are sent, if there is nothing else to report until then.
     reads_due: Option<Instant>,
     /// Tasks that are writing or erasing files at this moment.
-    unsettled: BTreeSet<TaskId>,
+    changing_tasks: BTreeSet<TaskId>,
     /// Why the last task that has failed did so.
     failure: Option<String>,
 }
 
 impl Ledger {
     /// Queues the state of a task. It replaces an earlier state that was not sent yet.
-    pub(crate) fn task(&mut self, report: TaskReport) {
+    pub(crate) fn queue_task_report(&mut self, report: TaskReport) {
         let id = TaskId::new(report.task_id.clone());
         if matches!(report.state(), v1::TaskState::Failed | v1::TaskState::Rejected) {
             self.failure = Some(report.error.clone());
         }
-        self.known.tasks.insert(id.clone(), report.clone());
-        self.erasure_pending.tasks.insert(id, report);
+        self.current.tasks.insert(id.clone(), report.clone());
+        self.pending.tasks.insert(id, report);
     }
 
-    pub(crate) fn receipt(&mut self, receipt: Receipt) {
+    pub(crate) fn queue_receipt(&mut self, receipt: Receipt) {
         let key = key(&receipt);
         match receipt.state() {
             FileRecordState::Present => {
-                let before = self.known.receipts.insert(key.clone(), receipt.clone());
+                let before = self.current.receipts.insert(key.clone(), receipt.clone());
                 // After a restore, another value can have the same version number. Earlier reads were not of this one.
                 if before.is_some_and(|before| before.digest != receipt.digest) {
-                    self.known.reads.entry(key.clone()).and_modify(|read| *read = Read::new(&key, Reading::Unknown));
+                    self.current.reads.entry(key.clone()).and_modify(|read| *read = Read::new(&key, Reading::Unknown));
                 }
                 self.queue_read_receipt(&key);
             }
             FileRecordState::Erased => {
-                self.known.receipts.remove(&key);
-                self.known.reads.remove(&key);
+                self.current.receipts.remove(&key);
+                self.current.reads.remove(&key);
                 // Keep an unsent reading, because a program may have read the file and ended before the next report.
                 let was_read = |read: &Read| matches!(read.reading, Reading::Read(_));
-                if !self.erasure_pending.reads.get(&key).is_some_and(was_read) {
-                    self.erasure_pending.reads.remove(&key);
+                if !self.pending.reads.get(&key).is_some_and(was_read) {
+                    self.pending.reads.remove(&key);
                 }
             }
             // The file could not be written or erased, so its earlier receipt is still valid.
             _ => {}
         }
-        self.erasure_pending.receipts.insert(key, receipt);
+        self.pending.receipts.insert(key, receipt);
     }
 
     /// Records whether a file was read. A later reading means that the program has returned to this version. If
     /// readings cannot be tracked for a file, that stays so when the same file is written again.
-    pub(crate) fn reading(&mut self, key: &ReceiptKey, reading: Reading) {
-        let before = self.known.reads.get(key).map(|read| read.reading);
+    pub(crate) fn record_reading(&mut self, key: &ReceiptKey, reading: Reading) {
+        let before = self.current.reads.get(key).map(|read| read.reading);
         let is_known = match before {
             None => false,
             Some(Reading::Read(first)) => !matches!(reading, Reading::Read(at) if at > first),
             Some(before) => reading == Reading::Watched || reading == before,
         };
         if !is_known {
-            self.known.reads.insert(key.clone(), Read::new(key, reading));
+            self.current.reads.insert(key.clone(), Read::new(key, reading));
             self.queue_read_receipt(key);
         }
     }
 
     /// Queues the read receipt of a file, if the file's own receipt says that it is present.
     fn queue_read_receipt(&mut self, key: &ReceiptKey) {
-        if let Some(read) = self.known.reads.get(key)
-            && self.known.receipts.contains_key(key)
+        if let Some(read) = self.current.reads.get(key)
+            && self.current.receipts.contains_key(key)
         {
-            if self.erasure_pending.reads.is_empty() {
+            if self.pending.reads.is_empty() {
                 self.reads_due = Some(Instant::now() + READS_PAUSE);
             }
-            self.erasure_pending.reads.insert(key.clone(), read.clone());
+            self.pending.reads.insert(key.clone(), read.clone());
         }
     }
 
     /// Queues the receipt of a file that was erased because its lease expired, and drops what was owed about it before.
-    /// It is sent first, whatever happens to the file later. `known.reads` stays, because the program may still have
+    /// It is sent first, whatever happens to the file later. `current.reads` stays, because the program may still have
     /// the value.
-    pub(crate) fn lease_expired(&mut self, receipt: Receipt) {
+    pub(crate) fn queue_lease_expiry(&mut self, receipt: Receipt) {
         let key = key(&receipt);
-        self.known.receipts.remove(&key);
-        self.erasure_pending.receipts.remove(&key);
-        self.erasure_pending.reads.remove(&key);
+        self.current.receipts.remove(&key);
+        self.pending.receipts.remove(&key);
+        self.pending.reads.remove(&key);
         self.first.insert(key, receipt);
     }
 
     /// Repeats the receipts of the files of `task` that could not be erased. Call it before the task's end is queued:
     /// with that, the manager counts each file as erased that it does not know to be present.
-    pub(crate) fn files_remain(&mut self, task: &TaskId) {
-        let present = self.known.receipts.iter().filter(|(key, _)| key.task == task.as_str());
+    pub(crate) fn repeat_present_receipts(&mut self, task: &TaskId) {
+        let present = self.current.receipts.iter().filter(|(key, _)| key.task == task.as_str());
         self.first.extend(present.map(|(key, receipt)| (key.clone(), receipt.clone())));
     }
 
     /// Notes that files of `task` are being written or erased. No inventory is sent until [`Self::end_file_change`].
     pub(crate) fn begin_file_change(&mut self, task: &TaskId) {
-        self.unsettled.insert(task.clone());
+        self.changing_tasks.insert(task.clone());
     }
 
     pub(crate) fn end_file_change(&mut self, task: &TaskId) {
-        self.unsettled.remove(task);
+        self.changing_tasks.remove(task);
     }
 
     /// Removes an unassigned task from later inventories. Receipts that are still owed are sent.
     pub(crate) fn forget(&mut self, task: &TaskId) {
-        self.known.tasks.remove(task);
-        self.known.reads.retain(|key, _| key.task != task.as_str());
-        self.unsettled.remove(task);
+        self.current.tasks.remove(task);
+        self.current.reads.retain(|key, _| key.task != task.as_str());
+        self.changing_tasks.remove(task);
     }
 
     /// Starts a new session: an unacknowledged report is owed again, and an inventory is sent first.
-    pub(crate) fn connected(&mut self) {
-        self.lost();
-        self.inventory_owed = true;
-        for (id, report) in &self.known.tasks {
-            self.erasure_pending.tasks.entry(id.clone()).or_insert_with(|| report.clone());
+    pub(crate) fn begin_session(&mut self) {
+        self.requeue_in_flight();
+        self.inventory_pending = true;
+        for (id, report) in &self.current.tasks {
+            self.pending.tasks.entry(id.clone()).or_insert_with(|| report.clone());
         }
-        for (key, receipt) in &self.known.receipts {
-            self.erasure_pending.receipts.entry(key.clone()).or_insert_with(|| receipt.clone());
+        for (key, receipt) in &self.current.receipts {
+            self.pending.receipts.entry(key.clone()).or_insert_with(|| receipt.clone());
         }
-        let present: Vec<ReceiptKey> = self.known.receipts.keys().cloned().collect();
+        let present: Vec<ReceiptKey> = self.current.receipts.keys().cloned().collect();
         for key in present {
             self.queue_read_receipt(&key);
         }
@@ -266,22 +266,19 @@ impl Ledger {
             let batch = Batch { receipts, ..Batch::default() };
             return Some((batch, Kind::First));
         }
-        if self.inventory_owed {
-            if !self.unsettled.is_empty() {
+        if self.inventory_pending {
+            if !self.changing_tasks.is_empty() {
                 return None;
             }
             if let Some(inventory) = self.inventory() {
-                self.inventory_owed = false;
+                self.inventory_pending = false;
                 return Some((inventory, Kind::Inventory));
             }
         }
-        if self.erasure_pending.tasks.is_empty()
-            && self.erasure_pending.receipts.is_empty()
-            && self.reads_due > Some(now)
-        {
+        if self.pending.tasks.is_empty() && self.pending.receipts.is_empty() && self.reads_due > Some(now) {
             return None;
         }
-        let batch = self.next_owed();
+        let batch = self.take_pending();
         (!batch.is_empty()).then_some((batch, Kind::Plain))
     }
 
@@ -290,70 +287,66 @@ impl Ledger {
         // The inventory must list the file as present, because its bytes are still there. So the receipt of a failed
         // erasure is sent first.
         let hides =
-            |(key, receipt): (&ReceiptKey, &Receipt)| !is_present(receipt) && self.known.receipts.contains_key(key);
-        if self.erasure_pending.receipts.iter().any(hides) {
+            |(key, receipt): (&ReceiptKey, &Receipt)| !is_present(receipt) && self.current.receipts.contains_key(key);
+        if self.pending.receipts.iter().any(hides) {
             return None;
         }
         let mut budget = Budget { items: INVENTORY_ITEMS_MAX, bytes: BYTES_MAX };
-        let held = self.known.receipts.iter().filter(|(key, _)| !self.erasure_pending.receipts.contains_key(*key));
-        let fits = self.erasure_pending.tasks.values().all(|report| budget.takes(report))
-            && self.erasure_pending.receipts.values().all(|receipt| budget.takes(receipt))
+        let held = self.current.receipts.iter().filter(|(key, _)| !self.pending.receipts.contains_key(*key));
+        let fits = self.pending.tasks.values().all(|report| budget.takes(report))
+            && self.pending.receipts.values().all(|receipt| budget.takes(receipt))
             && held.map(|(_, receipt)| receipt).all(|receipt| budget.takes(receipt));
         fits.then(|| {
-            let reads = budget.split_first(&mut self.erasure_pending.reads, |read| &read.receipt);
-            let mut receipts = std::mem::take(&mut self.erasure_pending.receipts);
-            receipts.extend(self.known.receipts.clone());
-            let tasks = std::mem::take(&mut self.erasure_pending.tasks);
+            let reads = budget.split_first(&mut self.pending.reads, |read| &read.receipt);
+            let mut receipts = std::mem::take(&mut self.pending.receipts);
+            receipts.extend(self.current.receipts.clone());
+            let tasks = std::mem::take(&mut self.pending.tasks);
             Batch { tasks, receipts, reads }
         })
     }
 
     /// Returns as much as fits into one report. If an inventory is still owed, begins with receipts that the inventory
     /// will not repeat.
-    fn next_owed(&mut self) -> Batch {
+    fn take_pending(&mut self) -> Batch {
         let mut budget = Budget { items: ITEMS_MAX, bytes: BYTES_MAX };
-        let tasks = budget.split_first(&mut self.erasure_pending.tasks, |report| report);
+        let tasks = budget.split_first(&mut self.pending.tasks, |report| report);
         let mut receipts = BTreeMap::new();
-        if self.inventory_owed {
-            let erasure_pending = std::mem::take(&mut self.erasure_pending.receipts);
-            let (mut repeated, others): (BTreeMap<_, _>, _) =
-                erasure_pending.into_iter().partition(|(_, it)| is_present(it));
-            self.erasure_pending.receipts = others;
-            receipts = budget.split_first(&mut self.erasure_pending.receipts, |receipt| receipt);
-            self.erasure_pending.receipts.append(&mut repeated);
+        if self.inventory_pending {
+            let pending = std::mem::take(&mut self.pending.receipts);
+            let (mut repeated, others): (BTreeMap<_, _>, _) = pending.into_iter().partition(|(_, it)| is_present(it));
+            self.pending.receipts = others;
+            receipts = budget.split_first(&mut self.pending.receipts, |receipt| receipt);
+            self.pending.receipts.append(&mut repeated);
         }
-        if !self.inventory_owed || (tasks.is_empty() && receipts.is_empty()) {
-            receipts = budget.split_first(&mut self.erasure_pending.receipts, |receipt| receipt);
+        if !self.inventory_pending || (tasks.is_empty() && receipts.is_empty()) {
+            receipts = budget.split_first(&mut self.pending.receipts, |receipt| receipt);
         }
         // Read receipts follow the receipts of all files.
-        let are_due = self.erasure_pending.receipts.is_empty();
-        let reads = if are_due {
-            budget.split_first(&mut self.erasure_pending.reads, |read| &read.receipt)
-        } else {
-            BTreeMap::new()
-        };
+        let are_due = self.pending.receipts.is_empty();
+        let reads =
+            if are_due { budget.split_first(&mut self.pending.reads, |read| &read.receipt) } else { BTreeMap::new() };
         Batch { tasks, receipts, reads }
     }
 
     /// Notes that the manager has acknowledged the report in flight.
-    pub(crate) fn acknowledged(&mut self) {
+    pub(crate) fn acknowledge(&mut self) {
         self.in_flight = None;
     }
 
     /// Queues the report in flight again, because it may not have arrived.
-    pub(crate) fn lost(&mut self) {
+    pub(crate) fn requeue_in_flight(&mut self) {
         let Some((batch, kind)) = self.in_flight.take() else {
             return;
         };
-        self.inventory_owed |= kind == Kind::Inventory;
+        self.inventory_pending |= kind == Kind::Inventory;
         for (id, report) in batch.tasks {
-            self.erasure_pending.tasks.entry(id).or_insert(report);
+            self.pending.tasks.entry(id).or_insert(report);
         }
         for (key, receipt) in batch.receipts {
             if kind == Kind::First {
                 self.first.entry(key).or_insert(receipt);
             } else if !self.first.contains_key(&key) {
-                self.erasure_pending.receipts.entry(key).or_insert(receipt);
+                self.pending.receipts.entry(key).or_insert(receipt);
             }
         }
         for key in batch.reads.into_keys() {
@@ -362,7 +355,7 @@ impl Ledger {
     }
 
     fn is_idle(&self) -> bool {
-        let owes = !self.erasure_pending.is_empty() || !self.first.is_empty() || self.inventory_owed;
+        let owes = !self.pending.is_empty() || !self.first.is_empty() || self.inventory_pending;
         self.in_flight.is_none() && !owes
     }
 }

@@ -28,24 +28,24 @@ fn states(request: &ReportRequest) -> Vec<(u32, FileRecordState)> {
 #[test]
 fn the_latest_state_of_a_task_wins() {
     let mut ledger = Ledger::default();
-    ledger.task(report("a", TaskState::Accepted));
-    ledger.task(report("a", TaskState::Running));
+    ledger.queue_task_report(report("a", TaskState::Accepted));
+    ledger.queue_task_report(report("a", TaskState::Running));
     let request = ledger.take("s1").unwrap();
     assert_eq!(request.tasks, [report("a", TaskState::Running)]);
     assert_eq!((request.session_id.as_str(), request.inventory), ("s1", false));
     assert!(ledger.take("s1").is_none(), "one report is under way at a time");
-    ledger.acknowledged();
+    ledger.acknowledge();
     assert!(ledger.is_idle());
 }
 
 #[test]
 fn a_lost_report_is_sent_again_with_newer_changes() {
     let mut ledger = Ledger::default();
-    ledger.task(report("a", TaskState::Running));
-    ledger.receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.queue_task_report(report("a", TaskState::Running));
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Present));
     ledger.take("s").unwrap();
-    ledger.receipt(receipt("a", 1, FileRecordState::Erased));
-    ledger.lost();
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Erased));
+    ledger.requeue_in_flight();
     let again = ledger.take("s").unwrap();
     assert_eq!(again.tasks, [report("a", TaskState::Running)]);
     assert_eq!(states(&again), [(1, FileRecordState::Erased)], "the older word does not come back");
@@ -54,25 +54,25 @@ fn a_lost_report_is_sent_again_with_newer_changes() {
 #[test]
 fn a_session_begins_with_an_inventory_of_all_files() {
     let mut ledger = Ledger::default();
-    ledger.task(report("a", TaskState::Running));
-    ledger.receipt(receipt("a", 1, FileRecordState::Present));
-    ledger.receipt(receipt("a", 2, FileRecordState::Present));
+    ledger.queue_task_report(report("a", TaskState::Running));
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.queue_receipt(receipt("a", 2, FileRecordState::Present));
     ledger.take("old").unwrap();
-    ledger.acknowledged();
-    ledger.receipt(receipt("a", 1, FileRecordState::Erased));
-    ledger.connected();
+    ledger.acknowledge();
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Erased));
+    ledger.begin_session();
     let inventory = ledger.take("new").unwrap();
     assert!(inventory.inventory);
     assert_eq!(inventory.tasks, [report("a", TaskState::Running)]);
     assert_eq!(states(&inventory), [(1, FileRecordState::Erased), (2, FileRecordState::Present)]);
-    ledger.lost();
+    ledger.requeue_in_flight();
     assert!(ledger.take("new").unwrap().inventory, "a lost inventory is owed as an inventory");
 }
 
 #[test]
 fn a_worker_without_files_sends_an_empty_inventory() {
     let mut ledger = Ledger::default();
-    ledger.connected();
+    ledger.begin_session();
     let inventory = ledger.take("s").unwrap();
     assert!(inventory.inventory && inventory.tasks.is_empty() && inventory.receipts.is_empty());
 }
@@ -80,21 +80,21 @@ fn a_worker_without_files_sends_an_empty_inventory() {
 #[test]
 fn an_inventory_waits_until_files_are_written() {
     let mut ledger = Ledger::default();
-    ledger.connected();
-    ledger.unsettled.insert(TaskId::new("a"));
+    ledger.begin_session();
+    ledger.changing_tasks.insert(TaskId::new("a"));
     assert!(ledger.take("s").is_none());
-    ledger.unsettled.remove(&TaskId::new("a"));
+    ledger.changing_tasks.remove(&TaskId::new("a"));
     assert!(ledger.take("s").is_some());
 }
 
 #[test]
 fn a_failed_erasure_stays_in_the_inventory() {
     let mut ledger = Ledger::default();
-    ledger.receipt(receipt("a", 1, FileRecordState::Present));
-    ledger.receipt(receipt("a", 1, FileRecordState::Failed));
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Failed));
     ledger.take("s").unwrap();
-    ledger.acknowledged();
-    ledger.connected();
+    ledger.acknowledge();
+    ledger.begin_session();
     assert_eq!(states(&ledger.take("s").unwrap()), [(1, FileRecordState::Present)]);
 }
 
@@ -102,13 +102,13 @@ fn a_failed_erasure_stays_in_the_inventory() {
 fn a_large_ledger_is_sent_in_parts() {
     let mut ledger = Ledger::default();
     for version in 0..2500 {
-        ledger.receipt(receipt("a", version, FileRecordState::Erased));
+        ledger.queue_receipt(receipt("a", version, FileRecordState::Erased));
     }
     let mut sent = Vec::new();
     while let Some(request) = ledger.take("s") {
         assert!(request.receipts.len() <= ITEMS_MAX);
         sent.extend(states(&request));
-        ledger.acknowledged();
+        ledger.acknowledge();
     }
     assert_eq!(sent.len(), 2500);
 }
@@ -124,7 +124,7 @@ fn drain(ledger: &mut Ledger) -> Vec<ReportRequest> {
         let items_max = if part.inventory { INVENTORY_ITEMS_MAX } else { ITEMS_MAX };
         assert!(items <= items_max && bytes <= BYTES_MAX, "{items} items, {bytes} bytes");
         parts.push(part);
-        ledger.acknowledged();
+        ledger.acknowledge();
     }
     parts
 }
@@ -133,11 +133,11 @@ fn drain(ledger: &mut Ledger) -> Vec<ReportRequest> {
 fn a_large_inventory_is_sent_last_and_contains_all_files() {
     let mut ledger = Ledger::default();
     for number in 0..3500 {
-        ledger.task(report(&format!("t{number}"), TaskState::Running));
-        ledger.receipt(receipt("a", number, FileRecordState::Present));
-        ledger.receipt(receipt("b", number, FileRecordState::Erased));
+        ledger.queue_task_report(report(&format!("t{number}"), TaskState::Running));
+        ledger.queue_receipt(receipt("a", number, FileRecordState::Present));
+        ledger.queue_receipt(receipt("b", number, FileRecordState::Erased));
     }
-    ledger.connected();
+    ledger.begin_session();
     let parts = drain(&mut ledger);
     let (last, before) = parts.split_last().unwrap();
     assert!(before.len() >= 2 && before.iter().all(|part| !part.inventory));
@@ -152,16 +152,16 @@ fn a_large_inventory_is_sent_last_and_contains_all_files() {
 fn files_that_do_not_fit_into_one_inventory_are_sent_in_plain_reports() {
     let mut ledger = Ledger::default();
     for number in 0..9000 {
-        ledger.receipt(receipt("a", number, FileRecordState::Present));
+        ledger.queue_receipt(receipt("a", number, FileRecordState::Present));
     }
     drain(&mut ledger);
-    ledger.connected();
+    ledger.begin_session();
     let parts = drain(&mut ledger);
     assert!(parts.iter().all(|part| !part.inventory), "half an inventory would call the other half erased");
     assert_eq!(parts.iter().map(|part| part.receipts.len()).sum::<usize>(), 9000);
     // Once enough of the files are gone, the inventory is sent.
     for number in 0..8000 {
-        ledger.receipt(receipt("a", number, FileRecordState::Erased));
+        ledger.queue_receipt(receipt("a", number, FileRecordState::Erased));
     }
     let parts = drain(&mut ledger);
     let last = parts.last().unwrap();
@@ -182,9 +182,9 @@ fn an_inventory_can_contain_thousands_of_files_with_ids_of_full_length() {
             digest: vec![7; 32],
             ..receipt("", 1, FileRecordState::Present)
         };
-        ledger.receipt(receipt);
+        ledger.queue_receipt(receipt);
     }
-    ledger.connected();
+    ledger.begin_session();
     let inventory = ledger.take("s").unwrap();
     assert!(inventory.inventory && inventory.receipts.len() == 7500);
 }
@@ -192,36 +192,36 @@ fn an_inventory_can_contain_thousands_of_files_with_ids_of_full_length() {
 #[test]
 fn an_expired_lease_is_reported_first_even_if_the_file_is_back() {
     let mut ledger = Ledger::default();
-    ledger.receipt(receipt("a", 1, FileRecordState::Present));
-    ledger.receipt(receipt("a", 2, FileRecordState::Present));
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.queue_receipt(receipt("a", 2, FileRecordState::Present));
     let unanswered = ledger.take("old").unwrap();
     assert_eq!(unanswered.receipts.len(), 2);
-    ledger.lease_expired(receipt("a", 1, FileRecordState::Erased));
-    ledger.unsettled.insert(TaskId::new("a"));
-    ledger.connected();
+    ledger.queue_lease_expiry(receipt("a", 1, FileRecordState::Erased));
+    ledger.changing_tasks.insert(TaskId::new("a"));
+    ledger.begin_session();
     assert_eq!(states(&ledger.take("new").unwrap()), [(1, FileRecordState::Erased)]);
     assert!(ledger.take("new").is_none());
     // The answer is lost, and meanwhile the file is present again.
-    ledger.receipt(receipt("a", 1, FileRecordState::Present));
-    ledger.unsettled.clear();
-    ledger.connected();
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.changing_tasks.clear();
+    ledger.begin_session();
     let again = ledger.take("newer").unwrap();
     assert_eq!((states(&again), again.inventory), (vec![(1, FileRecordState::Erased)], false));
-    ledger.acknowledged();
+    ledger.acknowledge();
     let inventory = ledger.take("newer").unwrap();
     assert!(inventory.inventory);
     assert_eq!(states(&inventory), [(1, FileRecordState::Present), (2, FileRecordState::Present)]);
-    ledger.acknowledged();
+    ledger.acknowledge();
     assert!(ledger.is_idle());
 }
 
 #[test]
 fn an_expired_lease_replaces_earlier_receipts_of_the_file() {
     let mut ledger = Ledger::default();
-    ledger.receipt(receipt("a", 1, FileRecordState::Present));
-    ledger.lease_expired(receipt("a", 1, FileRecordState::Erased));
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.queue_lease_expiry(receipt("a", 1, FileRecordState::Erased));
     assert_eq!(states(&ledger.take("s").unwrap()), [(1, FileRecordState::Erased)]);
-    ledger.acknowledged();
+    ledger.acknowledge();
     assert!(ledger.is_idle());
 }
 
@@ -233,9 +233,9 @@ fn long_texts_are_split_into_more_parts() {
             target: format!("{number}{}", "x".repeat(4000)),
             ..receipt("a", number, FileRecordState::Present)
         };
-        ledger.receipt(receipt);
+        ledger.queue_receipt(receipt);
     }
-    ledger.connected();
+    ledger.begin_session();
     let parts = drain(&mut ledger);
     assert!(parts.len() > 1);
     assert_eq!(parts.iter().map(|part| part.receipts.len()).sum::<usize>(), 400);
@@ -244,11 +244,11 @@ fn long_texts_are_split_into_more_parts() {
 #[test]
 fn an_inventory_contains_a_file_whose_failed_erasure_is_being_reported() {
     let mut ledger = Ledger::default();
-    ledger.receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Present));
     ledger.take("s").unwrap();
-    ledger.acknowledged();
-    ledger.receipt(receipt("a", 1, FileRecordState::Failed));
-    ledger.connected();
+    ledger.acknowledge();
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Failed));
+    ledger.begin_session();
     let parts = drain(&mut ledger);
     let last = parts.last().unwrap();
     assert!(last.inventory);
@@ -269,16 +269,16 @@ fn file(version: u32) -> ReceiptKey {
 #[test]
 fn a_reading_follows_the_receipt_of_its_file() {
     let mut ledger = Ledger::default();
-    ledger.reading(&file(1), Reading::Watched);
+    ledger.record_reading(&file(1), Reading::Watched);
     assert!(ledger.take("s").is_none(), "nobody knows the file yet");
-    ledger.receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Present));
     assert_eq!(readings(&ledger.take("s").unwrap()), [(1, v1::Reading::Watched)]);
-    ledger.acknowledged();
-    ledger.connected();
+    ledger.acknowledge();
+    ledger.begin_session();
     assert_eq!(readings(&ledger.take("s").unwrap()), [(1, v1::Reading::Watched)], "a new manager is told all of them");
-    ledger.receipt(receipt("a", 1, FileRecordState::Erased));
-    ledger.lost();
-    ledger.connected();
+    ledger.queue_receipt(receipt("a", 1, FileRecordState::Erased));
+    ledger.requeue_in_flight();
+    ledger.begin_session();
     assert_eq!(readings(&ledger.take("s").unwrap()), []);
 }
 
@@ -286,25 +286,25 @@ fn a_reading_follows_the_receipt_of_its_file() {
 async fn a_report_with_only_readings_waits_for_more() {
     let outbox = Outbox::default();
     for version in [1, 2] {
-        outbox.change(|ledger| ledger.receipt(receipt("a", version, FileRecordState::Present)));
+        outbox.change(|ledger| ledger.queue_receipt(receipt("a", version, FileRecordState::Present)));
     }
     outbox.next("s").await;
-    outbox.change(Ledger::acknowledged);
+    outbox.change(Ledger::acknowledge);
     let begun = Instant::now();
-    outbox.change(|ledger| ledger.reading(&file(1), Reading::Read(begun)));
+    outbox.change(|ledger| ledger.record_reading(&file(1), Reading::Read(begun)));
     let (report, ()) = tokio::join!(outbox.next("s"), async {
         tokio::time::sleep(READS_PAUSE / 2).await;
-        outbox.change(|ledger| ledger.reading(&file(2), Reading::Unknown));
+        outbox.change(|ledger| ledger.record_reading(&file(2), Reading::Unknown));
     });
     assert_eq!(begun.elapsed(), READS_PAUSE);
     assert_eq!(readings(&report), [(1, v1::Reading::Read), (2, v1::Reading::Unknown)]);
     assert_eq!(u128::from(report.reads[0].age_ms), READS_PAUSE.as_millis());
-    outbox.change(Ledger::acknowledged);
-    outbox.change(|ledger| ledger.reading(&file(2), Reading::Watched));
-    outbox.change(|ledger| ledger.reading(&file(1), Reading::Read(begun)));
+    outbox.change(Ledger::acknowledge);
+    outbox.change(|ledger| ledger.record_reading(&file(2), Reading::Watched));
+    outbox.change(|ledger| ledger.record_reading(&file(1), Reading::Read(begun)));
     outbox.wait_until_acknowledged().await;
     let again = Instant::now();
-    outbox.change(|ledger| ledger.reading(&file(1), Reading::Read(again)));
+    outbox.change(|ledger| ledger.record_reading(&file(1), Reading::Read(again)));
     assert_eq!(readings(&outbox.next("s").await), [(1, v1::Reading::Read)], "the program has returned to it");
 }
 
@@ -375,42 +375,42 @@ proptest! {
                     let state = if runs { TaskState::Running } else { TaskState::Starting };
                     let report = report(&format!("t{task}"), state);
                     expected.tasks.insert(TaskId::new(report.task_id.clone()), report.clone());
-                    ledger.task(report);
+                    ledger.queue_task_report(report);
                 }
                 Step::Receipt(task, version, there) => {
                     let state = if there { FileRecordState::Present } else { FileRecordState::Erased };
                     let receipt = receipt(&format!("t{task}"), version, state);
                     expected.receipts.insert(key(&receipt), receipt.clone());
-                    ledger.receipt(receipt);
+                    ledger.queue_receipt(receipt);
                 }
                 Step::Read(task, version, read) => {
                     let about = key(&receipt(&format!("t{task}"), version, FileRecordState::Present));
                     let reading = if read { Reading::Read(Instant::now()) } else { Reading::Watched };
-                    ledger.reading(&about, reading);
+                    ledger.record_reading(&about, reading);
                 }
                 Step::Expire(task, version) => {
                     let receipt = receipt(&format!("t{task}"), version, FileRecordState::Erased);
                     expected.receipts.insert(key(&receipt), receipt.clone());
-                    ledger.lease_expired(receipt);
+                    ledger.queue_lease_expiry(receipt);
                 }
                 Step::Exchange(outcome) => {
                     let Some(request) = ledger.take("s") else { continue };
                     if !matches!(outcome, Outcome::LostOnTheWay) {
                         store(&mut manager, &request);
                     }
-                    if matches!(outcome, Outcome::Acknowledged) { ledger.acknowledged() } else { ledger.lost() }
+                    if matches!(outcome, Outcome::Acknowledged) { ledger.acknowledge() } else { ledger.requeue_in_flight() }
                 }
-                Step::Connect => ledger.connected(),
+                Step::Connect => ledger.begin_session(),
             }
         }
         ledger.reads_due = None;
         while let Some(request) = ledger.take("s") {
             store(&mut manager, &request);
-            ledger.acknowledged();
+            ledger.acknowledge();
         }
         prop_assert!(ledger.is_idle());
-        for (about, read) in &ledger.known.reads {
-            if ledger.known.receipts.contains_key(about) {
+        for (about, read) in &ledger.current.reads {
+            if ledger.current.receipts.contains_key(about) {
                 prop_assert_eq!(manager.reads[about].receipt.reading, read.receipt.reading);
             }
         }

@@ -26,18 +26,18 @@ pub(crate) const MOUNT_ON_HOST: &str = "mount a tmpfs at /run/wardroom/secrets o
 
 /// A folder that a unit can hide.
 #[derive(Clone, Copy, Debug)]
-struct HiddenFolder {
+struct HiddenDirectory {
     path: &'static str,
     /// The line of the unit that shows it again.
     line: &'static str,
 }
 
-const HIDDEN_FOLDERS: [HiddenFolder; 5] = [
-    HiddenFolder { path: "/home", line: "ProtectHome=no" },
-    HiddenFolder { path: "/root", line: "ProtectHome=no" },
-    HiddenFolder { path: "/run/user", line: "ProtectHome=no" },
-    HiddenFolder { path: "/tmp", line: "PrivateTmp=no" },
-    HiddenFolder { path: "/var/tmp", line: "PrivateTmp=no" },
+const HIDDEN_DIRECTORIES: [HiddenDirectory; 5] = [
+    HiddenDirectory { path: "/home", line: "ProtectHome=no" },
+    HiddenDirectory { path: "/root", line: "ProtectHome=no" },
+    HiddenDirectory { path: "/run/user", line: "ProtectHome=no" },
+    HiddenDirectory { path: "/tmp", line: "PrivateTmp=no" },
+    HiddenDirectory { path: "/var/tmp", line: "PrivateTmp=no" },
 ];
 
 /// What the machine's other programs do not see.
@@ -88,26 +88,26 @@ fn host_sees(path: &Path) -> bool {
 /// The end of an error about paths: the line that allows one of them, if the unit hides it from this process. Empty
 /// otherwise.
 #[derive(Debug, Default)]
-pub struct HiddenFolderHint(Option<HiddenFolder>);
+pub struct HiddenDirectoryHint(Option<HiddenDirectory>);
 
-impl HiddenFolderHint {
-    pub(crate) fn of(paths: &[impl AsRef<Path>]) -> Self {
+impl HiddenDirectoryHint {
+    pub(crate) fn new(paths: &[impl AsRef<Path>]) -> Self {
         let table = mount_table("self");
-        Self(paths.iter().find_map(|path| hidden_folder(&table, path.as_ref())))
+        Self(paths.iter().find_map(|path| hidden_directory(&table, path.as_ref())))
     }
 }
 
-impl fmt::Display for HiddenFolderHint {
+impl fmt::Display for HiddenDirectoryHint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(HiddenFolder { path, line }) = self.0 else { return Ok(()) };
+        let Some(HiddenDirectory { path, line }) = self.0 else { return Ok(()) };
         write!(f, "; wardroom.service hides {path}: to make it visible, add `{line}` with `systemctl edit wardroom`")
     }
 }
 
-fn hidden_folder(table: &str, path: &Path) -> Option<HiddenFolder> {
+fn hidden_directory(table: &str, path: &Path) -> Option<HiddenDirectory> {
     let source = mount_of(table, path)?.source;
     let is_hidden = source.contains("/inaccessible/dir") || source.contains("/systemd-private-");
-    HIDDEN_FOLDERS.into_iter().find(|folder| is_hidden && path.starts_with(folder.path))
+    HIDDEN_DIRECTORIES.into_iter().find(|folder| is_hidden && path.starts_with(folder.path))
 }
 
 /// The text of `/proc/PROCESS/mountinfo`. Empty if it cannot be read.
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn only_folders_that_systemd_has_covered_count_as_hidden() {
-        let line = |path| hidden_folder(TABLE, Path::new(path)).map(|folder| folder.line);
+        let line = |path| hidden_directory(TABLE, Path::new(path)).map(|folder| folder.line);
         assert_eq!(line("/home/app/run"), Some("ProtectHome=no"));
         assert_eq!(line("/tmp/app.pid"), Some("PrivateTmp=no"));
         assert_eq!(line("/root/run"), None);

@@ -122,7 +122,7 @@ impl Delivery {
         let files = TestFiles(TmpfsFiles::new(lock_root(&name)?));
         let task = TaskId::new("test");
         let (report, reading) = watch::channel(Reading::Watched);
-        let watcher = Reads::begin(Watcher::Kernel, Arc::new(move |_file, reading| _ = report.send_replace(reading)));
+        let watcher = Reads::start(Watcher::Kernel, Arc::new(move |_file, reading| _ = report.send_replace(reading)));
         let reads = Arc::new(TaskReads::new(&watcher, &task, Kind::Process));
 
         let assigned = AssignedFile {
@@ -144,9 +144,9 @@ impl Delivery {
             value: &SecretBytes::new(SELF_TEST_CONTENT.to_vec()),
             kept_in: None,
         };
-        files
-            .0
-            .publish_and(&task, Reach::Host, &[file], &mut |written| reads.written(&assigned, &[], written.handle))?;
+        files.0.publish_and(&task, Reach::Host, &[file], &mut |written| {
+            reads.watch_new_file(&assigned, &[], written.handle)
+        })?;
         let job =
             Job { secrets_dir: files.0.directory(&task), hidden: files.0.hidden(), task, reads, ..Job::default() };
         Ok(Self { name, files, job, reading })
@@ -186,7 +186,7 @@ impl Delivery {
         let run = RunSpec { command, user: user.to_owned(), ..RunSpec::default() };
         let job = Job { run: Arc::new(run), log: Arc::default(), ..self.job.clone() };
         let mut running = processes.try_start(&job).await?;
-        job.reads.started(running.pid());
+        job.reads.set_first_process(running.pid());
         match timeout(TIMEOUT, running.wait()).await {
             Ok(exit) if exit.code == 0 => Ok(()),
             Ok(exit) => Err(TrialError::FileNotFound(exit)),

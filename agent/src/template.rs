@@ -33,7 +33,7 @@ pub(crate) struct Node {
 }
 
 #[derive(Clone)]
-pub(crate) struct Context {
+pub(crate) struct TemplateContext {
     fields: Value,
     env: Arc<BTreeMap<String, String>>,
 }
@@ -54,8 +54,8 @@ pub(crate) struct Expanded {
     pub(crate) inputs: BTreeSet<String>,
 }
 
-impl Context {
-    pub(crate) fn of(task: &AssignedTask, node: &Node) -> Self {
+impl TemplateContext {
+    pub(crate) fn new(task: &AssignedTask, node: &Node) -> Self {
         let service = &task.service;
         let slot = if task.slot == 0 { node.id.clone() } else { task.slot.to_string() };
         let name = format!("{}.{}", task.name, task.id);
@@ -210,11 +210,11 @@ mod tests {
     use crate::assignments::ServiceInfo;
     use crate::ids::TaskId;
 
-    fn context() -> Context {
+    fn context() -> TemplateContext {
         context_of(3)
     }
 
-    fn context_of(slot: u32) -> Context {
+    fn context_of(slot: u32) -> TemplateContext {
         let task = AssignedTask {
             id: TaskId::new("t1"),
             name: "web.3".into(),
@@ -233,7 +233,7 @@ mod tests {
             swarm_values: Vec::new(),
         };
         let node = Node { id: "n1".into(), hostname: "host-a".into() };
-        Context::of(&task, &node)
+        TemplateContext::new(&task, &node)
     }
 
     fn others() -> BTreeMap<String, Arc<Secret>> {

@@ -37,7 +37,7 @@ pub(crate) enum Driver {
 }
 
 impl Driver {
-    pub(crate) fn of(name: &str) -> Self {
+    pub(crate) fn from_name(name: &str) -> Self {
         match name {
             "" => Self::Plain,
             "golang" => Self::Golang,
@@ -78,7 +78,7 @@ impl Held {
 impl Values {
     /// Stores a value. Returns whether its tasks have to know: it was missing because its lease had expired, or it has
     /// gained or lost a lease.
-    pub(crate) fn keep(&self, version: VersionId, value: Value) -> bool {
+    pub(crate) fn insert(&self, version: VersionId, value: Value) -> bool {
         let has_lease = value.lease.is_some();
         match self.0.lock().values.insert(version, Some(Arc::new(value))) {
             Some(None) => true,
@@ -166,9 +166,9 @@ mod tests {
         let begun = Instant::now();
         let values = Values::default();
         assert_eq!(values.next_expiry(), None);
-        values.keep(version("long"), leased(Some(30 * SECOND)));
-        values.keep(version("short"), leased(Some(10 * SECOND)));
-        values.keep(version("for ever"), leased(None));
+        values.insert(version("long"), leased(Some(30 * SECOND)));
+        values.insert(version("short"), leased(Some(10 * SECOND)));
+        values.insert(version("for ever"), leased(None));
         assert_eq!(values.next_expiry(), Some(begun + 10 * SECOND));
         values.renew_leases(begun + 5 * SECOND);
         values.renew_leases(begun + 2 * SECOND);
@@ -189,12 +189,12 @@ mod tests {
     async fn a_value_that_is_received_again_is_no_longer_missing() {
         let values = Values::default();
         for name in ["a", "b", "c"] {
-            assert!(values.keep(version(name), leased(Some(SECOND))), "an adopted task has to learn of its lease");
+            assert!(values.insert(version(name), leased(Some(SECOND))), "an adopted task has to learn of its lease");
             values.expire(&version(name));
         }
-        assert!(values.keep(version("a"), leased(Some(SECOND))) && values.keep(version("b"), leased(None)));
-        assert!(!values.keep(version("a"), leased(Some(SECOND * 2))), "a changed lease applies at once");
-        assert!(values.keep(version("a"), leased(None)), "a task without a lease can be adopted");
+        assert!(values.insert(version("a"), leased(Some(SECOND))) && values.insert(version("b"), leased(None)));
+        assert!(!values.insert(version("a"), leased(Some(SECOND * 2))), "a changed lease applies at once");
+        assert!(values.insert(version("a"), leased(None)), "a task without a lease can be adopted");
         values.retain(|kept| *kept != version("c"));
         assert_eq!(values.leases(), Leases::default());
     }
@@ -202,7 +202,7 @@ mod tests {
     #[tokio::test]
     async fn a_lease_may_be_too_long_to_be_represented() {
         let values = Values::default();
-        values.keep(version("a"), leased(Some(Duration::from_secs(u64::MAX))));
+        values.insert(version("a"), leased(Some(Duration::from_secs(u64::MAX))));
         assert_eq!(values.next_expiry(), None);
         assert!(!values.has_expired(&version("a")));
     }

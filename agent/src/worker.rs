@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::assignments::{AssignedTask, Assignments, Gap, Update};
 use crate::ids::{TaskId, VersionId};
-use crate::task::{Earlier, Leftovers, RecordError, Shared, Task};
+use crate::task::{EarlierTasks, Leftovers, RecordError, Shared, Task};
 use crate::values::Leases;
 
 pub(crate) struct Worker {
@@ -41,7 +41,7 @@ impl Worker {
     }
 
     /// Applies one message. After an error nothing has changed, and the stream must be opened again.
-    pub(crate) fn take(&mut self, mut incoming: Update) -> Result<(), Gap> {
+    pub(crate) fn apply(&mut self, mut incoming: Update) -> Result<(), Gap> {
         if self.closed {
             return Ok(());
         }
@@ -50,7 +50,7 @@ impl Worker {
         values.renew_leases(Instant::now());
         let received = incoming.values.into_iter().filter_map(|(version, value)| Some((version, value?)));
         let renewed: Vec<VersionId> =
-            received.filter_map(|(version, value)| values.keep(version.clone(), value).then_some(version)).collect();
+            received.filter_map(|(version, value)| values.insert(version.clone(), value).then_some(version)).collect();
         // A new task must find the tasks that the same message ends, so it comes last.
         let (known, new): (Vec<_>, Vec<_>) = changed.into_iter().partition(|task| self.tasks.contains_key(&task.id));
         let unassigned = self.tasks.keys().filter(|id| !self.assignments.tasks.contains_key(id)).cloned();
@@ -67,14 +67,14 @@ impl Worker {
         for task in &incoming.forgotten {
             self.shared.logs.forget(task);
         }
-        self.ending.retain(|_, task| !task.is_over());
+        self.ending.retain(|_, task| !task.is_finished());
         self.publish_leases();
         Ok(())
     }
 
     fn end(&mut self, id: TaskId) {
         if let Some(mut task) = self.tasks.remove(&id) {
-            task.order(None);
+            task.send_order(None);
             self.ending.insert(id, task);
         }
     }
@@ -92,7 +92,7 @@ impl Worker {
         let has_expired = |version: &_| is_assigned(version) && self.shared.values.has_expired(version);
         wanted.expired = wanted.files.extract_if(.., |file| has_expired(&file.version_id)).collect();
         if let Some(task) = self.tasks.get_mut(&wanted.id) {
-            task.order(Some(wanted));
+            task.send_order(Some(wanted));
         } else {
             let id = wanted.id.clone();
             let instance = self.ending.remove(&id);
@@ -102,7 +102,8 @@ impl Worker {
             });
             let others = self.tasks.iter().chain(&self.ending);
             let predecessors = others.filter_map(|(id, task)| task.as_predecessor(id, &wanted)).collect();
-            self.tasks.insert(id, Task::begin(wanted, Earlier { instance, ended, predecessors }, self.shared.clone()));
+            self.tasks
+                .insert(id, Task::spawn(wanted, EarlierTasks { instance, ended, predecessors }, self.shared.clone()));
         }
     }
 
@@ -144,7 +145,7 @@ impl Worker {
         for id in self.tasks.keys().cloned().collect::<Vec<_>>() {
             self.end(id);
         }
-        self.ending.values().map(Task::over).collect()
+        self.ending.values().map(Task::finished).collect()
     }
 }
 

@@ -7,7 +7,7 @@ use super::process::{SignalError, SpawnError};
 use super::reload::ReloadError;
 use super::user::UserError;
 use crate::files::service_paths::ServicePathError;
-use crate::sandbox::{HiddenFolderHint, PrivateMountError};
+use crate::sandbox::{HiddenDirectoryHint, PrivateMountError};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ExecutorError {
@@ -26,9 +26,9 @@ pub enum ExecutorError {
         "the working directory {} does not exist on this node; create it or choose another{hint}",
         dir.escape_default()
     )]
-    WorkingDirectory { dir: String, hint: HiddenFolderHint },
+    WorkingDirectory { dir: String, hint: HiddenDirectoryHint },
     #[error("cannot start '{}': {source}{hint}", command.escape_default())]
-    Start { command: String, source: SpawnError, hint: HiddenFolderHint },
+    Start { command: String, source: SpawnError, hint: HiddenDirectoryHint },
     #[error(transparent)]
     Signal(#[from] SignalError),
 

@@ -14,7 +14,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
 use super::feedback::{Answer, Feedback};
-use super::process::end_of;
+use super::process::exit_handle;
 use super::reload::ReloadError;
 use super::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent, reload, unit};
 use crate::files::Reach;
@@ -51,7 +51,7 @@ impl Executor for FilesOnly {
     /// Refuses files that their readers could not see, so that they never count as delivered.
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
         let Some(files) = &job.hidden else { return Ok(()) };
-        Ok(sandbox::check_host_sees(files, self.service_paths.as_deref().map(ServicePaths::folder))?)
+        Ok(sandbox::check_host_sees(files, self.service_paths.as_deref().map(ServicePaths::base_dir))?)
     }
 
     async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
@@ -77,7 +77,7 @@ impl Executor for FilesOnly {
         let Some(paths) = self.service_paths.as_ref().filter(|_| for_process(&job.run.env).is_none()) else {
             return self.start(job, absolute).await;
         };
-        let had_path = paths.leads_to(&job.service.name).is_some();
+        let had_path = paths.current_target(&job.service.name).is_some();
         let path = paths.adopt(&job.service.name, &job.secrets_dir)?;
         if !had_path {
             // The path led to another task of the service, which was not adopted.
@@ -217,7 +217,7 @@ fn watch(process: &str) -> Result<Lifetime, ExecutorError> {
     let (pid, started) = process.split_once(':').ok_or_else(malformed)?;
     let pid = pid.parse().ok().filter(|&pid: &i32| pid > 0).and_then(Pid::from_raw).ok_or_else(malformed)?;
     let started: u64 = started.parse().map_err(|_| malformed())?;
-    let handle = end_of(pid);
+    let handle = exit_handle(pid);
     // Check the start time after taking the handle. If the process id was reused, the start time differs.
     let is_running = started_at(pid.as_raw_nonzero().get().unsigned_abs()) == Some(started);
     Ok(handle.ok().filter(|_| is_running).map_or(Lifetime::Over, Lifetime::With))

@@ -25,7 +25,7 @@ use wardroom_docker::sync::SwarmSync;
 
 pub use container::{ContainerError, Containers, PullError};
 pub(crate) use container::{
-    Remover, attached_body, images, kill, read_in_container, remove_container, remove_if_requested,
+    Remover, images, kill, read_in_container, remove_container, remove_if_requested, standalone_request,
 };
 pub use error::ExecutorError;
 pub use files_only::{FilesOnly, HeldFiles};
@@ -210,7 +210,7 @@ pub struct Executors {
 }
 
 impl Executors {
-    pub(crate) fn of(&self, run: &RunSpec) -> Result<Arc<dyn Executor>, ExecutorError> {
+    pub(crate) fn select(&self, run: &RunSpec) -> Result<Arc<dyn Executor>, ExecutorError> {
         match Kind::try_from(run.executor) {
             Ok(Kind::Process | Kind::Unspecified) => Ok(Arc::clone(&self.process)),
             Ok(Kind::Files) => Ok(Arc::clone(&self.files)),

@@ -18,10 +18,10 @@ use wardroom_api::v1::reload::How;
 use wardroom_api::v1::{PidfileSignal, ReloadCommand};
 
 use super::Job;
-use super::process::{SignalError, signal_number};
+use super::process::{SignalError, parse_signal};
 use super::shim::SECRETS_DIR;
 use crate::output::read_end;
-use crate::sandbox::HiddenFolderHint;
+use crate::sandbox::HiddenDirectoryHint;
 
 const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
 /// The search path for host programs, because the command gets no environment.
@@ -30,11 +30,11 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 #[derive(Debug, thiserror::Error)]
 pub enum ReloadError {
     #[error("reload failed: {source}{hint}")]
-    Pidfile { source: PidfileError, hint: HiddenFolderHint },
+    Pidfile { source: PidfileError, hint: HiddenDirectoryHint },
     #[error("systemctl {verb} {} failed: {source}", unit.escape_default())]
     Systemctl { verb: &'static str, unit: String, source: CommandError },
     #[error("the reload command failed: {source}{hint}")]
-    Command { source: CommandError, hint: HiddenFolderHint },
+    Command { source: CommandError, hint: HiddenDirectoryHint },
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -69,14 +69,13 @@ pub enum CommandError {
 
 pub(super) async fn notify(how: &How, job: &Job) -> Result<(), ReloadError> {
     match how {
-        How::Pidfile(PidfileSignal { path, signal }) => {
-            send(path, signal).map_err(|source| ReloadError::Pidfile { source, hint: HiddenFolderHint::of(&[path]) })
-        }
+        How::Pidfile(PidfileSignal { path, signal }) => send(path, signal)
+            .map_err(|source| ReloadError::Pidfile { source, hint: HiddenDirectoryHint::new(&[path]) }),
         How::Unit(unit) => systemctl("reload", unit, job, TIMEOUT).await,
         How::Command(ReloadCommand { words: command }) => {
             let ran = run(command, job, TIMEOUT).await;
             // The program or any of its arguments may be a path.
-            ran.map_err(|source| ReloadError::Command { source, hint: HiddenFolderHint::of(command) })
+            ran.map_err(|source| ReloadError::Command { source, hint: HiddenDirectoryHint::new(command) })
         }
     }
 }
@@ -87,7 +86,7 @@ pub(super) async fn systemctl(verb: &'static str, unit: &str, job: &Job, limit: 
 }
 
 fn send(path: &str, signal: &str) -> Result<(), PidfileError> {
-    let signal = signal_number(signal)?;
+    let signal = parse_signal(signal)?;
     let text = std::fs::read_to_string(path).map_err(|source| PidfileError::Read { path: path.to_owned(), source })?;
     let number = text.split_whitespace().next().and_then(|pid| pid.parse().ok()).filter(|&pid: &i32| pid > 1);
     let pid = number.and_then(Pid::from_raw).ok_or_else(|| PidfileError::NoProcessId { path: path.to_owned() })?;

@@ -39,7 +39,7 @@ use wardroom_keys::SecretBytes;
 pub use root::{Root, RootError};
 pub use root_location::{choose_root, erase_node_files, root_at};
 pub(crate) use root_location::{is_abandoned, lock_root, wipe_other_roots};
-pub(crate) use target::{ABSOLUTE, SEEN_AT};
+pub(crate) use target::{ABSOLUTE_DIR, CONTAINER_SECRETS_DIR};
 pub use target::{Target, TargetError};
 pub use tmpfs::TmpfsFiles;
 

@@ -55,7 +55,7 @@ impl RootError {
 
 impl Root {
     /// Fails if `path` is not on tmpfs or ramfs.
-    pub fn prove(path: &Path) -> Result<(), RootError> {
+    pub fn check_in_memory(path: &Path) -> Result<(), RootError> {
         let kind = statfs(path).map_err(RootError::io("inspect", path))?.f_type;
         match u64::try_from(kind) {
             Ok(TMPFS_MAGIC | RAMFS_MAGIC) => Ok(()),
@@ -65,7 +65,7 @@ impl Root {
 
     /// Locks an existing directory. It must be in memory, belong to this user and be writable by no other.
     pub(super) fn take(path: &Path) -> Result<Self, RootError> {
-        Self::prove(path)?;
+        Self::check_in_memory(path)?;
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let handle = openat(CWD, path, flags, Mode::empty()).map_err(|errno| match errno {
             Errno::LOOP | Errno::NOTDIR => RootError::Foreign { path: path.to_owned() },

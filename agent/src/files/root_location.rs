@@ -140,7 +140,7 @@ fn check(node: &str) -> Result<(), RootError> {
 pub fn root_at(path: &Path) -> Result<Root, RootError> {
     if let Some(parent) = path.parent() {
         make(parent)?;
-        Root::prove(parent)?;
+        Root::check_in_memory(parent)?;
     }
     make(path)?;
     let root = Root::take(path)?;

@@ -40,7 +40,7 @@ pub enum ServicePathError {
 /// The folder with the paths of all services of one worker.
 #[derive(Debug)]
 pub struct ServicePaths {
-    folder: PathBuf,
+    base_dir: PathBuf,
     /// The directories of each service's tasks on this node. The service's path leads to the last one.
     tasks: Mutex<BTreeMap<String, Vec<PathBuf>>>,
 }
@@ -53,40 +53,42 @@ pub(crate) struct ServicePath {
 }
 
 impl ServicePaths {
-    pub fn new(folder: PathBuf) -> Self {
-        Self { folder, tasks: Mutex::default() }
+    pub fn new(base_dir: PathBuf) -> Self {
+        Self { base_dir, tasks: Mutex::default() }
     }
 
     /// The services whose paths an earlier run has left, except those that lead to one of the `kept` directories.
-    pub(crate) fn services_without(&self, kept: &[PathBuf]) -> Vec<String> {
-        let entries = fs::read_dir(self.folder.join(SERVICES)).into_iter().flatten().flatten();
+    pub(crate) fn stale_services(&self, kept: &[PathBuf]) -> Vec<String> {
+        let entries = fs::read_dir(self.base_dir.join(SERVICES)).into_iter().flatten().flatten();
         let services = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-        services.filter(|service| self.leads_to(service).is_none_or(|directory| !kept.contains(&directory))).collect()
+        services
+            .filter(|service| self.current_target(service).is_none_or(|directory| !kept.contains(&directory)))
+            .collect()
     }
 
     /// The directory of the task to which the path of `service` leads.
-    pub(crate) fn leads_to(&self, service: &str) -> Option<PathBuf> {
-        fs::read_link(self.folder.join(link_target(service))).ok()
+    pub(crate) fn current_target(&self, service: &str) -> Option<PathBuf> {
+        fs::read_link(self.base_dir.join(link_target(service))).ok()
     }
 
     /// Like [`Self::add`], for a task of an earlier run. A path that leads to another task stays as it is.
     pub(crate) fn adopt(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, ServicePathError> {
-        if self.leads_to(service).is_none_or(|current| current == directory) {
+        if self.current_target(service).is_none_or(|current| current == directory) {
             return self.add(service, directory);
         }
         self.tasks.lock().entry(service.to_owned()).or_default().insert(0, directory.to_owned());
         Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
     }
 
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    pub(crate) fn base_dir(&self) -> &Path {
+        &self.base_dir
     }
 
     /// Makes the path of `service` lead to `directory`, whose files must be complete.
     pub(crate) fn add(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, ServicePathError> {
         let mut tasks = self.tasks.lock();
         self.link(service, directory)
-            .map_err(|source| ServicePathError::Create { path: self.folder.join(service), source })?;
+            .map_err(|source| ServicePathError::Create { path: self.base_dir.join(service), source })?;
         tasks.entry(service.to_owned()).or_default().push(directory.to_owned());
         Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
     }
@@ -96,9 +98,9 @@ impl ServicePaths {
         if !is_one_name || service.starts_with('.') {
             return Err(io::Error::other("the service name is not a valid file name"));
         }
-        let gate = self.folder.join(SERVICES).join(service);
-        create_directory(&self.folder, 0o755)?;
-        create_directory(&self.folder.join(SERVICES), OPEN)?;
+        let gate = self.base_dir.join(SERVICES).join(service);
+        create_directory(&self.base_dir, 0o755)?;
+        create_directory(&self.base_dir.join(SERVICES), OPEN)?;
         create_directory(&gate, CLOSED)?;
         let mode = gate_mode(directory);
         if mode == CLOSED {
@@ -108,7 +110,7 @@ impl ServicePaths {
         fs::rename(gate.join(NEXT_TASK), gate.join(TASK))?;
         fs::set_permissions(&gate, Permissions::from_mode(mode))?;
 
-        let path = self.folder.join(service);
+        let path = self.base_dir.join(service);
         if fs::read_link(&path).is_ok_and(|target| target == link_target(service)) {
             return Ok(());
         }
@@ -119,11 +121,11 @@ impl ServicePaths {
     /// Removes the links of a service, and nothing else. Errors are ignored, because a link that stays leads nowhere
     /// once its task's files are erased.
     pub(crate) fn unlink(&self, service: &str) {
-        let path = self.folder.join(service);
+        let path = self.base_dir.join(service);
         if fs::read_link(&path).is_ok_and(|target| target == link_target(service)) {
             let _ = fs::remove_file(path);
         }
-        let _ = fs::remove_dir_all(self.folder.join(SERVICES).join(service));
+        let _ = fs::remove_dir_all(self.base_dir.join(SERVICES).join(service));
     }
 }
 
@@ -149,7 +151,7 @@ impl ServicePath {
         let tasks = self.paths.tasks.lock();
         let current = tasks.get(&self.service).and_then(|tasks| tasks.last()).unwrap_or(&self.directory);
         let linked = self.paths.link(&self.service, current);
-        linked.map_err(|source| ServicePathError::Update { path: self.paths.folder.join(&self.service), source })
+        linked.map_err(|source| ServicePathError::Update { path: self.paths.base_dir.join(&self.service), source })
     }
 }
 

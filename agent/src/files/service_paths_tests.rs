@@ -96,7 +96,7 @@ fn a_start_removes_only_the_links_of_an_earlier_run() {
     std::mem::forget(node.paths.add("web", &node.task("t1", &[])).unwrap());
     symlink("elsewhere", node.path("other")).unwrap();
     let next = ServicePaths::new(node.path(""));
-    for service in next.services_without(&[]) {
+    for service in next.stale_services(&[]) {
         next.unlink(&service);
     }
     assert!(!node.path("web").is_symlink() && node.path("other").is_symlink());

@@ -15,9 +15,9 @@ use thiserror::Error;
 use super::Reach;
 
 /// The directory in a set for files with absolute targets.
-pub(crate) const ABSOLUTE: &str = "..absolute";
+pub(crate) const ABSOLUTE_DIR: &str = "..absolute";
 /// The path of the secrets directory inside a container.
-pub(crate) const SEEN_AT: &str = "/run/secrets";
+pub(crate) const CONTAINER_SECRETS_DIR: &str = "/run/secrets";
 
 /// A checked path below the task's directory, such as `db_password` or `tls/pay.pem`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,13 +36,13 @@ impl TargetError {
 impl Target {
     /// Accepts paths that can be created below a directory and never lead out of it.
     pub fn parse(text: &str) -> Result<Self, TargetError> {
-        let below = text.strip_prefix(SEEN_AT).and_then(|below| below.strip_prefix('/')).unwrap_or(text);
+        let below = text.strip_prefix(CONTAINER_SECRETS_DIR).and_then(|below| below.strip_prefix('/')).unwrap_or(text);
         let is_plain = |name: &str| !name.is_empty() && name != "." && !name.starts_with("..");
         let names = below.strip_prefix('/').unwrap_or(below);
-        if text == SEEN_AT || text.chars().any(char::is_control) || !names.split('/').all(is_plain) {
+        if text == CONTAINER_SECRETS_DIR || text.chars().any(char::is_control) || !names.split('/').all(is_plain) {
             return Err(TargetError::new(text));
         }
-        Ok(Self(if names == below { below.to_owned() } else { format!("{ABSOLUTE}{below}") }))
+        Ok(Self(if names == below { below.to_owned() } else { format!("{ABSOLUTE_DIR}{below}") }))
     }
 
     /// Refuses absolute targets for tasks other than containers.
@@ -55,7 +55,7 @@ impl Target {
 
     /// The absolute path outside the secrets directory at which a container finds the file, if the target is absolute.
     pub fn absolute(&self) -> Option<&str> {
-        self.0.strip_prefix(ABSOLUTE)
+        self.0.strip_prefix(ABSOLUTE_DIR)
     }
 
     pub fn as_str(&self) -> &str {

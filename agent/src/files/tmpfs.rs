@@ -20,7 +20,7 @@ use wardroom_api::spec::mistakes::{VAR_RUN_SECRETS, name_in_var_run};
 use wardroom_keys::SecretBytes;
 
 use super::{
-    ABSOLUTE, FileState, Files, FilesError, Leftover, NewFile, Reach, Root, SetName, Target, Written, erase,
+    ABSOLUTE_DIR, FileState, Files, FilesError, Leftover, NewFile, Reach, Root, SetName, Target, Written, erase,
     open_beneath, open_files, record_file,
 };
 use crate::ids::TaskId;
@@ -341,7 +341,7 @@ fn switch(secrets: &OwnedFd, set: &SetName, files: &[NewFile<'_>]) -> Result<(),
     for name in files.iter().filter_map(|file| name_in_var_run(file.target.absolute()?)) {
         if visible.insert(name) {
             open_beneath::directory(secrets, &set.0)
-                .and_then(|set| symlinkat(format!("{ABSOLUTE}{VAR_RUN_SECRETS}/{name}"), set, name))
+                .and_then(|set| symlinkat(format!("{ABSOLUTE_DIR}{VAR_RUN_SECRETS}/{name}"), set, name))
                 .map_err(FilesError::io(format!("link {name}")))?;
         }
     }

@@ -42,7 +42,7 @@ pub(super) struct Mask {
 }
 
 impl Mask {
-    pub(super) fn know(&mut self, values: BTreeMap<VersionId, Arc<Value>>) {
+    pub(super) fn set_masked_values(&mut self, values: BTreeMap<VersionId, Arc<Value>>) {
         let gone = self.values.iter().filter(|(id, _)| !values.contains_key(*id));
         for (_, value) in gone {
             self.former.remember(&encodings(value.bytes.expose()));
@@ -201,7 +201,7 @@ mod tests {
         let value = |bytes: &&[u8]| Arc::new(Value { bytes: SecretBytes::new(bytes.to_vec()), ..Value::default() });
         let values = values.iter().map(value).enumerate();
         let mut mask = Mask::default();
-        mask.know(values.map(|(at, value)| (VersionId::new(at.to_string()), value)).collect());
+        mask.set_masked_values(values.map(|(at, value)| (VersionId::new(at.to_string()), value)).collect());
         mask
     }
 
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn a_value_is_still_masked_after_it_was_erased() {
         let mut mask = mask(&[b"c4n4ry"]);
-        mask.know(BTreeMap::new());
+        mask.set_masked_values(BTreeMap::new());
         assert_eq!(mask.hide(b"still c4n4ry, YzRuNHJ5").expose(), "still •••••, •••••".as_bytes());
     }
 

@@ -46,15 +46,15 @@ pub fn excerpt(output: &[u8], values: impl Iterator<Item = SecretBytes>) -> Stri
 
 pub(crate) fn masked(output: &[u8], values: impl Iterator<Item = Arc<Value>>) -> String {
     let log = Log::default();
-    log.know(values.enumerate().map(|(at, value)| (VersionId::new(at.to_string()), value)).collect());
+    log.set_masked_values(values.enumerate().map(|(at, value)| (VersionId::new(at.to_string()), value)).collect());
     log.excerpt(output)
 }
 
 #[derive(Default)]
-pub struct Log(watch::Sender<Kept>);
+pub struct Log(watch::Sender<LogState>);
 
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct LogState {
     ring: Ring,
     mask: Mask,
     ending: Option<Ending>,
@@ -70,16 +70,16 @@ pub(crate) struct Ending {
 impl Log {
     /// Sets the values that are masked from now on, and drops the plaintext of all others. Has no effect after the end
     /// of the log.
-    pub(crate) fn know(&self, values: BTreeMap<VersionId, Arc<Value>>) {
+    pub(crate) fn set_masked_values(&self, values: BTreeMap<VersionId, Arc<Value>>) {
         self.0.send_if_modified(|kept| {
             if kept.ending.is_none() {
-                kept.mask.know(values);
+                kept.mask.set_masked_values(values);
             }
             false
         });
     }
 
-    pub(crate) fn known(&self) -> BTreeMap<VersionId, Arc<Value>> {
+    pub(crate) fn masked_values(&self) -> BTreeMap<VersionId, Arc<Value>> {
         self.0.borrow().mask.values.clone()
     }
 
@@ -103,7 +103,7 @@ impl Log {
     }
 
     /// Does the same for a line whose beginning may be lost.
-    pub(crate) fn write_cut(&self, stream: Stream, text: &[u8]) -> usize {
+    pub(crate) fn write_partial(&self, stream: Stream, text: &[u8]) -> usize {
         self.store(stream, text, Mask::hide_cut_line)
     }
 
@@ -147,7 +147,7 @@ impl Log {
     }
 
     /// Changes with each line, and with the end of the log.
-    pub(crate) fn changes(&self) -> watch::Receiver<Kept> {
+    pub(crate) fn changes(&self) -> watch::Receiver<LogState> {
         self.0.subscribe()
     }
 

@@ -40,7 +40,7 @@ struct Orders {
 }
 
 impl EventThread {
-    pub(super) fn begin(callback: &ReadingCallback) -> io::Result<Self> {
+    pub(super) fn start(callback: &ReadingCallback) -> io::Result<Self> {
         Self::with(Events::open()?, callback)
     }
 

@@ -86,11 +86,11 @@ pub(crate) enum Reads {
 
 impl Reads {
     /// Starts the watch. If the kernel does not allow it, nothing is reported.
-    pub(crate) fn begin(watcher: Watcher, callback: ReadingCallback) -> Arc<Self> {
+    pub(crate) fn start(watcher: Watcher, callback: ReadingCallback) -> Arc<Self> {
         Arc::new(match watcher {
             Watcher::Nobody => Self::Nothing,
             Watcher::Simulated => Self::Simulated(callback),
-            Watcher::Kernel => EventThread::begin(&callback)
+            Watcher::Kernel => EventThread::start(&callback)
                 .inspect_err(|error| tracing::warn!(%error, "cannot track which programs read their secrets"))
                 .map_or(Self::Nothing, Self::Kernel),
         })
@@ -112,12 +112,17 @@ impl TaskReads {
 
     /// Starts watching `file`, which is not visible yet. A read of a template is also one of the `inputs` that it has
     /// inserted. Simulated files have no `handle`.
-    pub(crate) fn written(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>) {
+    pub(crate) fn watch_new_file(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>) {
         self.watch(file, inputs, handle, Reading::Watched);
     }
 
     /// Does the same for a file that has been visible since an earlier run of the worker.
-    pub(crate) fn adopted(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>) {
+    pub(crate) fn watch_adopted_file(
+        &self,
+        file: &AssignedFile,
+        inputs: &[AssignedFile],
+        handle: Option<BorrowedFd<'_>>,
+    ) {
         self.watch(file, inputs, handle, Reading::Unknown);
     }
 
@@ -133,7 +138,7 @@ impl TaskReads {
     }
 
     /// Waits until a process has read a version for the first time, which changes what [`Self::save`] returns.
-    pub(crate) async fn new_reader(&self) {
+    pub(crate) async fn wait_for_new_reader(&self) {
         self.readers.new_reader.notified().await;
     }
 
@@ -164,12 +169,12 @@ impl TaskReads {
     }
 
     /// Notes that the program runs, and the id of its first process.
-    pub(crate) fn started(&self, pid: u32) {
+    pub(crate) fn set_first_process(&self, pid: u32) {
         self.readers.first_process.store(pid, Ordering::Relaxed);
     }
 
     /// Stops watching `file`, which was erased.
-    pub(crate) fn gone(&self, file: &AssignedFile) {
+    pub(crate) fn forget_file(&self, file: &AssignedFile) {
         if let Some(kernel) = self.kernel() {
             kernel.forget(&self.key(file));
         }
@@ -183,7 +188,7 @@ impl TaskReads {
     }
 
     /// Notes that a health check or `exec` starts. It counts as ended when the returned session is dropped.
-    pub(crate) fn session(self: &Arc<Self>, name: &str) -> Session {
+    pub(crate) fn begin_session(self: &Arc<Self>, name: &str) -> Session {
         self.readers.sessions.lock().insert(name.to_owned());
         Session { of: Arc::clone(self), name: name.to_owned() }
     }

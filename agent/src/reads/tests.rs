@@ -37,7 +37,7 @@ impl Watching {
         let path = home.path().join("pw");
         let mut file = File::create_new(&path).unwrap();
         file.write_all(b"value").unwrap();
-        reads.written(&wanted(), &[], Some(file.as_fd()));
+        reads.watch_new_file(&wanted(), &[], Some(file.as_fd()));
         drop(file);
         let watching = Self { _home: home, path, reads, readings };
         assert_eq!(watching.next(), Reading::Watched);
@@ -49,7 +49,7 @@ impl Watching {
         let next = self.path.with_file_name("next");
         let mut file = File::create_new(&next).unwrap();
         file.write_all(b"other").unwrap();
-        self.reads.written(&AssignedFile { version: 2, ..wanted() }, &[], Some(file.as_fd()));
+        self.reads.watch_new_file(&AssignedFile { version: 2, ..wanted() }, &[], Some(file.as_fd()));
         drop(file);
         std::fs::rename(next, &self.path).unwrap();
         assert_eq!(self.next(), Reading::Watched);
@@ -67,7 +67,7 @@ impl Watching {
 
     /// Returns when all earlier events were handled.
     fn settle(&self) {
-        drop(self.reads.session("settle"));
+        drop(self.reads.begin_session("settle"));
         while !self.reads.readers.sessions.lock().is_empty() {
             std::thread::yield_now();
         }
@@ -170,7 +170,7 @@ fn inotify_detects_files_that_are_mapped_into_memory() {
 #[test]
 fn the_reader_is_unknown_while_a_health_check_runs() {
     let watching = Watching::by(inotify);
-    let check = watching.reads.session("check");
+    let check = watching.reads.begin_session("check");
     watching.cat();
     assert_eq!(watching.next(), Reading::Unknown);
     drop(check);
@@ -183,7 +183,7 @@ fn the_reader_is_unknown_while_a_health_check_runs() {
 #[test]
 fn a_file_that_is_erased_is_not_watched() {
     let watching = Watching::by(inotify);
-    watching.reads.gone(&wanted());
+    watching.reads.forget_file(&wanted());
     watching.cat();
     watching.settle();
     assert!(watching.readings.try_recv().is_err());
@@ -194,8 +194,8 @@ fn simulated_programs_read_at_once() {
     let (sender, readings) = channel();
     let sender = Mutex::new(sender);
     let all =
-        Reads::begin(Watcher::Simulated, Arc::new(move |key, reading| sender.lock().send((key, reading)).unwrap()));
-    TaskReads::new(&all, &TaskId::new("t"), Kind::Process).written(&wanted(), &[], None);
+        Reads::start(Watcher::Simulated, Arc::new(move |key, reading| sender.lock().send((key, reading)).unwrap()));
+    TaskReads::new(&all, &TaskId::new("t"), Kind::Process).watch_new_file(&wanted(), &[], None);
     let (ReceiptKey { task, version, target, .. }, reading) = readings.try_recv().unwrap();
     assert_eq!((task.as_str(), version, target.as_str()), ("t", 1, "pw"));
     assert!(matches!(reading, Reading::Read(_)));
@@ -218,7 +218,7 @@ fn what_watching_costs() {
     let file = NewFile { target: &target, uid: 0, gid: 0, mode: 0o400, value: &value, kept_in: None };
     let tasks: Vec<TaskId> = (0..10).map(|number| TaskId::new(format!("t{number}"))).collect();
     let watchers = [Watcher::Nobody, Watcher::Kernel].map(|watcher| {
-        let reads = Reads::begin(watcher, Arc::new(|_, _| ()));
+        let reads = Reads::start(watcher, Arc::new(|_, _| ()));
         let of_task = |task| TaskReads::new(&reads, task, Kind::Process);
         (watcher, tasks.iter().map(of_task).collect::<Vec<_>>())
     });
@@ -227,7 +227,8 @@ fn what_watching_costs() {
         for ((_, reads), times) in watchers.iter().zip(&mut times) {
             let begun = std::time::Instant::now();
             for (task, reads) in tasks.iter().zip(reads) {
-                let written = &mut |written: crate::files::Written<'_>| reads.written(&wanted(), &[], written.handle);
+                let written =
+                    &mut |written: crate::files::Written<'_>| reads.watch_new_file(&wanted(), &[], written.handle);
                 files.publish_and(task, Reach::Task, &[file], written).unwrap();
             }
             times.push(begun.elapsed());

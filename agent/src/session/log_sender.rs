@@ -22,7 +22,7 @@ use wardroom_api::v1::{LogBatch, LogLine, LogRequest, LogRequestsRequest};
 use super::{Client, SessionKeeper};
 use crate::ids::TaskId;
 use crate::manager_client::connect;
-use crate::output::{Ending, Kept, Log, Logs, Stream as Written};
+use crate::output::{Ending, Log, LogState, Logs, Stream as Written};
 
 /// The size limits of one batch, and of the lines from one task in it.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -96,7 +96,7 @@ struct Followed {
     /// How many more lines may be sent. A reader that does not follow gets as many as its request has selected,
     /// although the task goes on writing while they are sent.
     left: usize,
-    changes: watch::Receiver<Kept>,
+    changes: watch::Receiver<LogState>,
     /// Whether the line about the task's end is still to be sent.
     sends_end: bool,
 }

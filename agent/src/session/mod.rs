@@ -274,7 +274,7 @@ impl SessionKeeper {
         let Opened { client, first, messages, assignments, reader } = opened;
         let id = &first.session_id;
         self.apply_instructions(&first);
-        self.shared.outbox.change(Ledger::connected);
+        self.shared.outbox.change(Ledger::begin_session);
         self.served_by.send_replace(Some(address.to_owned()));
         let period = Duration::from_millis(first.heartbeat_ms);
         let Err(end) = tokio::select! {
@@ -292,7 +292,7 @@ impl SessionKeeper {
 
     fn closed(&self) {
         self.served_by.send_replace(None);
-        self.shared.outbox.change(Ledger::lost);
+        self.shared.outbox.change(Ledger::requeue_in_flight);
         self.worker.lock().assignments.disconnected();
     }
 
@@ -334,7 +334,7 @@ impl SessionKeeper {
             };
             let message = message.ok_or(SessionError::AssignmentsEnded)?;
             let incoming = reader.read(message).map_err(SessionError::Transit)?;
-            self.worker.lock().take(incoming).map_err(SessionError::Gap)?;
+            self.worker.lock().apply(incoming).map_err(SessionError::Gap)?;
         }
     }
 
@@ -345,7 +345,7 @@ impl SessionKeeper {
             with_timeout(CALL_DEADLINE, client.report(request(report, CALL_DEADLINE))).await?;
             self.shared.values.renew_leases(sent_at);
             self.managers.lock().served(address);
-            self.shared.outbox.change(Ledger::acknowledged);
+            self.shared.outbox.change(Ledger::acknowledge);
             sleep(REPORT_PAUSE).await;
         }
     }

@@ -51,7 +51,7 @@ impl AssignmentsReader {
                     let value = Value {
                         bytes: opened.value,
                         digest_key: opened.digest_key,
-                        driver: Driver::of(&secret.template_driver),
+                        driver: Driver::from_name(&secret.template_driver),
                         lease: (secret.lease_ms > 0).then(|| Duration::from_millis(secret.lease_ms)),
                     };
                     update.values.insert(VersionId::new(secret.version_id), Some(value));
@@ -61,7 +61,7 @@ impl AssignmentsReader {
                     if !encrypted.is_empty() {
                         let opened = transit.open(&task.id, &encrypted)?;
                         let credentials = Value { bytes: opened.value, ..Value::default() };
-                        update.values.insert(login_of(&task.id), Some(credentials));
+                        update.values.insert(credentials_id(&task.id), Some(credentials));
                     }
                     let wanted = wanted(task, !encrypted.is_empty());
                     update.tasks.insert(wanted.id.clone(), Some(wanted));
@@ -76,11 +76,11 @@ impl AssignmentsReader {
 }
 
 /// The id under which a task's registry login is stored with the values, for as long as the task is assigned.
-fn login_of(task: &str) -> VersionId {
+fn credentials_id(task: &str) -> VersionId {
     VersionId::new(format!("login-{task}"))
 }
 
-fn wanted(task: v1::TaskAssignment, has_login: bool) -> AssignedTask {
+fn wanted(task: v1::TaskAssignment, has_credentials: bool) -> AssignedTask {
     // Swarm's states are ordered: below RUNNING a task is prepared and waits, above RUNNING it ends.
     let desired = match task.desired {
         state if state < v1::TaskState::Running as i32 => Desired::Ready,
@@ -93,7 +93,7 @@ fn wanted(task: v1::TaskAssignment, has_login: bool) -> AssignedTask {
         target: file.target,
     };
     AssignedTask {
-        credentials: has_login.then(|| login_of(&task.id)),
+        credentials: has_credentials.then(|| credentials_id(&task.id)),
         id: TaskId::new(task.id),
         name: task.name,
         service: Arc::new(ServiceInfo {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use wardroom_api::v1::TaskReport;
 
-use super::End;
+use super::TaskEnd;
 use super::lifecycle::TaskRunner;
 use super::record::{Adoptable, Record};
 use crate::assignments::AssignedFile;
@@ -29,9 +29,9 @@ impl TaskRunner {
         self.has_record = true;
         self.log.restore_mask(mask);
         self.reads.restore(reads);
-        self.reads.started(report.pid);
+        self.reads.set_first_process(report.pid);
         self.file_sets.restore(saved, sets);
-        let held: BTreeSet<_> = self.file_sets.held().iter().map(AssignedFile::key).collect();
+        let held: BTreeSet<_> = self.file_sets.existing_files().iter().map(AssignedFile::key).collect();
         for (file, digest) in proofs.iter().filter(|(file, _)| held.contains(&file.key())) {
             self.receipts.present(file, *digest);
         }
@@ -40,13 +40,13 @@ impl TaskRunner {
     }
 
     /// Takes over the workload, and supervises it. The results are those of a task that was started here.
-    pub(super) async fn adopt_workload(&mut self, resumed: Resumed) -> Result<Option<End>, End> {
-        let failed = |end: End| End::failed("adoption failed", end.error);
+    pub(super) async fn adopt_workload(&mut self, resumed: Resumed) -> Result<Option<TaskEnd>, TaskEnd> {
+        let failed = |end: TaskEnd| TaskEnd::failed("adoption failed", end.error);
         let (executor, job) = self.job().map_err(failed)?;
         self.started = Some((Arc::clone(&executor), job.clone()));
         // Not `complete`, which would erase a revoked file before the copy of a unit is gone.
-        let adopted = executor.adopt(&job, &self.file_sets.absolute()).await;
-        let running = adopted.map_err(|error| failed(End::rejected(error)))?;
+        let adopted = executor.adopt(&job, &self.file_sets.absolute_paths()).await;
+        let running = adopted.map_err(|error| failed(TaskEnd::rejected(error)))?;
         Ok(self.supervise(&*executor, &job, running, Some(resumed)).await)
     }
 
@@ -76,7 +76,7 @@ impl TaskRunner {
     }
 
     fn record(&self, report: &TaskReport, unsignalled: &BTreeSet<String>) -> Option<Record> {
-        let held = self.file_sets.held();
+        let held = self.file_sets.existing_files();
         if !self.receipts.expired.is_empty() || held.iter().any(|file| self.shared.values.has_lease(&file.version_id)) {
             return None;
         }

@@ -46,7 +46,7 @@ async fn stop(test: TestWorker) -> Arc<SimulatedFiles> {
 /// Starts the next worker, and takes its first inventory.
 async fn start(files: Arc<SimulatedFiles>) -> TestWorker {
     let mut next = worker_on(files);
-    next.outbox.change(Ledger::connected);
+    next.outbox.change(Ledger::begin_session);
     next.until(|received| !received.reports.is_empty()).await;
     next.started.insert(t1());
     next

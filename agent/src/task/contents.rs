@@ -9,7 +9,7 @@ use wardroom_template::Budget;
 
 use crate::assignments::AssignedFile;
 use crate::files::FilesError;
-use crate::template::{Context, ExpandError, Expanded};
+use crate::template::{ExpandError, Expanded, TemplateContext};
 use crate::values::{Driver, Value, Values};
 
 /// Why a set was not published.
@@ -55,7 +55,7 @@ impl Contents {
         wanted: &[AssignedFile],
         had: &BTreeSet<String>,
         values: &Values,
-        context: &Context,
+        context: &TemplateContext,
         budget: &Budget,
     ) -> Result<Self, PublishError> {
         let mut by_target = BTreeMap::new();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use wardroom_keys::failpoint::reach;
 
 use super::contents::PublishError;
-use super::lifecycle::{FAILPOINT, TaskRunner, at};
+use super::lifecycle::{FAILPOINT, TaskRunner, sleep_until_due};
 use crate::assignments::AssignedFile;
 use crate::executor::Executor;
 
@@ -27,7 +27,7 @@ pub(super) enum PublishOutcome {
 
 impl TaskRunner {
     /// Publishes `files` and sends their receipts, or reports the failure. In both cases, unwanted files are erased.
-    pub(super) fn place(
+    pub(super) fn publish(
         &mut self,
         executor: &dyn Executor,
         files: &[AssignedFile],
@@ -56,7 +56,7 @@ impl TaskRunner {
             Err(error) => {
                 self.failed(&changed, &error.to_string(), attempt);
                 self.erase_unwanted(files, attempt);
-                if self.file_sets.shows(files) {
+                if self.file_sets.is_published(files) {
                     // The new set only lacked some files, and those are erased now.
                     PublishOutcome::Done { changed: Vec::new() }
                 } else {
@@ -83,8 +83,8 @@ impl TaskRunner {
         let (gone, failure) = self.file_sets.erase_unwanted(files);
         self.erased(&gone);
         if let Some(error) = failure {
-            let stuck = self.file_sets.stuck();
-            self.failed(&stuck, &error.to_string(), attempt);
+            let unerased_files = self.file_sets.unerased_files();
+            self.failed(&unerased_files, &error.to_string(), attempt);
         }
     }
 
@@ -93,15 +93,15 @@ impl TaskRunner {
         reach(FAILPOINT);
         self.update_mask();
         for file in gone {
-            self.reads.gone(file);
+            self.reads.forget_file(file);
         }
         self.receipts.erased(gone);
     }
 
     /// Masks the values of files that are gone by fingerprint from now on.
     fn update_mask(&self) {
-        let known = self.log.known();
-        let held = self.file_sets.held();
+        let known = self.log.masked_values();
+        let held = self.file_sets.existing_files();
         let value = |file: &AssignedFile| {
             if file.is_config {
                 return None;
@@ -112,13 +112,13 @@ impl TaskRunner {
         };
         let values: BTreeMap<_, _> = held.iter().filter_map(value).chain(self.file_sets.texts_to_mask()).collect();
         if !values.keys().eq(known.keys()) {
-            self.log.know(values);
+            self.log.set_masked_values(values);
         }
     }
 
     /// Waits for a future that must not be cancelled. Meanwhile no files are published, but files that an order removes
-    /// are erased. The caller has to carry out the rest of the order: [`Self::next_order`] returns it again.
-    pub(super) async fn complete<T>(&mut self, future: impl Future<Output = T>) -> T {
+    /// are erased. The caller has to carry out the rest of the order: [`Self::wait_for_order`] returns it again.
+    pub(super) async fn run_to_completion<T>(&mut self, future: impl Future<Output = T>) -> T {
         let mut future = std::pin::pin!(future);
         let mut has_order = false;
         loop {
@@ -133,7 +133,7 @@ impl TaskRunner {
                     }
                     return done;
                 }
-                () = self.next_order() => has_order = true,
+                () = self.wait_for_order() => has_order = true,
             }
             let order = self.orders.borrow().clone();
             if let Some(wanted) = order {
@@ -164,7 +164,7 @@ impl TaskRunner {
     }
 
     /// Waits for the manager's next order. Meanwhile, erases old sets when their grace period ends.
-    pub(super) async fn next_order(&mut self) {
+    pub(super) async fn wait_for_order(&mut self) {
         loop {
             reach(FAILPOINT);
             let due = self.file_sets.next_due();
@@ -172,7 +172,7 @@ impl TaskRunner {
                 biased;
                 // An error means that the worker was dropped. The next call of `wanted` handles that.
                 _ = self.orders.changed() => return,
-                () = at(due) => {
+                () = sleep_until_due(due) => {
                     self.receipts.begin_file_change();
                     self.erase_due();
                     self.receipts.end_file_change();

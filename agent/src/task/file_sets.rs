@@ -26,7 +26,7 @@ use crate::executor::IdOffsets;
 use crate::files::{FileState, Files, FilesError, NewFile, Reach, SetName, Target};
 use crate::ids::{TaskId, VersionId};
 use crate::reads::TaskReads;
-use crate::template::Context;
+use crate::template::TemplateContext;
 use crate::values::Value;
 
 /// A file whose bytes exist.
@@ -121,7 +121,7 @@ pub(super) struct FileSets {
     withheld: Vec<Withheld>,
     /// The targets that templates have inserted so far, and those whose lease has expired.
     known_inputs: BTreeSet<String>,
-    pub(super) context: Context,
+    pub(super) context: TemplateContext,
     /// Detects whether the task's program reads its files.
     reads: Arc<TaskReads>,
     /// The first user id and group id of the task's user namespace on this host.
@@ -132,7 +132,7 @@ impl FileSets {
     pub(super) fn new(task: &AssignedTask, reads: Arc<TaskReads>, shared: &Shared) -> Self {
         Self {
             task: task.id.clone(),
-            context: Context::of(task, &shared.node),
+            context: TemplateContext::new(task, &shared.node),
             files: Arc::clone(&shared.files),
             timings: shared.timings,
             stored: Vec::new(),
@@ -157,7 +157,7 @@ impl FileSets {
             inputs: stored.inputs.clone(),
             is_visible: stored.is_visible(),
         };
-        self.stuck().is_empty().then(|| SavedSets {
+        self.unerased_files().is_empty().then(|| SavedSets {
             assigned: self.verified.clone(),
             visible_set: self.visible_set.clone(),
             files: self.stored.iter().map(saved).collect(),
@@ -173,7 +173,11 @@ impl FileSets {
         for SavedFile { file, home, state, content, inputs, is_visible } in saved.files {
             let target = Target::parse(&file.target).expect("the record was checked");
             if is_visible {
-                self.reads.adopted(&file, &inputs, self.files.handle(&self.task, &target).as_ref().map(AsFd::as_fd));
+                self.reads.watch_adopted_file(
+                    &file,
+                    &inputs,
+                    self.files.handle(&self.task, &target).as_ref().map(AsFd::as_fd),
+                );
             }
             let stage = if is_visible { Stage::Visible } else { Stage::Replaced { at, erase_at } };
             self.stored.push(Stored { file, target, home, state, content, inputs, text_to_mask: None, stage });
@@ -196,7 +200,7 @@ impl FileSets {
     }
 
     /// Whether exactly the files of `wanted` are visible and were read back, except for withheld templates.
-    pub(super) fn shows(&self, wanted: &[AssignedFile]) -> bool {
+    pub(super) fn is_published(&self, wanted: &[AssignedFile]) -> bool {
         let expected = wanted.iter().filter(|file| self.withheld.iter().all(|withheld| withheld.file != **file));
         self.visible_set.is_some() && self.verified == wanted && self.visible().map(|stored| &stored.file).eq(expected)
     }
@@ -258,7 +262,7 @@ impl FileSets {
         let mut written = Vec::new();
         let published = self.files.publish_and(&self.task, reach, &new, &mut |file| {
             let content = &files[file.place].content;
-            self.reads.written(&content.file, &content.inputs(), file.handle);
+            self.reads.watch_new_file(&content.file, &content.inputs(), file.handle);
             written.push(ReadBack { place: file.place, state: file.state, content: content.digest(&file.read_back) });
         });
         if let Err(FilesError::Abandoned { set, .. }) = &published {
@@ -388,7 +392,7 @@ impl FileSets {
     }
 
     /// The files that could not be erased.
-    pub(super) fn stuck(&self) -> Vec<AssignedFile> {
+    pub(super) fn unerased_files(&self) -> Vec<AssignedFile> {
         let is_stuck = |stored: &&Stored| matches!(stored.stage, Stage::Unwanted { .. });
         self.stored.iter().filter(is_stuck).map(|stored| stored.file.clone()).collect()
     }
@@ -432,12 +436,12 @@ impl FileSets {
     }
 
     /// The absolute paths outside the secrets directory at which a container has files of the visible set.
-    pub(super) fn absolute(&self) -> Vec<String> {
+    pub(super) fn absolute_paths(&self) -> Vec<String> {
         self.visible().filter_map(|stored| stored.target.absolute().map(ToOwned::to_owned)).collect()
     }
 
     /// The files whose values exist, visible or not, and the values that templates have inserted.
-    pub(super) fn held(&self) -> Vec<AssignedFile> {
+    pub(super) fn existing_files(&self) -> Vec<AssignedFile> {
         self.all().into_values().collect()
     }
 

@@ -17,7 +17,7 @@ async fn a_rotation_does_not_touch_the_other_files() {
     let test = test_worker();
     let shared = Shared { files: files.clone(), ..test.shared.clone() };
     for version in 1..=9 {
-        shared.values.keep(version_id(version), test.value(version));
+        shared.values.insert(version_id(version), test.value(version));
     }
     let mut sets = file_sets::FileSets::new(&wanted(Desired::Running, Vec::new()), Arc::default(), &shared);
     let directory = files.directory(&TaskId::new("t1"));
@@ -26,7 +26,7 @@ async fn a_rotation_does_not_touch_the_other_files() {
         (seen.ino(), (seen.mtime(), seen.mtime_nsec()), (seen.ctime(), seen.ctime_nsec()))
     };
     let held = |sets: &file_sets::FileSets| -> Vec<u32> {
-        let mut versions: Vec<u32> = sets.held().iter().map(|file| file.version).collect();
+        let mut versions: Vec<u32> = sets.existing_files().iter().map(|file| file.version).collect();
         versions.sort_unstable();
         versions
     };

@@ -74,8 +74,8 @@ pub(super) fn start_worker(
     workloads: Arc<Simulated>,
     executor: impl FnOnce(Arc<Simulated>) -> Arc<dyn Executor>,
 ) -> TestWorker {
-    let leftovers = Leftovers::of(&*files);
-    leftovers.erase_others(&*files).unwrap();
+    let leftovers = Leftovers::find(&*files);
+    leftovers.erase_unadoptable(&*files).unwrap();
     let values = Arc::new(Values::default());
     let outbox = Arc::new(Outbox::default());
     let logs = Arc::new(Logs::default());
@@ -87,7 +87,7 @@ pub(super) fn start_worker(
         values: values.clone(),
         outbox: outbox.clone(),
         logs: logs.clone(),
-        reads: Reads::begin(Watcher::Nobody, Arc::new(|_, _| ())),
+        reads: Reads::start(Watcher::Nobody, Arc::new(|_, _| ())),
         node: Arc::default(),
         timings: TaskTimings::default(),
         restart: CancellationToken::new(),
@@ -171,7 +171,7 @@ impl TestWorker {
     /// Opens a new session, whose complete message has these changes.
     pub(super) fn reconnect_with(&mut self, changes: Vec<Change>) {
         self.worker().assignments.disconnected();
-        self.outbox.change(Ledger::connected);
+        self.outbox.change(Ledger::begin_session);
         self.sequence = 0;
         self.send(changes);
     }
@@ -182,7 +182,7 @@ impl TestWorker {
         Value {
             bytes: SecretBytes::new(bytes),
             digest_key: SecretBytes::new(KEY.to_vec()),
-            driver: Driver::of(&self.driver),
+            driver: Driver::from_name(&self.driver),
             lease: self.leases.get(&version_id(version)).copied(),
         }
     }
@@ -197,7 +197,7 @@ impl TestWorker {
         };
         let incoming = update.with(changes, |id| self.value(id.to_string()[1..].parse().unwrap()));
         self.sequence += 1;
-        self.worker().take(incoming).unwrap();
+        self.worker().apply(incoming).unwrap();
     }
 
     /// Assigns task t1, with the values that its files list.
@@ -218,7 +218,7 @@ impl TestWorker {
                     let key = (receipt.task_id.clone(), receipt.version, receipt.target.clone());
                     self.received.receipts.insert(key, receipt);
                 }
-                self.outbox.change(Ledger::acknowledged);
+                self.outbox.change(Ledger::acknowledge);
             }
         };
         tokio::time::timeout(Duration::from_secs(60), listening).await.expect("the expected report arrives");

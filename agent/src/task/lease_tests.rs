@@ -72,13 +72,13 @@ async fn expired_files_are_restored_before_an_inventory_is_sent() {
     let mut test = leased().await;
     let pid = test.received.tasks["t1"].pid;
     sleep(2 * LEASE).await;
-    test.outbox.change(Ledger::connected);
+    test.outbox.change(Ledger::begin_session);
     // The new session's assignment has not arrived yet.
     let first = test.outbox.next("session").await;
     assert_eq!(first.receipts.len(), 1);
     assert_eq!(first.receipts[0].state(), FileRecordState::Erased);
     assert_eq!(first.receipts[0].message, "lease ran out");
-    test.outbox.change(Ledger::acknowledged);
+    test.outbox.change(Ledger::acknowledge);
     let early = tokio::time::timeout(LEASE, test.outbox.next("session")).await;
     assert!(early.is_err(), "{:?}", early.unwrap());
     test.reconnect_with(assigned(Desired::Running, vec![file("a", 1), file("b", 2)]));

@@ -17,7 +17,7 @@ use super::adoption::Resumed;
 use super::file_changes::{Attempt, PublishOutcome};
 use super::file_sets::FileSets;
 use super::receipts::Receipts;
-use super::{End, Order, Predecessor, Shared, Withdrawn, report};
+use super::{Order, Predecessor, Shared, TaskEnd, Withdrawn, report};
 use crate::assignments::{AssignedTask, Desired};
 use crate::executor::{Executor, Job, RegistryCredentials};
 use crate::files::Reach;
@@ -51,7 +51,7 @@ pub(super) async fn run(mut runner: TaskRunner, origin: Origin) {
             let message = runner.log.excerpt(panic_message(&*panic).as_bytes());
             let error =
                 format!("the worker had an internal error and stopped this task; please report this: {message}");
-            End::failed("failed", error)
+            TaskEnd::failed("failed", error)
         }
     };
     while panics::catch(runner.end(&end)).await.is_err() {
@@ -126,13 +126,13 @@ impl TaskRunner {
 
     /// Runs the task from its acceptance to the end of the workload. Does not erase the files. An error is an end
     /// before the workload has started, and `None` means that it is left to the next run of the worker.
-    async fn run_workload(&mut self, origin: Origin) -> Result<Option<End>, End> {
+    async fn run_workload(&mut self, origin: Origin) -> Result<Option<TaskEnd>, TaskEnd> {
         reach(FAILPOINT);
         let predecessors = match origin {
             // Even if the task is to end, because its workload still runs.
             Origin::Adopted(resumed) => return self.adopt_workload(*resumed).await,
-            _ if self.wanted().is_none() => return Err(End::shutdown(0)),
-            Origin::Ended(error) => return Err(End { error, ..End::shutdown(0) }),
+            _ if self.current_assignment().is_none() => return Err(TaskEnd::shutdown(0)),
+            Origin::Ended(error) => return Err(TaskEnd { error, ..TaskEnd::shutdown(0) }),
             Origin::New(predecessors) => predecessors,
         };
         self.report_state(TaskState::Accepted, "accepted");
@@ -144,26 +144,26 @@ impl TaskRunner {
         self.report_state(TaskState::Preparing, "preparing");
         self.until_startable(&*executor, &predecessors).await?;
         self.report_state(TaskState::Starting, "starting");
-        let absolute = self.file_sets.absolute();
+        let absolute = self.file_sets.absolute_paths();
         self.started = Some((Arc::clone(&executor), job.clone()));
-        let started = self.complete(executor.start(&job, &absolute)).await;
-        let running = started.map_err(|error| End::failed("starting failed", error.to_string()))?;
-        self.reads.started(running.pid());
+        let started = self.run_to_completion(executor.start(&job, &absolute)).await;
+        let running = started.map_err(|error| TaskEnd::failed("starting failed", error.to_string()))?;
+        self.reads.set_first_process(running.pid());
         if executor.reach() == Reach::Container {
             self.file_sets.accept_labels();
         }
         Ok(self.supervise(&*executor, &job, running, None).await)
     }
 
-    pub(super) fn job(&self) -> Result<(Arc<dyn Executor>, Job), End> {
+    pub(super) fn job(&self) -> Result<(Arc<dyn Executor>, Job), TaskEnd> {
         let AssignedTask { id, name, service, run, credentials, .. } = &self.task;
-        let executor = self.shared.executors.of(run).map_err(End::rejected)?;
+        let executor = self.shared.executors.select(run).map_err(TaskEnd::rejected)?;
         let run = self.shared.templates.spend(|budget| self.file_sets.context.expand_run(run, budget));
         let job = Job {
             task: id.clone(),
             name: name.clone(),
             service: Arc::clone(service),
-            run: run.map_err(End::rejected)?,
+            run: run.map_err(TaskEnd::rejected)?,
             credentials: RegistryCredentials(
                 credentials.as_ref().and_then(|credentials| self.shared.values.find(credentials)),
             ),
@@ -177,44 +177,44 @@ impl TaskRunner {
     }
 
     /// Prepares the workload, reports the progress, and stops if the task is to end.
-    async fn prepare(&mut self, executor: &dyn Executor, job: &Job) -> Result<(), End> {
+    async fn prepare(&mut self, executor: &dyn Executor, job: &Job) -> Result<(), TaskEnd> {
         let mut progress = job.progress.subscribe();
         let mut preparing = executor.prepare(job);
         loop {
             tokio::select! {
                 biased;
-                prepared = &mut preparing => return prepared.map_err(End::rejected),
+                prepared = &mut preparing => return prepared.map_err(TaskEnd::rejected),
                 Ok(()) = progress.changed() => {
                     let message = progress.borrow_and_update().clone();
                     self.report_state(TaskState::Preparing, &message);
                 }
-                () = self.next_order() => if self.wanted().is_none() {
-                    return Err(End::shutdown(0));
+                () = self.wait_for_order() => if self.current_assignment().is_none() {
+                    return Err(TaskEnd::shutdown(0));
                 },
             }
         }
     }
 
     /// Completes the files, and waits until the task may start.
-    async fn until_startable(&mut self, executor: &dyn Executor, predecessors: &[Predecessor]) -> Result<(), End> {
+    async fn until_startable(&mut self, executor: &dyn Executor, predecessors: &[Predecessor]) -> Result<(), TaskEnd> {
         loop {
-            let Some(wanted) = self.wanted() else {
-                return Err(End::shutdown(0));
+            let Some(wanted) = self.current_assignment() else {
+                return Err(TaskEnd::shutdown(0));
             };
             let is_whole = self.receipts.expired.is_empty();
-            if !self.file_sets.shows(&wanted.files) {
-                match self.place(executor, &wanted.files, Attempt::First) {
+            if !self.file_sets.is_published(&wanted.files) {
+                match self.publish(executor, &wanted.files, Attempt::First) {
                     PublishOutcome::Done { .. } if is_whole => self.report_state(TaskState::Ready, "ready"),
                     PublishOutcome::Done { .. } => {}
                     // A newer order has removed the value. Continue with that order.
                     PublishOutcome::Overtaken => continue,
-                    PublishOutcome::Failed(error) => return Err(End::rejected(error)),
+                    PublishOutcome::Failed(error) => return Err(TaskEnd::rejected(error)),
                 }
             }
             self.send_withdrawn_receipts();
             self.receipts.end_file_change();
             if wanted.desired != Desired::Running || !is_whole {
-                self.next_order().await;
+                self.wait_for_order().await;
                 continue;
             }
             let Some(stopping) = predecessors.iter().find(|task| !task.workload_ended.is_cancelled()) else {
@@ -224,16 +224,16 @@ impl TaskRunner {
             tokio::select! {
                 biased;
                 () = stopping.workload_ended.cancelled() => {}
-                () = self.next_order() => {}
+                () = self.wait_for_order() => {}
             }
         }
     }
 
     /// Does everything that follows the workload. If it is called again after a panic, it continues where it stopped.
-    async fn end(&mut self, end: &End) {
+    async fn end(&mut self, end: &TaskEnd) {
         self.remove_record();
         if let Some((executor, job)) = self.started.clone() {
-            self.complete(executor.remove(&job)).await;
+            self.run_to_completion(executor.remove(&job)).await;
             self.started = None;
         }
         self.workload_ended = None;
@@ -246,24 +246,24 @@ impl TaskRunner {
     }
 
     /// Erases the files, then reports the task's end, then sends the receipts.
-    fn finish(&mut self, end: &End) {
+    fn finish(&mut self, end: &TaskEnd) {
         self.receipts.expired = Vec::new();
         self.receipts.begin_file_change();
         let erased = self.file_sets.erase_all();
         reach(FAILPOINT);
         let mut report = end.report(&self.task.id);
-        if erased.is_err() && !self.file_sets.held().is_empty() {
-            self.shared.outbox.change(|ledger| ledger.files_remain(&self.task.id));
+        if erased.is_err() && !self.file_sets.existing_files().is_empty() {
+            self.shared.outbox.change(|ledger| ledger.repeat_present_receipts(&self.task.id));
             if end.state == TaskState::Rejected {
                 // The manager takes a rejected task for one that never had files.
                 report.set_state(TaskState::Failed);
             }
         }
-        self.shared.outbox.change(|ledger| ledger.task(report));
+        self.shared.outbox.change(|ledger| ledger.queue_task_report(report));
         match erased {
             Ok(gone) => self.erased(&gone),
             Err(error) => {
-                let held = self.file_sets.held();
+                let held = self.file_sets.existing_files();
                 self.failed(&held, &error.to_string(), Attempt::First);
             }
         }
@@ -273,18 +273,18 @@ impl TaskRunner {
 
     /// Sends receipts for withdrawn files, and repeats the receipts of those that are assigned again.
     pub(super) fn send_withdrawn_receipts(&mut self) {
-        self.receipts.send_withdrawn_receipts(&self.file_sets.held());
+        self.receipts.send_withdrawn_receipts(&self.file_sets.existing_files());
         if let Some(wanted) = &*self.orders.borrow()
-            && self.file_sets.shows(&wanted.files)
+            && self.file_sets.is_published(&wanted.files)
         {
-            self.receipts.prove_again(&wanted.files);
+            self.receipts.repeat_present_receipts(&wanted.files);
         }
     }
 
     /// Sends receipts for an ended task, until the task is no longer assigned and all its files are erased.
     async fn send_receipts_until_forgotten(&mut self) {
         loop {
-            let held = !self.file_sets.held().is_empty();
+            let held = !self.file_sets.existing_files().is_empty();
             let order = self.orders.borrow_and_update().clone();
             match order {
                 None if !held => {
@@ -304,7 +304,7 @@ impl TaskRunner {
                 changed = self.orders.changed() => if changed.is_err() {
                     return;
                 },
-                () = at(held.then(|| Instant::now() + self.shared.timings.erase_retry)) => {
+                () = sleep_until_due(held.then(|| Instant::now() + self.shared.timings.erase_retry)) => {
                     if let Ok(gone) = self.file_sets.erase_all() {
                         self.erased(&gone);
                     }
@@ -314,7 +314,7 @@ impl TaskRunner {
     }
 
     /// Returns the current assignment, or `None` if the task must end.
-    pub(super) fn wanted(&mut self) -> Option<AssignedTask> {
+    pub(super) fn current_assignment(&mut self) -> Option<AssignedTask> {
         let is_orphan = self.orders.has_changed().is_err();
         let order = self.orders.borrow_and_update().clone();
         let wanted = order.filter(|wanted| wanted.desired != Desired::Stopped && !is_orphan);
@@ -332,11 +332,11 @@ impl TaskRunner {
     }
 
     fn report_state(&self, state: TaskState, message: &str) {
-        self.shared.outbox.change(|ledger| ledger.task(report(&self.task.id, state, message)));
+        self.shared.outbox.change(|ledger| ledger.queue_task_report(report(&self.task.id, state, message)));
     }
 }
 
-pub(super) async fn at(due: Option<Instant>) {
+pub(super) async fn sleep_until_due(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep_until(due).await,
         None => std::future::pending().await,

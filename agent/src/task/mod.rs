@@ -34,7 +34,7 @@ use wardroom_keys::failpoint::is_planted;
 
 use self::lifecycle::{Origin, TaskRunner};
 pub(crate) use self::record::{Adoptable, Leftovers, RecordError};
-use self::template_reserve::Reserve;
+use self::template_reserve::TemplateReserve;
 use crate::assignments::{AssignedFile, AssignedTask, Desired, FileKey};
 use crate::executor::{DEFAULT_STOP_GRACE, Executors, Exit};
 use crate::files::Files;
@@ -74,7 +74,7 @@ pub(crate) struct Shared {
     pub logs: Arc<Logs>,
     pub reads: Arc<Reads>,
     pub node: Arc<Node>,
-    pub templates: Arc<Reserve>,
+    pub templates: Arc<TemplateReserve>,
     pub timings: TaskTimings,
     /// Cancelled before the worker ends for a restart. A task with a record is then left running.
     pub restart: CancellationToken,
@@ -105,7 +105,7 @@ pub(crate) struct Predecessor {
 }
 
 /// What a task has to know of the tasks before it.
-pub(crate) struct Earlier {
+pub(crate) struct EarlierTasks {
     /// An earlier instance of the same task, which may still be erasing its files.
     pub(crate) instance: Option<Task>,
     /// Why the task has ended with an earlier run of this worker. It then only reports that.
@@ -114,14 +114,14 @@ pub(crate) struct Earlier {
 }
 
 impl Task {
-    pub(crate) fn begin(wanted: AssignedTask, earlier: Earlier, shared: Shared) -> Self {
+    pub(crate) fn spawn(wanted: AssignedTask, earlier: EarlierTasks, shared: Shared) -> Self {
         let (task, orders) = Self::with_order(&wanted);
         let withdrawn = Arc::clone(&task.withdrawn);
         let workload_ended = task.workload_ended.clone().drop_guard();
         tokio::spawn(async move {
-            let Earlier { instance, ended, predecessors } = earlier;
+            let EarlierTasks { instance, ended, predecessors } = earlier;
             if let Some(instance) = instance {
-                instance.over().await;
+                instance.finished().await;
             }
             let runner = TaskRunner::new(wanted, orders, withdrawn, workload_ended, shared);
             lifecycle::run(runner, ended.map_or(Origin::New(predecessors), Origin::Ended)).await;
@@ -167,7 +167,7 @@ impl Task {
     }
 
     /// Replaces the previous order, even if the task has not begun to carry it out.
-    pub(crate) fn order(&mut self, order: Order) {
+    pub(crate) fn send_order(&mut self, order: Order) {
         let kept: Vec<FileKey> = order.iter().flat_map(|wanted| &wanted.files).map(AssignedFile::key).collect();
         let before = self.orders.borrow().clone();
         let gone = before.into_iter().flat_map(|wanted| wanted.files).filter(|file| !kept.contains(&file.key()));
@@ -176,26 +176,26 @@ impl Task {
     }
 
     /// Whether the task has ended and all its receipts are queued.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.orders.is_closed()
     }
 
     /// Waits until all files are erased and all receipts are queued. Also completes for a task that panicked, whose
     /// files are erased with the worker's.
-    pub(crate) fn over(&self) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn finished(&self) -> impl Future<Output = ()> + use<> {
         let orders = self.orders.clone();
         async move { orders.closed().await }
     }
 }
 
-struct End {
+struct TaskEnd {
     state: TaskState,
     message: &'static str,
     error: String,
     exit_code: i32,
 }
 
-impl End {
+impl TaskEnd {
     fn shutdown(exit_code: i32) -> Self {
         Self { state: TaskState::Shutdown, message: "shutdown", error: String::new(), exit_code }
     }

@@ -146,7 +146,7 @@ async fn i6_a_revocation_completes_despite_panics() {
             assert!(test.values.find(&version_id(version)).is_none(), "seed {seed}: a value is left");
         }
         let log = test.logs.find(&crate::ids::TaskId::new("t1")).unwrap();
-        assert!(log.known().is_empty(), "seed {seed}: the log's mask has a value");
+        assert!(log.masked_values().is_empty(), "seed {seed}: the log's mask has a value");
         drop(armed);
         test.send(vec![Change::TaskRemoved(crate::ids::TaskId::new("t1"))]);
         tokio::time::sleep(Duration::from_secs(5)).await;
@@ -158,7 +158,7 @@ async fn i6_a_revocation_completes_despite_panics() {
 #[tokio::test(start_paused = true)]
 async fn a_dropped_runner_erases_its_files() {
     let test = test_worker_on(|workloads| workloads);
-    test.values.keep(version_id(1), test.value(1));
+    test.values.insert(version_id(1), test.value(1));
     let task = wanted(Desired::Running, vec![file("a", 1)]);
     let (_orders, received) = watch::channel(Some(task.clone()));
     let workload_ended = CancellationToken::new().drop_guard();

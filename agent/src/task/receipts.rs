@@ -78,7 +78,7 @@ impl Receipts {
             if self.expired.iter().any(is_same) {
                 let receipt = Receipt { message: "lease ran out".to_owned(), ..receipt };
                 self.record(&receipt);
-                self.outbox.change(|ledger| ledger.lease_expired(receipt));
+                self.outbox.change(|ledger| ledger.queue_lease_expiry(receipt));
             } else {
                 self.send(receipt);
             }
@@ -130,7 +130,7 @@ impl Receipts {
 
     /// Repeats the receipts of visible files that were withdrawn and assigned again, because the manager has dropped
     /// the earlier ones.
-    pub(super) fn prove_again(&mut self, shown: &[AssignedFile]) {
+    pub(super) fn repeat_present_receipts(&mut self, shown: &[AssignedFile]) {
         let again = shown.iter().map(AssignedFile::key);
         let again = again.filter(|key| self.unproven.contains(key));
         let sent = again.filter_map(|key| self.sent.get(&key));
@@ -142,7 +142,7 @@ impl Receipts {
 
     fn send(&mut self, receipt: Receipt) {
         self.record(&receipt);
-        self.outbox.change(|ledger| ledger.receipt(receipt));
+        self.outbox.change(|ledger| ledger.queue_receipt(receipt));
     }
 
     fn record(&mut self, receipt: &Receipt) {

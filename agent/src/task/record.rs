@@ -85,7 +85,7 @@ pub(crate) struct Leftovers {
 }
 
 impl Leftovers {
-    pub(crate) fn of(files: &dyn Files) -> Self {
+    pub(crate) fn find(files: &dyn Files) -> Self {
         let mut found = Self::default();
         for leftover in files.leftovers().into_iter().filter(|_| files.keeps_records()) {
             match check(&leftover, files) {
@@ -97,21 +97,21 @@ impl Leftovers {
     }
 
     /// The ids of the adoptable tasks.
-    pub(crate) fn ids(&self) -> BTreeSet<TaskId> {
+    pub(crate) fn adoptable_ids(&self) -> BTreeSet<TaskId> {
         self.adoptable.iter().map(|task| task.record.task.clone()).collect()
     }
 
     /// The same with those whose record was refused.
     pub(crate) fn ids_with_records(&self) -> BTreeSet<TaskId> {
-        self.ids().into_iter().chain(self.refused.keys().cloned()).collect()
+        self.adoptable_ids().into_iter().chain(self.refused.keys().cloned()).collect()
     }
 
     /// Erases the files of all tasks that are not adoptable.
-    pub(crate) fn erase_others(&self, files: &dyn Files) -> Result<(), FilesError> {
+    pub(crate) fn erase_unadoptable(&self, files: &dyn Files) -> Result<(), FilesError> {
         for (task, reason) in &self.refused {
             tracing::warn!(%task, %reason, "a task was not adopted; its files are erased, and a new task replaces it");
         }
-        files.wipe_except(&self.ids())
+        files.wipe_except(&self.adoptable_ids())
     }
 }
 

@@ -10,8 +10,8 @@ use wardroom_api::{Backoff, TaskActivity};
 
 use super::adoption::Resumed;
 use super::file_changes::{Attempt, PublishOutcome};
-use super::lifecycle::{TaskRunner, at};
-use super::{End, report};
+use super::lifecycle::{TaskRunner, sleep_until_due};
+use super::{TaskEnd, report};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::{Executor, ExecutorError, Job, Running, WorkloadEvent};
 
@@ -73,7 +73,7 @@ impl TaskRunner {
         job: &Job,
         mut running: Box<dyn Running>,
         resumed: Option<Resumed>,
-    ) -> Option<End> {
+    ) -> Option<TaskEnd> {
         let (mut report, mut problems) = if let Some(Resumed { report, unsignalled }) = resumed {
             (report, TaskProblems { unsignalled, ..TaskProblems::default() })
         } else {
@@ -86,16 +86,16 @@ impl TaskRunner {
         let mut backoff = RETRY_BACKOFF;
         loop {
             // An order may have arrived while the workload started.
-            let Some(wanted) = self.wanted() else {
+            let Some(wanted) = self.current_assignment() else {
                 return self.detach_or_stop(executor, &mut *running).await;
             };
-            if !self.file_sets.shows(&wanted.files) {
+            if !self.file_sets.is_published(&wanted.files) {
                 self.remove_record();
             }
             let gives_feedback = running.gives_feedback();
             let has_hook = job.run.reload.is_some() || gives_feedback;
-            let has_work = !self.file_sets.shows(&wanted.files) || problems.unnotified.is_some();
-            if has_hook && attempt == Attempt::First && !self.file_sets.shows(&wanted.files) {
+            let has_work = !self.file_sets.is_published(&wanted.files) || problems.unnotified.is_some();
+            if has_hook && attempt == Attempt::First && !self.file_sets.is_published(&wanted.files) {
                 // Before the receipts of the new files, so that the leader never takes them for a success of the hook.
                 self.report_if_changed(
                     TaskReport { message: TaskActivity::Reloading.to_string(), ..report.clone() },
@@ -104,7 +104,7 @@ impl TaskRunner {
             }
             self.change_files(executor, &mut *running, &wanted, attempt, &mut problems).await;
             report.error = problems.summary();
-            let is_done = self.file_sets.shows(&wanted.files) && problems.unnotified.is_none();
+            let is_done = self.file_sets.is_published(&wanted.files) && problems.unnotified.is_none();
             if gives_feedback && has_work {
                 report.message = if is_done && running.gives_feedback() {
                     TaskActivity::Reloaded.to_string()
@@ -122,7 +122,7 @@ impl TaskRunner {
             }
             let reads = Arc::clone(&self.reads);
             let new_readers = async {
-                reads.new_reader().await;
+                reads.wait_for_new_reader().await;
                 sleep(READERS_PAUSE).await;
             };
             let has_record = self.has_record;
@@ -130,23 +130,23 @@ impl TaskRunner {
             let event = tokio::select! {
                 biased;
                 event = running.next() => event,
-                () = self.next_order() => {
+                () = self.wait_for_order() => {
                     attempt = Attempt::First;
                     backoff.reset();
                     continue;
                 }
                 () = new_readers, if has_record => continue,
-                () = at(retry) => {
+                () = sleep_until_due(retry) => {
                     attempt = Attempt::Again;
                     backoff.fail();
                     continue;
                 }
             };
             match event {
-                WorkloadEvent::Ended(exit) => return Some(End::exited(exit)),
+                WorkloadEvent::Ended(exit) => return Some(TaskEnd::exited(exit)),
                 WorkloadEvent::Unhealthy(message) => {
                     self.stop(&mut *running).await;
-                    return Some(End::failed("unhealthy", format!("unhealthy: {message}")));
+                    return Some(TaskEnd::failed("unhealthy", format!("unhealthy: {message}")));
                 }
                 WorkloadEvent::Healthy => {
                     report.state = TaskState::Running as i32;
@@ -163,7 +163,7 @@ impl TaskRunner {
     fn report_if_changed(&self, report: TaskReport, last: &mut Option<TaskReport>) {
         if last.as_ref() != Some(&report) {
             *last = Some(report.clone());
-            self.shared.outbox.change(|ledger| ledger.task(report));
+            self.shared.outbox.change(|ledger| ledger.queue_task_report(report));
         }
     }
 
@@ -182,13 +182,13 @@ impl TaskRunner {
     }
 
     /// Returns `None` if the workload is left to the next run of the worker.
-    async fn detach_or_stop(&mut self, executor: &dyn Executor, running: &mut dyn Running) -> Option<End> {
+    async fn detach_or_stop(&mut self, executor: &dyn Executor, running: &mut dyn Running) -> Option<TaskEnd> {
         let is_restart = self.shared.restart.is_cancelled();
         if is_restart && self.has_record {
             running.detach();
             return None;
         }
-        let mut end = End::shutdown(self.stop(running).await);
+        let mut end = TaskEnd::shutdown(self.stop(running).await);
         if is_restart && executor.can_adopt() {
             end.error = "the worker was restarted, and cannot adopt a task with a lease or an unfinished change".into();
         }
@@ -199,8 +199,11 @@ impl TaskRunner {
         self.remove_record();
         let grace = self.task.run.stop_grace_ms.map_or(self.shared.timings.stop_grace, Duration::from_millis);
         // Files must not be erased, nor their receipts be sent, before the workload's copies are gone.
-        let exit =
-            if running.keeps_copies() { running.stop(grace).await } else { self.complete(running.stop(grace)).await };
+        let exit = if running.keeps_copies() {
+            running.stop(grace).await
+        } else {
+            self.run_to_completion(running.stop(grace)).await
+        };
         exit.code
     }
 
@@ -208,7 +211,7 @@ impl TaskRunner {
     async fn unless_files_change<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
         let mut orders = self.orders.clone();
         let file_sets = &self.file_sets;
-        let stays = |wanted: &AssignedTask| wanted.desired != Desired::Stopped && file_sets.shows(&wanted.files);
+        let stays = |wanted: &AssignedTask| wanted.desired != Desired::Stopped && file_sets.is_published(&wanted.files);
         let changes = async { drop(orders.wait_for(|order| !order.as_ref().is_some_and(stays)).await) };
         tokio::select! {
             biased;
@@ -227,7 +230,7 @@ impl TaskRunner {
         let mut orders = self.orders.clone();
         let stays = |wanted: &AssignedTask| wanted.desired != Desired::Stopped && wanted.files == files;
         let changes = async { drop(orders.wait_for(|order| !order.as_ref().is_some_and(stays)).await) };
-        let absolute = self.file_sets.absolute();
+        let absolute = self.file_sets.absolute_paths();
         let answer = async {
             tokio::select! {
                 biased;
@@ -235,7 +238,7 @@ impl TaskRunner {
                 answer = running.changed(&absolute) => Some(answer),
             }
         };
-        self.complete(answer).await
+        self.run_to_completion(answer).await
     }
 
     /// Changes the files of a running workload, and notifies it. If the new set cannot be published, the files of the
@@ -248,7 +251,7 @@ impl TaskRunner {
         attempt: Attempt,
         problems: &mut TaskProblems,
     ) {
-        if !self.file_sets.shows(&wanted.files) {
+        if !self.file_sets.is_published(&wanted.files) {
             if running.keeps_copies() {
                 // The workload has to start again, even if the files stay as they are after all.
                 problems.unnotified.get_or_insert_default();
@@ -257,7 +260,7 @@ impl TaskRunner {
                     return;
                 }
             }
-            match self.place(executor, &wanted.files, attempt) {
+            match self.publish(executor, &wanted.files, attempt) {
                 PublishOutcome::Done { changed } => {
                     problems.notification.clear();
                     problems.note_changes(changed, &[wanted.files.clone(), self.file_sets.insertions()].concat());
@@ -284,7 +287,8 @@ impl TaskRunner {
                 self.failed(&unnotified, &problems.notification, Attempt::First);
             }
             problems.unnotified = Some(unnotified);
-        } else if had_failed && let PublishOutcome::Failed(error) = self.place(executor, &wanted.files, Attempt::Again)
+        } else if had_failed
+            && let PublishOutcome::Failed(error) = self.publish(executor, &wanted.files, Attempt::Again)
         {
             // The same files were published again, to replace the receipts of the failure.
             problems.files = error.to_string();
@@ -302,16 +306,16 @@ impl TaskRunner {
         let signals: BTreeSet<&String> = changed.iter().filter_map(|file| file.signal.as_ref()).collect();
         let mut failures = Vec::new();
         for signal in signals {
-            failures.extend(self.complete(running.signal(signal)).await.err());
+            failures.extend(self.run_to_completion(running.signal(signal)).await.err());
         }
         if failures.is_empty() {
-            let absolute = self.file_sets.absolute();
+            let absolute = self.file_sets.absolute_paths();
             let notified = if running.keeps_copies() {
                 self.unless_files_change(running.changed(&absolute)).await?
             } else if running.gives_feedback() {
                 self.await_feedback(running, all).await?
             } else {
-                self.complete(running.changed(&absolute)).await
+                self.run_to_completion(running.changed(&absolute)).await
             };
             failures.extend(notified.err());
         }

@@ -18,8 +18,8 @@ use wardroom_keys::SecretBytes;
 
 use super::contents::Content;
 use super::file_changes::{Attempt, PublishOutcome};
-use super::lifecycle::{TaskRunner, at};
-use super::{End, report};
+use super::lifecycle::{TaskRunner, sleep_until_due};
+use super::{TaskEnd, report};
 use crate::assignments::{AssignedFile, AssignedTask};
 use crate::executor::{Executor, Job};
 
@@ -28,16 +28,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 impl TaskRunner {
     /// An error is an end before anything was written to the Swarm.
-    pub(super) async fn sync_swarm(&mut self, executor: &dyn Executor, job: &Job) -> Result<End, End> {
-        let mut swarm = self.complete(executor.swarm(job)).await.map_err(End::rejected)?;
-        self.complete(swarm.check()).await.map_err(End::rejected)?;
+    pub(super) async fn sync_swarm(&mut self, executor: &dyn Executor, job: &Job) -> Result<TaskEnd, TaskEnd> {
+        let mut swarm = self.run_to_completion(executor.swarm(job)).await.map_err(TaskEnd::rejected)?;
+        self.run_to_completion(swarm.check()).await.map_err(TaskEnd::rejected)?;
         // It runs even if its files cannot be written, because it may have a revoked value to remove.
-        while let Some(wanted) = self.wanted() {
+        while let Some(wanted) = self.current_assignment() {
             if let Some(end) = self.sync_files(executor, &mut swarm, &wanted).await {
                 return Ok(end);
             }
         }
-        Ok(End::shutdown(0))
+        Ok(TaskEnd::shutdown(0))
     }
 
     /// Syncs the files of one order. Returns `None` when there is something else to sync.
@@ -46,10 +46,10 @@ impl TaskRunner {
         executor: &dyn Executor,
         swarm: &mut SwarmSync,
         wanted: &AssignedTask,
-    ) -> Option<End> {
+    ) -> Option<TaskEnd> {
         self.report_sync(&SyncStatus::default(), &[], "");
         // Also for the same files, because their receipts may have been replaced by those of a failure.
-        let problem = match self.place(executor, &wanted.files, Attempt::First) {
+        let problem = match self.publish(executor, &wanted.files, Attempt::First) {
             PublishOutcome::Done { .. } => None,
             PublishOutcome::Overtaken => return None,
             PublishOutcome::Failed(error) => Some(error.to_string()),
@@ -67,8 +67,8 @@ impl TaskRunner {
         loop {
             tokio::select! {
                 biased;
-                () = self.next_order() => {
-                    if self.wanted().is_none_or(|next| has_other_work(wanted, &next)) {
+                () = self.wait_for_order() => {
+                    if self.current_assignment().is_none_or(|next| has_other_work(wanted, &next)) {
                         return None;
                     }
                     self.send_withdrawn_receipts();
@@ -89,8 +89,8 @@ impl TaskRunner {
                     }
                     self.report_sync(&status, &wanted.files, problem.as_deref().unwrap_or_default());
                 }
-                () = at(retry) => return None,
-                error = &mut syncing => return Some(End { error: error.to_string(), ..End::shutdown(0) }),
+                () = sleep_until_due(retry) => return None,
+                error = &mut syncing => return Some(TaskEnd { error: error.to_string(), ..TaskEnd::shutdown(0) }),
             }
         }
     }
@@ -125,7 +125,7 @@ impl TaskRunner {
         let swarm = status.report.clone().map(|report| SwarmReport { syncing: syncing.collect(), ..report });
         let error = errors.join("; ");
         let report = TaskReport { error, swarm, ..report(&self.task.id, TaskState::Running, &message) };
-        self.shared.outbox.change(|ledger| ledger.task(report));
+        self.shared.outbox.change(|ledger| ledger.queue_task_report(report));
     }
 }
 

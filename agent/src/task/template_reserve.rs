@@ -14,9 +14,9 @@ const BUDGETS: u32 = 2;
 
 /// The time at which the reserve is full again.
 #[derive(Default)]
-pub(crate) struct Reserve(Mutex<Option<Instant>>);
+pub(crate) struct TemplateReserve(Mutex<Option<Instant>>);
 
-impl Reserve {
+impl TemplateReserve {
     /// Runs expansions with a whole budget, or with a small one while the reserve is empty. Usual templates fit into
     /// the small one and take nothing from the reserve, so those of other services cannot hold them up.
     pub(crate) fn spend<T>(&self, expand: impl FnOnce(&Budget) -> T) -> T {
@@ -38,7 +38,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn costly_templates_wait_for_the_reserve_and_usual_ones_do_not() {
-        let reserve = Reserve::default();
+        let reserve = TemplateReserve::default();
         let spend = |steps| reserve.spend(|budget| budget.charge_steps(steps)).map_err(|error| error.to_string());
         assert!((0..1_000).all(|_| spend(10_000).is_ok()));
         assert!((0..BUDGETS).all(|_| spend(usize::MAX).is_err_and(|why| why.contains("1,000,000 steps"))));

@@ -344,10 +344,10 @@ async fn a_log_keeps_only_the_values_of_existing_files() {
     log.write(crate::output::Stream::Error, &value(2));
     let texts: Vec<_> = log.lines().iter().map(|line| line.text.expose().to_vec()).collect();
     assert_eq!(texts, ["•••••".as_bytes(), "•••••".as_bytes()]);
-    assert!(log.known().keys().eq([&version_id(2)]), "what is erased is held nowhere");
+    assert!(log.masked_values().keys().eq([&version_id(2)]), "what is erased is held nowhere");
     test.send(vec![Change::TaskRemoved(TaskId::new("t1"))]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Erased)).await;
-    assert!(log.known().is_empty());
+    assert!(log.masked_values().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use wardroom_agent::executor::{Executor, ExecutorError, Exit, Job, Running, SignalError, SpawnError, WorkloadEvent};
 use wardroom_agent::files::Reach;
-use wardroom_agent::sandbox::HiddenFolderHint;
+use wardroom_agent::sandbox::HiddenDirectoryHint;
 
 /// The behaviour of simulated workloads after their start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ impl Executor for Simulated {
             Behaviour::FailToStart => {
                 let command = job.run.command.first().cloned().unwrap_or_default();
                 let source = SpawnError::Io(std::io::Error::other("told to fail"));
-                return Err(ExecutorError::Start { command, source, hint: HiddenFolderHint::default() });
+                return Err(ExecutorError::Start { command, source, hint: HiddenDirectoryHint::default() });
             }
             Behaviour::RunUntilStopped => None,
             Behaviour::ExitAfter(after, code) => {

@@ -11,25 +11,25 @@ use wardroom_engine::escaped;
 use wardroom_engine::ports::{PortBinding, publish};
 use wardroom_engine::settings::{self, MOUNT, without_empty};
 
-use super::links::LINKS;
+use super::links::LINKS_LABEL;
 use super::networks::endpoint;
 use crate::executor::Job;
-use crate::files::SEEN_AT;
+use crate::files::CONTAINER_SECRETS_DIR;
 use crate::ids::TaskId;
 
-pub(super) const TASK: &str = "wardroom.task";
-pub(super) const SERVICE: &str = "wardroom.service";
-pub(crate) const NODE: &str = "wardroom.node";
-pub(super) const CLUSTER: &str = "wardroom.cluster";
+pub(super) const TASK_LABEL: &str = "wardroom.task";
+pub(super) const SERVICE_LABEL: &str = "wardroom.service";
+pub(crate) const NODE_LABEL: &str = "wardroom.node";
+pub(super) const CLUSTER_LABEL: &str = "wardroom.cluster";
 /// A random id for each start of an agent.
-pub(super) const LIFE: &str = "wardroom.life";
+pub(super) const INSTANCE_LABEL: &str = "wardroom.life";
 /// The agent's directory for secrets.
-pub(super) const ROOT: &str = "wardroom.root";
+pub(super) const ROOT_LABEL: &str = "wardroom.root";
 
 pub(crate) struct Labels {
     pub(super) cluster: String,
     pub(super) node: String,
-    pub(super) life: String,
+    pub(super) instance: String,
     /// The tasks of an earlier run whose containers stay.
     pub(super) adopted: BTreeSet<TaskId>,
 }
@@ -40,7 +40,7 @@ impl Labels {
         Self {
             cluster: cluster.to_owned(),
             node: node.to_owned(),
-            life: format!("{}-{}", std::process::id(), now.as_nanos()),
+            instance: format!("{}-{}", std::process::id(), now.as_nanos()),
             adopted: BTreeSet::new(),
         }
     }
@@ -49,14 +49,14 @@ impl Labels {
     /// another agent once this one is gone.
     pub(super) fn owner(&self, job: &Job) -> [(&'static str, String); 3] {
         let root = job.hidden.as_deref().unwrap_or(Path::new("")).display().to_string();
-        [(NODE, self.node.clone()), (LIFE, self.life.clone()), (ROOT, root)]
+        [(NODE_LABEL, self.node.clone()), (INSTANCE_LABEL, self.instance.clone()), (ROOT_LABEL, root)]
     }
 
     fn of(&self, job: &Job) -> BTreeMap<String, String> {
         let ours = [
-            (TASK, job.task.to_string()),
-            (SERVICE, job.service.name.clone()),
-            (CLUSTER, self.cluster.clone()),
+            (TASK_LABEL, job.task.to_string()),
+            (SERVICE_LABEL, job.service.name.clone()),
+            (CLUSTER_LABEL, self.cluster.clone()),
             // Docker's own labels, which scripts and log collectors use to find a service's containers.
             ("com.docker.swarm.node.id", self.node.clone()),
             ("com.docker.swarm.service.id", job.service.id.clone()),
@@ -65,7 +65,7 @@ impl Labels {
             ("com.docker.swarm.task.id", job.task.to_string()),
             ("com.docker.swarm.task.name", format!("{}.{}", job.name, job.task)),
         ];
-        let own = job.run.container_labels.clone().into_iter().filter(|(name, _)| name != LINKS);
+        let own = job.run.container_labels.clone().into_iter().filter(|(name, _)| name != LINKS_LABEL);
         // Our labels override the user's labels of the same name.
         let ours = ours.into_iter().chain(self.owner(job));
         own.chain(ours.map(|(name, value)| (name.to_owned(), value))).collect()
@@ -86,11 +86,11 @@ pub(super) fn platform(run: &RunSpec) -> &str {
 }
 
 /// The container's settings. The engine has its own defaults for those that are missing.
-pub(super) fn body(job: &Job, labels: &Labels, relabels: bool) -> Value {
+pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Value {
     let run = &*job.run;
     let first = run.networks.first();
     let networks = first.map(|name| json!({ "EndpointsConfig": { name.as_str(): endpoint(job, name) } }));
-    let (mounts, binds) = mounts(job, relabels, |mount| !mount.relabel.is_empty());
+    let (mounts, binds) = mounts(job, needs_selinux_labels, |mount| !mount.relabel.is_empty());
 
     let mut body = settings::container_request(run);
     if run.options.as_ref().is_some_and(|options| options.no_entrypoint) {
@@ -117,25 +117,25 @@ pub(super) fn body(job: &Job, labels: &Labels, relabels: bool) -> Value {
 }
 
 /// The request for a container that belongs to no task, and whose output the caller reads.
-pub(crate) fn attached_body(job: &Job, relabels: bool) -> Value {
-    let mut body = body(job, &Labels::new("", ""), relabels);
+pub(crate) fn standalone_request(job: &Job, needs_selinux_labels: bool) -> Value {
+    let mut body = body(job, &Labels::new("", ""), needs_selinux_labels);
     body["Labels"].take();
     // As with `docker run -v`, the engine creates a missing directory. It does that only for binds.
-    let (mounts, binds) = mounts(job, relabels, |mount| !mount.source.is_empty());
+    let (mounts, binds) = mounts(job, needs_selinux_labels, |mount| !mount.source.is_empty());
     body["HostConfig"]["Mounts"] = mounts.into();
     body["HostConfig"]["Binds"] = binds.into();
     body
 }
 
 /// The mounts, also that of the secrets. Only binds can tell the engine to label a directory for `SELinux`.
-fn mounts(job: &Job, relabels: bool, is_bind: fn(&Mount) -> bool) -> (Vec<Value>, Vec<String>) {
+fn mounts(job: &Job, needs_selinux_labels: bool, is_bind: fn(&Mount) -> bool) -> (Vec<Value>, Vec<String>) {
     let dir = job.secrets_dir.display().to_string();
     // Only a service without secrets can have a mount of its own there, for example to share files with another one.
-    let is_replaced = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(SEEN_AT));
+    let is_replaced = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(CONTAINER_SECRETS_DIR));
     // With SELinux, containers may only read a labelled directory.
-    let marked = (relabels && !is_replaced).then(|| format!("{dir}:{SEEN_AT}:ro,z"));
-    let secrets = json!({ "Type": "bind", "Source": dir, "Target": SEEN_AT, "ReadOnly": true });
-    let secrets = (!relabels && !is_replaced).then_some(secrets);
+    let marked = (needs_selinux_labels && !is_replaced).then(|| format!("{dir}:{CONTAINER_SECRETS_DIR}:ro,z"));
+    let secrets = json!({ "Type": "bind", "Source": dir, "Target": CONTAINER_SECRETS_DIR, "ReadOnly": true });
+    let secrets = (!needs_selinux_labels && !is_replaced).then_some(secrets);
     let (binds, plain): (Vec<&Mount>, Vec<&Mount>) = job.run.mounts.iter().partition(|mount| is_bind(mount));
     let mounts = secrets.into_iter().chain(plain.into_iter().map(mount));
     (mounts.collect(), binds.into_iter().map(bind).chain(marked).collect())
@@ -186,8 +186,8 @@ mod tests {
         assert_eq!(host["Mounts"], json!([secrets]));
         assert_eq!(host["LogConfig"]["Type"], "none");
         let labels = &body["Labels"];
-        assert_eq!(labels[NODE], "n1", "a service cannot pass its containers off as another node's");
-        assert_eq!((&labels["a"], &labels[ROOT]), (&json!("b"), &json!("/run/x")));
+        assert_eq!(labels[NODE_LABEL], "n1", "a service cannot pass its containers off as another node's");
+        assert_eq!((&labels["a"], &labels[ROOT_LABEL]), (&json!("b"), &json!("/run/x")));
         assert_eq!(body.get("Cmd"), None, "what is not given is the image's own");
     }
 
@@ -244,8 +244,8 @@ mod tests {
         for (target, count) in [("/run//secrets/", 1), ("/run/secrets/db", 1), ("/run/secrets2", 2), ("/run", 2)] {
             let own = Mount { kind: MountKind::Volume.into(), target: target.into(), ..Mount::default() };
             let job = job(RunSpec { mounts: vec![own], ..RunSpec::default() });
-            for relabels in [false, true] {
-                let (mounts, binds) = mounts(&job, relabels, |_| false);
+            for needs_selinux_labels in [false, true] {
+                let (mounts, binds) = mounts(&job, needs_selinux_labels, |_| false);
                 assert_eq!(mounts.len() + binds.len(), count, "{target}");
             }
         }

@@ -17,9 +17,9 @@ pub enum ContainerError {
     #[error(
         "image {} is not on this node and cannot be pulled: {source}{}",
         image.escape_default(),
-        login_hint(source, *has_login)
+        credentials_hint(source, *has_credentials)
     )]
-    Pull { image: String, has_login: bool, source: Box<PullError> },
+    Pull { image: String, has_credentials: bool, source: Box<PullError> },
     #[error("the path of a link is too long for an archive")]
     LinkTooLong(#[source] io::Error),
     #[error(transparent)]
@@ -37,7 +37,7 @@ pub enum ContainerError {
 #[derive(Debug, thiserror::Error)]
 pub enum PullError {
     #[error("the registry credentials are invalid")]
-    InvalidLogin,
+    InvalidCredentials,
     #[error(transparent)]
     Engine(LocalEngineError),
     /// The engine has ended the pull with this message.
@@ -79,11 +79,11 @@ impl SetUpError {
     }
 }
 
-fn login_hint(error: &PullError, has_login: bool) -> &'static str {
+fn credentials_hint(error: &PullError, has_credentials: bool) -> &'static str {
     let message = error.to_string();
     if !["unauthorized", "denied", "no basic auth"].iter().any(|text| message.contains(text)) {
         ""
-    } else if has_login {
+    } else if has_credentials {
         "; the registry rejected the service's credentials; provide new credentials with --with-registry-auth"
     } else {
         "; if the registry requires credentials, run `docker login`, then update the service with --with-registry-auth"

@@ -41,7 +41,7 @@ pub(super) async fn pull(
 ) -> Result<(), ContainerError> {
     download(job, docker, engine, report).await.map_err(|source| ContainerError::Pull {
         image: job.run.image.clone(),
-        has_login: job.credentials.0.is_some(),
+        has_credentials: job.credentials.0.is_some(),
         source: Box::new(source),
     })
 }
@@ -51,7 +51,7 @@ async fn download(job: &Job, docker: &Docker, engine: &LocalEngine, report: impl
     let path = format!("/images/create?fromImage={}&platform={}", escaped(&tagged(&job.run.image)), escaped(platform));
     let credentials = job.credentials.0.as_ref();
     let credentials = credentials
-        .map(|credentials| login_header(credentials.bytes.expose()).ok_or(PullError::InvalidLogin))
+        .map(|credentials| login_header(credentials.bytes.expose()).ok_or(PullError::InvalidCredentials))
         .transpose()?;
     let mut pulling = docker.objects(Method::POST, path, credentials.unwrap_or_default());
     let mut layers = Layers::default();

@@ -13,10 +13,10 @@ use wardroom_engine::{Engine as Docker, EngineError, Method, json};
 use super::error::SetUpError;
 use super::remove::remove_container;
 use super::{create, images};
-use crate::files::{ABSOLUTE, SEEN_AT};
+use crate::files::{ABSOLUTE_DIR, CONTAINER_SECRETS_DIR};
 
 /// The label of images that are created here, and of the containers they are created from.
-pub(super) const LINKS: &str = "wardroom.links";
+pub(super) const LINKS_LABEL: &str = "wardroom.links";
 
 /// Creates a link at each of `paths`, and the missing directories above them. The engine would write through `mounts`
 /// into the node's own files, so a path that leads into one is refused, whichever links it takes.
@@ -35,9 +35,9 @@ pub(super) async fn put(
     for path in paths {
         let (directory, name) = path.rsplit_once('/').unwrap_or_default();
         let place = format!("{}/{name}", tree.real_path(directory).await?);
-        let file = format!("{SEEN_AT}/{ABSOLUTE}{path}");
+        let file = format!("{CONTAINER_SECRETS_DIR}/{ABSOLUTE_DIR}{path}");
         let is_in = |directory: &str| Path::new(&place).starts_with(directory);
-        if is_in(SEEN_AT) && name_in_var_run(path).is_some() {
+        if is_in(CONTAINER_SECRETS_DIR) && name_in_var_run(path).is_some() {
             // The set has a link with that name.
             continue;
         }
@@ -96,7 +96,10 @@ impl Tree<'_> {
     }
 
     async fn leads_to_secrets(&mut self, path: &str) -> Result<bool, EngineError> {
-        Ok(self.entry(path).await?.is_some_and(|entry| Path::new(&entry.link_target).starts_with(SEEN_AT)))
+        Ok(self
+            .entry(path)
+            .await?
+            .is_some_and(|entry| Path::new(&entry.link_target).starts_with(CONTAINER_SECRETS_DIR)))
     }
 }
 
@@ -114,7 +117,7 @@ pub(super) async fn image(
     let has_no_command = config.cmd.is_empty() && config.entrypoint.is_empty();
     // The engine refuses to create a container without a command, even if it never runs.
     let command = has_no_command.then_some(["no command was given"]);
-    let labels: BTreeMap<&str, String> = owner.into_iter().chain([(LINKS, String::new())]).collect();
+    let labels: BTreeMap<&str, String> = owner.into_iter().chain([(LINKS_LABEL, String::new())]).collect();
     let body = json!({ "Image": image, "Cmd": command, "Labels": labels });
     remove_container(docker, &name).await?;
     docker.post(&create::path(&name, run), &body).await?;
@@ -169,8 +172,11 @@ mod tests {
         let above = directories(paths.iter());
         assert_eq!(above.iter().map(String::as_str).collect::<Vec<_>>(), ["/etc", "/etc/tls", "/etc/tls/deep"]);
         let missing = ["/etc/tls".to_owned(), "/etc/tls/deep".to_owned()].into();
-        let bytes =
-            archive(&missing, &paths.map(|path| (path.clone(), format!("{SEEN_AT}/{ABSOLUTE}{path}"))).into()).unwrap();
+        let bytes = archive(
+            &missing,
+            &paths.map(|path| (path.clone(), format!("{CONTAINER_SECRETS_DIR}/{ABSOLUTE_DIR}{path}"))).into(),
+        )
+        .unwrap();
         let mut read = tar::Archive::new(bytes.as_slice());
         let entries: Vec<(String, Option<String>)> = read
             .entries()

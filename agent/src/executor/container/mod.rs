@@ -35,7 +35,7 @@ use wardroom_engine::objects::Info;
 use wardroom_engine::{Engine as Docker, LocalEngine, LocalEngineError, escaped};
 
 use self::create::Labels;
-pub(crate) use self::create::attached_body;
+pub(crate) use self::create::standalone_request;
 use self::error::SetUpError;
 pub use self::error::{ContainerError, PullError};
 pub(crate) use self::remove::{kill, remove_container};

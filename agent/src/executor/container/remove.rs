@@ -9,8 +9,8 @@ use tokio::time::sleep;
 use wardroom_engine::objects::Summary;
 use wardroom_engine::{Engine as Docker, EngineError, escaped, filters};
 
-use super::create::{LIFE, Labels, NODE, ROOT, TASK};
-use super::links::LINKS;
+use super::create::{INSTANCE_LABEL, Labels, NODE_LABEL, ROOT_LABEL, TASK_LABEL};
+use super::links::LINKS_LABEL;
 use super::networks;
 use super::running::{Container, Phase, RETRY_BACKOFF};
 use crate::ids::TaskId;
@@ -92,7 +92,7 @@ async fn release_resources(docker: &Docker, networks_in_use: Vec<String>, own_im
 /// The containers of an earlier run of this worker, or of a worker that is gone.
 pub(super) async fn left_behind(docker: &Docker, own: &Labels) -> Result<Vec<Summary>, EngineError> {
     let mut containers: Vec<Summary> =
-        docker.read(&format!("/containers/json?all=1&{}", filters(&[("label", &[NODE])]))).await?;
+        docker.read(&format!("/containers/json?all=1&{}", filters(&[("label", &[NODE_LABEL])]))).await?;
     containers.retain(|found| is_left_behind(&found.labels, own, crate::files::is_abandoned));
     Ok(containers)
 }
@@ -110,10 +110,10 @@ pub(super) async fn sweep(docker: &Docker, own: &Labels) -> Result<(), EngineErr
     // Another worker may be about to create a container with its network or image. Those of earlier versions do not
     // name their worker.
     let has_no_worker = |labels: &BTreeMap<String, String>| {
-        !labels.contains_key(NODE) || is_left_behind(labels, own, crate::files::is_abandoned)
+        !labels.contains_key(NODE_LABEL) || is_left_behind(labels, own, crate::files::is_abandoned)
     };
     networks::sweep(docker, has_no_worker).await?;
-    let images: Vec<Summary> = docker.read(&format!("/images/json?{}", filters(&[("label", &[LINKS])]))).await?;
+    let images: Vec<Summary> = docker.read(&format!("/images/json?{}", filters(&[("label", &[LINKS_LABEL])]))).await?;
     for Summary { id, labels, .. } in images {
         if has_no_worker(&labels) {
             // The engine refuses to remove an image that is in use.
@@ -125,10 +125,10 @@ pub(super) async fn sweep(docker: &Docker, own: &Labels) -> Result<(), EngineErr
 
 fn is_left_behind(labels: &BTreeMap<String, String>, own: &Labels, is_abandoned: impl Fn(&Path) -> bool) -> bool {
     let label = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
-    if label(NODE) == own.node {
-        return label(LIFE) != own.life && !own.adopted.contains(&TaskId::new(label(TASK)));
+    if label(NODE_LABEL) == own.node {
+        return label(INSTANCE_LABEL) != own.instance && !own.adopted.contains(&TaskId::new(label(TASK_LABEL)));
     }
-    label(ROOT).starts_with('/') && is_abandoned(Path::new(label(ROOT)))
+    label(ROOT_LABEL).starts_with('/') && is_abandoned(Path::new(label(ROOT_LABEL)))
 }
 
 #[cfg(test)]
@@ -138,13 +138,13 @@ mod tests {
     #[test]
     fn only_containers_of_ended_workers_are_removed() {
         let own = Labels::new("c1", "n1");
-        let left = |node: &str, life: &str, root: &str, abandoned: bool| {
-            let labels = [(NODE, node), (LIFE, life), (ROOT, root)];
+        let left = |node: &str, instance: &str, root: &str, abandoned: bool| {
+            let labels = [(NODE_LABEL, node), (INSTANCE_LABEL, instance), (ROOT_LABEL, root)];
             let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned()));
             is_left_behind(&BTreeMap::from(labels), &own, |_| abandoned)
         };
         assert!(left("n1", "earlier", "/run/n1", false), "this node's place is this life's");
-        assert!(!left("n1", &own.life, "/run/n1", true));
+        assert!(!left("n1", &own.instance, "/run/n1", true));
         assert!(left("n2", "any", "/run/n2", true));
         assert!(!left("n2", "any", "/run/n2", false), "it may live");
         assert!(!left("n2", "any", "", true), "nobody knows");

@@ -233,7 +233,7 @@ impl Container {
 
     fn begin_session(&mut self, id: &str) {
         if !self.sessions.contains_key(id) {
-            self.sessions.insert(id.to_owned(), self.reads.session(id));
+            self.sessions.insert(id.to_owned(), self.reads.begin_session(id));
         }
     }
 
@@ -252,7 +252,7 @@ impl Container {
         }
         self.is_checked = config.healthcheck.test.first().is_some_and(|kind| kind != "NONE");
         // A container has the labels of its image.
-        if config.labels.contains_key(links::LINKS) {
+        if config.labels.contains_key(links::LINKS_LABEL) {
             self.own_image = Some(found.image.clone());
         }
     }
@@ -326,7 +326,7 @@ async fn follow(mut output: ProgramOutput<impl AsyncRead + Unpin>, log: Arc<Log>
 
 /// A container that has started earlier may be in the middle of a line.
 fn line_writer(log: &Log, stream: Stream, mut is_cut: bool) -> impl FnMut(&[u8]) -> usize {
-    move |line| if std::mem::take(&mut is_cut) { log.write_cut(stream, line) } else { log.write(stream, line) }
+    move |line| if std::mem::take(&mut is_cut) { log.write_partial(stream, line) } else { log.write(stream, line) }
 }
 
 #[tonic::async_trait]

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use wardroom_api::v1::RunSpec;
 use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, escaped};
 
-use super::create::attached_body;
+use super::create::standalone_request;
 use super::{ContainerError, remove_container};
 use crate::executor::Job;
-use crate::files::SEEN_AT;
+use crate::files::CONTAINER_SECRETS_DIR;
 
 /// A tar archive without entries.
 const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
@@ -43,9 +43,9 @@ async fn read(docker: &Docker, job: &Job, name: &str, target: &str) -> Result<()
     docker.call(Method::POST, &import, Vec::new(), EMPTY_ARCHIVE.to_vec()).await?;
     let run = RunSpec { image: name.to_owned(), command: vec!["never-started".to_owned()], ..RunSpec::default() };
     let job = Job { run: Arc::new(run), ..job.clone() };
-    docker.post(&format!("/containers/create?name={name}"), &attached_body(&job, false)).await?;
+    docker.post(&format!("/containers/create?name={name}"), &standalone_request(&job, false)).await?;
     // The target itself is a link, which the engine would copy without following it.
-    let file = escaped(&format!("{SEEN_AT}/..data/{target}"));
+    let file = escaped(&format!("{CONTAINER_SECRETS_DIR}/..data/{target}"));
     docker.call(Method::GET, &format!("/containers/{name}/archive?path={file}"), Vec::new(), Vec::new()).await?;
     Ok(())
 }

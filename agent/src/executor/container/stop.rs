@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use tokio::time::{Duration, timeout};
 use wardroom_engine::{Engine as Docker, EngineError, Method};
 
-use super::create::{Labels, NODE};
+use super::create::{Labels, NODE_LABEL};
 use super::objects::InspectedContainer;
 use super::remove::{kill, left_behind};
 use super::running::DEFAULT_STOP_SIGNAL;
@@ -18,7 +18,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn stop_left_behind(docker: &Docker, own: &Labels) {
     if let Ok(Ok(containers)) = timeout(LIST_TIMEOUT, left_behind(docker, own)).await {
         // The start of this worker does not wait for the containers of another one that is gone for good.
-        let of_node = containers.iter().filter(|found| found.labels.get(NODE) == Some(&own.node));
+        let of_node = containers.iter().filter(|found| found.labels.get(NODE_LABEL) == Some(&own.node));
         join_all(of_node.map(|found| stop(docker, &found.id))).await;
     }
 }

@@ -22,14 +22,14 @@ use wardroom_api::v1::RunSpec;
 
 use self::running::Process;
 pub use self::running::SignalError;
-pub(super) use self::running::{end_of, signal_number};
+pub(super) use self::running::{exit_handle, parse_signal};
 use super::health::{CheckError, Checks, Outcome, RunningCheck, command_of};
 use super::shim::Request;
 use super::user::{self, UserError};
 use super::{Executor, ExecutorError, Job, Running};
 use crate::files::Reach;
 use crate::output::read_end;
-use crate::sandbox::HiddenFolderHint;
+use crate::sandbox::HiddenDirectoryHint;
 
 /// The time limit from the request until the command itself runs.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -142,7 +142,7 @@ impl Executor for Processes {
         if dir.is_empty() || Path::new(dir).is_dir() {
             return Ok(());
         }
-        Err(ExecutorError::WorkingDirectory { dir: dir.clone(), hint: HiddenFolderHint::of(&[dir]) })
+        Err(ExecutorError::WorkingDirectory { dir: dir.clone(), hint: HiddenDirectoryHint::new(&[dir]) })
     }
 
     async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
@@ -151,13 +151,13 @@ impl Executor for Processes {
         started.map_err(|source| ExecutorError::Start {
             command: command.to_owned(),
             source,
-            hint: HiddenFolderHint::of(&[command]),
+            hint: HiddenDirectoryHint::new(&[command]),
         })
     }
 }
 
 fn stop_signal(run: &RunSpec) -> Result<Signal, SignalError> {
-    if run.stop_signal.is_empty() { Ok(Signal::TERM) } else { signal_number(&run.stop_signal) }
+    if run.stop_signal.is_empty() { Ok(Signal::TERM) } else { parse_signal(&run.stop_signal) }
 }
 
 /// What each run of a health check needs.
@@ -182,7 +182,7 @@ fn health_checks(processes: &Processes, mut launch: Launch, job: &Job) -> Option
         let check = Arc::clone(&check);
         Box::pin(async move {
             let HealthCheck { processes, launch, job } = &*check;
-            let _session = job.reads.session("check");
+            let _session = job.reads.begin_session("check");
             // After the timeout, the check is dropped, which kills its process group.
             let outcome = timeout(limit, run_check(processes, launch, job)).await;
             outcome.unwrap_or(Err(CheckError::Timeout(limit)))

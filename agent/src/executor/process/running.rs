@@ -47,7 +47,7 @@ impl Process {
     pub(super) fn new(child: Child) -> Result<Self, SpawnError> {
         let number = child.id().and_then(|id| i32::try_from(id).ok());
         let pid = number.and_then(Pid::from_raw).ok_or(SpawnError::EndedAtOnce)?;
-        let ended = end_of(pid)?;
+        let ended = exit_handle(pid)?;
         let command = Group { child, pid, ended, exit: None, output: OutputReaders::default() };
         Ok(Self { command, stop: Number::TERM, checks: None })
     }
@@ -125,7 +125,7 @@ impl Running for Process {
     }
 
     async fn signal(&mut self, signal: &str) -> Result<(), ExecutorError> {
-        let signal = signal_number(signal)?;
+        let signal = parse_signal(signal)?;
         if self.command.exit.is_some() {
             return Ok(());
         }
@@ -154,13 +154,13 @@ impl Drop for Group {
 }
 
 /// Finds a signal by a name such as `SIGHUP`.
-pub(in crate::executor) fn signal_number(name: &str) -> Result<Number, SignalError> {
+pub(in crate::executor) fn parse_signal(name: &str) -> Result<Number, SignalError> {
     let known = name.parse::<nix::sys::signal::Signal>().ok().and_then(|signal| Number::from_named_raw(signal as i32));
     known.ok_or_else(|| SignalError::Unknown { name: name.to_owned() })
 }
 
 /// A handle to a process, which becomes readable when the process ends.
-pub(in crate::executor) fn end_of(pid: Pid) -> std::io::Result<AsyncFd<OwnedFd>> {
+pub(in crate::executor) fn exit_handle(pid: Pid) -> std::io::Result<AsyncFd<OwnedFd>> {
     let handle = pidfd_open(pid, PidfdFlags::empty())?;
     #[expect(
         deprecated,
@@ -184,9 +184,9 @@ mod tests {
     #[test]
     fn every_signal_that_managers_accept_for_changes_is_known() {
         for name in ["HUP", "INT", "QUIT", "USR1", "USR2", "TERM", "CONT", "WINCH", "ALRM"] {
-            assert!(signal_number(&format!("SIG{name}")).is_ok(), "{name}");
+            assert!(parse_signal(&format!("SIG{name}")).is_ok(), "{name}");
         }
-        assert_eq!(signal_number("SIGUSR1").ok(), Some(Number::USR1));
-        assert!(signal_number("SIGNO").is_err_and(|error| error.to_string().contains("'SIGNO'")));
+        assert_eq!(parse_signal("SIGUSR1").ok(), Some(Number::USR1));
+        assert!(parse_signal("SIGNO").is_err_and(|error| error.to_string().contains("'SIGNO'")));
     }
 }
