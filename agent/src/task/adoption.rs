@@ -9,10 +9,9 @@ use std::sync::Arc;
 
 use wardroom_api::v1::TaskReport;
 
-use super::TaskEnd;
-use super::lifecycle::TaskRunner;
-use super::record::{Adoptable, Record};
-use crate::assignments::AssignedFile;
+use super::context::TaskContext;
+use super::file_keeper::FileKeeper;
+use super::record::Record;
 use crate::executor::Executor;
 
 /// What the supervision of an adopted task goes on with.
@@ -21,78 +20,71 @@ pub(super) struct Resumed {
     pub(super) unsignalled: BTreeSet<String>,
 }
 
-impl TaskRunner {
-    /// Takes over the files, and queues their receipts. This must happen before the worker's first inventory, because
-    /// the managers count what that leaves out as erased.
-    pub(super) fn adopt_files(&mut self, Adoptable { record, sets }: Adoptable) -> Resumed {
-        let Record { report, sets: saved, proofs, unsignalled, mask, reads, .. } = record;
-        self.has_record = true;
-        self.log.restore_mask(mask);
-        self.reads.restore(reads);
-        self.reads.set_first_process(report.pid);
-        self.file_sets.restore(saved, sets);
-        let held: BTreeSet<_> = self.file_sets.existing_files().iter().map(AssignedFile::key).collect();
-        for (file, digest) in proofs.iter().filter(|(file, _)| held.contains(&file.key())) {
-            self.receipts.present(file, *digest);
-        }
-        self.report_withheld(&self.task.files.clone());
-        Resumed { report, unsignalled }
-    }
+pub(super) struct RecordKeeper {
+    context: Arc<TaskContext>,
+    /// Whether the next run of the worker can adopt the task.
+    pub(super) exists: bool,
+}
 
-    /// Takes over the workload, and supervises it. The results are those of a task that was started here.
-    pub(super) async fn adopt_workload(&mut self, resumed: Resumed) -> Result<Option<TaskEnd>, TaskEnd> {
-        let failed = |end: TaskEnd| TaskEnd::failed("adoption failed", end.error);
-        let (executor, job) = self.job().map_err(failed)?;
-        self.started = Some((Arc::clone(&executor), job.clone()));
-        // Not `complete`, which would erase a revoked file before the copy of a unit is gone.
-        let adopted = executor.adopt(&job, &self.file_sets.absolute_paths()).await;
-        let running = adopted.map_err(|error| failed(TaskEnd::rejected(error)))?;
-        Ok(self.supervise(&*executor, &job, running, Some(resumed)).await)
+impl RecordKeeper {
+    pub(super) fn new(context: Arc<TaskContext>) -> Self {
+        Self { context, exists: false }
     }
 
     /// Writes the record of a task that has nothing left to do, if it can be adopted.
-    pub(super) fn save_record(&mut self, executor: &dyn Executor, report: &TaskReport, unsignalled: &BTreeSet<String>) {
+    pub(super) fn save(
+        &mut self,
+        files: &FileKeeper,
+        executor: &dyn Executor,
+        report: &TaskReport,
+        unsignalled: &BTreeSet<String>,
+    ) {
         // A worker that ends has dropped its values, and with them what it knew of their leases.
-        if !self.shared.files.keeps_records() || !executor.can_adopt() || self.shared.restart.is_cancelled() {
+        if !self.context.shared.files.keeps_records()
+            || !executor.can_adopt()
+            || self.context.shared.restart.is_cancelled()
+        {
             return;
         }
-        let Some(record) = self.record(report, unsignalled) else {
-            return self.remove_record();
+        let Some(record) = self.record(files, report, unsignalled) else {
+            return self.remove();
         };
         // Set before the attempt, so that what a failed one leaves is removed.
-        self.has_record = true;
-        if let Err(error) = self.shared.files.write_record(&self.task.id, &record.encode()) {
-            tracing::warn!(task = %self.task.id, %error, "this task would not survive a restart of its worker");
-            self.remove_record();
+        self.exists = true;
+        if let Err(error) = self.context.shared.files.write_record(&self.context.task.id, &record.encode()) {
+            tracing::warn!(task = %self.context.task.id, %error, "this task would not survive a restart of its worker");
+            self.remove();
         }
     }
 
-    pub(super) fn remove_record(&mut self) {
-        if std::mem::take(&mut self.has_record)
-            && let Err(error) = self.shared.files.remove_record(&self.task.id)
+    pub(super) fn remove(&mut self) {
+        if std::mem::take(&mut self.exists)
+            && let Err(error) = self.context.shared.files.remove_record(&self.context.task.id)
         {
-            tracing::debug!(task = %self.task.id, %error, "a record stays until the task's files are erased");
+            tracing::debug!(task = %self.context.task.id, %error, "a record stays until the task's files are erased");
         }
     }
 
-    fn record(&self, report: &TaskReport, unsignalled: &BTreeSet<String>) -> Option<Record> {
-        let held = self.file_sets.existing_files();
-        if !self.receipts.expired.is_empty() || held.iter().any(|file| self.shared.values.has_lease(&file.version_id)) {
+    fn record(&self, files: &FileKeeper, report: &TaskReport, unsignalled: &BTreeSet<String>) -> Option<Record> {
+        let held = files.file_sets.existing_files();
+        if !files.receipts.expired.is_empty()
+            || held.iter().any(|file| self.context.shared.values.has_lease(&file.version_id))
+        {
             return None;
         }
-        let proof = |file| self.receipts.digest(&file).map(|digest| (file, digest));
+        let proof = |file| files.receipts.digest(&file).map(|digest| (file, digest));
         Some(Record {
-            task: self.task.id.clone(),
-            name: self.task.name.clone(),
-            service: (*self.task.service).clone(),
-            slot: self.task.slot,
-            run: (*self.task.run).clone(),
+            task: self.context.task.id.clone(),
+            name: self.context.task.name.clone(),
+            service: (*self.context.task.service).clone(),
+            slot: self.context.task.slot,
+            run: (*self.context.task.run).clone(),
             report: report.clone(),
-            sets: self.file_sets.save()?,
+            sets: files.file_sets.save()?,
             proofs: held.into_iter().map(proof).collect::<Option<_>>()?,
             unsignalled: unsignalled.clone(),
-            mask: self.log.save_mask(),
-            reads: self.reads.save(),
+            mask: self.context.log.save_mask(),
+            reads: self.context.reads.save(),
         })
     }
 }

@@ -5,28 +5,26 @@
 //! the files as well, unless the next run of the worker can adopt the task.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::DropGuard;
 use wardroom_api::v1::{Executor as Kind, TaskState};
 use wardroom_keys::failpoint::reach;
 
-use super::adoption::Resumed;
-use super::file_changes::{Attempt, PublishOutcome};
-use super::file_sets::FileSets;
-use super::receipts::Receipts;
-use super::{Order, Predecessor, Shared, TaskEnd, Withdrawn, report};
-use crate::assignments::{AssignedTask, Desired};
+use super::adoption::{RecordKeeper, Resumed};
+use super::context::TaskContext;
+use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
+use super::record::{Adoptable, Record};
+use super::supervise::Supervisor;
+use super::swarm::SwarmTask;
+use super::{FAILPOINT, Order, Predecessor, Shared, TaskEnd, Withdrawn, report};
+use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::{Executor, Job, RegistryCredentials};
 use crate::files::Reach;
-use crate::output::Log;
 use crate::panics;
-use crate::reads::TaskReads;
-
-/// The failpoint at which tests make a task panic. Every step passes it.
-pub(super) const FAILPOINT: &str = "agent.task";
 
 /// How a task comes to this run of the worker.
 pub(super) enum Origin {
@@ -45,18 +43,18 @@ pub(super) async fn run(mut runner: TaskRunner, origin: Origin) {
         }
         Err(panic) => {
             tracing::error!(
-                task = %runner.task.id,
+                task = %runner.context.task.id,
                 "the supervision of a task panicked; the task is stopped and its files are erased"
             );
-            let message = runner.log.excerpt(panic_message(&*panic).as_bytes());
+            let message = runner.context.log.excerpt(panic_message(&*panic).as_bytes());
             let error =
                 format!("the worker had an internal error and stopped this task; please report this: {message}");
             TaskEnd::failed("failed", error)
         }
     };
     while panics::catch(runner.end(&end)).await.is_err() {
-        tracing::error!(task = %runner.task.id, "stopping a task panicked and will be retried");
-        sleep(runner.shared.timings.erase_retry).await;
+        tracing::error!(task = %runner.context.task.id, "stopping a task panicked and will be retried");
+        sleep(runner.context.shared.timings.erase_retry).await;
     }
 }
 
@@ -67,18 +65,11 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
 }
 
 pub(super) struct TaskRunner {
-    /// The first assignment. Its run spec never changes.
-    pub(super) task: AssignedTask,
-    pub(super) orders: watch::Receiver<Order>,
-    pub(super) shared: Shared,
-    pub(super) file_sets: FileSets,
-    pub(super) receipts: Receipts,
-    pub(super) reads: Arc<TaskReads>,
-    pub(super) log: Arc<Log>,
+    files: FileKeeper,
+    record: RecordKeeper,
+    context: Arc<TaskContext>,
     /// The workload, from before its start until it is known to be gone.
-    pub(super) started: Option<(Arc<dyn Executor>, Job)>,
-    /// Whether the next run of the worker can adopt the task.
-    pub(super) has_record: bool,
+    started: Option<(Arc<dyn Executor>, Job)>,
     /// Dropped once no workload of this task can run any more, which lets its successor start.
     workload_ended: Option<DropGuard>,
     is_over: bool,
@@ -86,12 +77,12 @@ pub(super) struct TaskRunner {
 
 impl Drop for TaskRunner {
     fn drop(&mut self) {
-        self.reads.end();
-        if !self.is_over && !self.has_record {
-            self.log.end("its worker has ended");
-            if let Err(error) = self.file_sets.erase_all() {
+        self.context.reads.end();
+        if !self.is_over && !self.record.exists {
+            self.context.log.end("its worker has ended");
+            if let Err(error) = self.files.file_sets.erase_all() {
                 tracing::warn!(
-                    task = %self.task.id,
+                    task = %self.context.task.id,
                     %error,
                     "an erasure failed; this worker erases the files when it starts again"
                 );
@@ -108,20 +99,43 @@ impl TaskRunner {
         workload_ended: DropGuard,
         shared: Shared,
     ) -> Self {
-        let reads = Arc::new(TaskReads::new(&shared.reads, &task.id, task.run.executor()));
+        let context = Arc::new(TaskContext::new(task, shared));
         Self {
-            orders,
-            file_sets: FileSets::new(&task, Arc::clone(&reads), &shared),
-            reads,
-            receipts: Receipts::new(task.id.clone(), Arc::clone(&shared.outbox), withdrawn),
-            log: shared.logs.open(&task.id),
+            files: FileKeeper::new(Arc::clone(&context), orders, withdrawn),
+            record: RecordKeeper::new(Arc::clone(&context)),
+            context,
             started: None,
-            has_record: false,
             workload_ended: Some(workload_ended),
             is_over: false,
-            task,
-            shared,
         }
+    }
+
+    /// Takes over the files, and queues their receipts. This must happen before the worker's first inventory, because
+    /// the managers count what that leaves out as erased.
+    pub(super) fn adopt_files(&mut self, Adoptable { record, sets }: Adoptable) -> Resumed {
+        let Record { report, sets: saved, proofs, unsignalled, mask, reads, .. } = record;
+        self.record.exists = true;
+        self.context.log.restore_mask(mask);
+        self.context.reads.restore(reads);
+        self.context.reads.set_first_process(report.pid);
+        self.files.file_sets.restore(saved, sets);
+        let held: BTreeSet<_> = self.files.file_sets.existing_files().iter().map(AssignedFile::key).collect();
+        for (file, digest) in proofs.iter().filter(|(file, _)| held.contains(&file.key())) {
+            self.files.receipts.present(file, *digest);
+        }
+        self.files.report_withheld(&self.context.task.files.clone());
+        Resumed { report, unsignalled }
+    }
+
+    /// Takes over the workload, and supervises it. The results are those of a task that was started here.
+    pub(super) async fn adopt_workload(&mut self, resumed: Resumed) -> Result<Option<TaskEnd>, TaskEnd> {
+        let failed = |end: TaskEnd| TaskEnd::failed("adoption failed", end.error);
+        let (executor, job) = self.job().map_err(failed)?;
+        self.started = Some((Arc::clone(&executor), job.clone()));
+        // Not `complete`, which would erase a revoked file before the copy of a unit is gone.
+        let adopted = executor.adopt(&job, &self.files.file_sets.absolute_paths()).await;
+        let running = adopted.map_err(|error| failed(TaskEnd::rejected(error)))?;
+        Ok(self.supervisor().supervise(&*executor, &job, running, Some(resumed)).await)
     }
 
     /// Runs the task from its acceptance to the end of the workload. Does not erase the files. An error is an end
@@ -131,47 +145,50 @@ impl TaskRunner {
         let predecessors = match origin {
             // Even if the task is to end, because its workload still runs.
             Origin::Adopted(resumed) => return self.adopt_workload(*resumed).await,
-            _ if self.current_assignment().is_none() => return Err(TaskEnd::shutdown(0)),
+            _ if self.files.current_assignment().is_none() => return Err(TaskEnd::shutdown(0)),
             Origin::Ended(error) => return Err(TaskEnd { error, ..TaskEnd::shutdown(0) }),
             Origin::New(predecessors) => predecessors,
         };
         self.report_state(TaskState::Accepted, "accepted");
         let (executor, job) = self.job()?;
         if job.run.executor() == Kind::Swarm {
-            return self.sync_swarm(&*executor, &job).await.map(Some);
+            return SwarmTask { context: &self.context, files: &mut self.files }
+                .sync_swarm(&*executor, &job)
+                .await
+                .map(Some);
         }
         self.prepare(&*executor, &job).await?;
         self.report_state(TaskState::Preparing, "preparing");
         self.until_startable(&*executor, &predecessors).await?;
         self.report_state(TaskState::Starting, "starting");
-        let absolute = self.file_sets.absolute_paths();
+        let absolute = self.files.file_sets.absolute_paths();
         self.started = Some((Arc::clone(&executor), job.clone()));
-        let started = self.run_to_completion(executor.start(&job, &absolute)).await;
+        let started = self.files.run_to_completion(executor.start(&job, &absolute)).await;
         let running = started.map_err(|error| TaskEnd::failed("starting failed", error.to_string()))?;
-        self.reads.set_first_process(running.pid());
+        self.context.reads.set_first_process(running.pid());
         if executor.reach() == Reach::Container {
-            self.file_sets.accept_labels();
+            self.files.file_sets.accept_labels();
         }
-        Ok(self.supervise(&*executor, &job, running, None).await)
+        Ok(self.supervisor().supervise(&*executor, &job, running, None).await)
     }
 
     pub(super) fn job(&self) -> Result<(Arc<dyn Executor>, Job), TaskEnd> {
-        let AssignedTask { id, name, service, run, credentials, .. } = &self.task;
-        let executor = self.shared.executors.select(run).map_err(TaskEnd::rejected)?;
-        let run = self.shared.templates.spend(|budget| self.file_sets.context.expand_run(run, budget));
+        let AssignedTask { id, name, service, run, credentials, .. } = &self.context.task;
+        let executor = self.context.shared.executors.select(run).map_err(TaskEnd::rejected)?;
+        let run = self.context.shared.templates.spend(|budget| self.files.file_sets.context.expand_run(run, budget));
         let job = Job {
             task: id.clone(),
             name: name.clone(),
             service: Arc::clone(service),
             run: run.map_err(TaskEnd::rejected)?,
             credentials: RegistryCredentials(
-                credentials.as_ref().and_then(|credentials| self.shared.values.find(credentials)),
+                credentials.as_ref().and_then(|credentials| self.context.shared.values.find(credentials)),
             ),
             progress: Arc::default(),
-            secrets_dir: self.shared.files.directory(id),
-            hidden: self.shared.files.hidden(),
-            log: Arc::clone(&self.log),
-            reads: Arc::clone(&self.reads),
+            secrets_dir: self.context.shared.files.directory(id),
+            hidden: self.context.shared.files.hidden(),
+            log: Arc::clone(&self.context.log),
+            reads: Arc::clone(&self.context.reads),
         };
         Ok((executor, job))
     }
@@ -188,7 +205,7 @@ impl TaskRunner {
                     let message = progress.borrow_and_update().clone();
                     self.report_state(TaskState::Preparing, &message);
                 }
-                () = self.wait_for_order() => if self.current_assignment().is_none() {
+                () = self.files.wait_for_order() => if self.files.current_assignment().is_none() {
                     return Err(TaskEnd::shutdown(0));
                 },
             }
@@ -198,12 +215,12 @@ impl TaskRunner {
     /// Completes the files, and waits until the task may start.
     async fn until_startable(&mut self, executor: &dyn Executor, predecessors: &[Predecessor]) -> Result<(), TaskEnd> {
         loop {
-            let Some(wanted) = self.current_assignment() else {
+            let Some(wanted) = self.files.current_assignment() else {
                 return Err(TaskEnd::shutdown(0));
             };
-            let is_whole = self.receipts.expired.is_empty();
-            if !self.file_sets.is_published(&wanted.files) {
-                match self.publish(executor, &wanted.files, Attempt::First) {
+            let is_whole = self.files.receipts.expired.is_empty();
+            if !self.files.file_sets.is_published(&wanted.files) {
+                match self.files.publish(executor, &wanted.files, Attempt::First) {
                     PublishOutcome::Done { .. } if is_whole => self.report_state(TaskState::Ready, "ready"),
                     PublishOutcome::Done { .. } => {}
                     // A newer order has removed the value. Continue with that order.
@@ -211,10 +228,10 @@ impl TaskRunner {
                     PublishOutcome::Failed(error) => return Err(TaskEnd::rejected(error)),
                 }
             }
-            self.send_withdrawn_receipts();
-            self.receipts.end_file_change();
+            self.files.send_withdrawn_receipts();
+            self.files.receipts.end_file_change();
             if wanted.desired != Desired::Running || !is_whole {
-                self.wait_for_order().await;
+                self.files.wait_for_order().await;
                 continue;
             }
             let Some(stopping) = predecessors.iter().find(|task| !task.workload_ended.is_cancelled()) else {
@@ -224,121 +241,35 @@ impl TaskRunner {
             tokio::select! {
                 biased;
                 () = stopping.workload_ended.cancelled() => {}
-                () = self.wait_for_order() => {}
+                () = self.files.wait_for_order() => {}
             }
         }
     }
 
     /// Does everything that follows the workload. If it is called again after a panic, it continues where it stopped.
     async fn end(&mut self, end: &TaskEnd) {
-        self.remove_record();
+        self.record.remove();
         if let Some((executor, job)) = self.started.clone() {
-            self.run_to_completion(executor.remove(&job)).await;
+            self.files.run_to_completion(executor.remove(&job)).await;
             self.started = None;
         }
         self.workload_ended = None;
         // End the log before the files are erased, because it can no longer mask their values afterwards.
-        self.shared.logs.end(&self.log, &self.task.service.id, &end.summary());
-        self.finish(end);
-        self.send_receipts_until_forgotten().await;
-        self.shared.outbox.change(|ledger| ledger.forget(&self.task.id));
+        self.context.shared.logs.end(&self.context.log, &self.context.task.service.id, &end.summary());
+        self.files.finish(end);
+        self.files.send_receipts_until_forgotten().await;
+        self.context.shared.outbox.change(|ledger| ledger.forget(&self.context.task.id));
         self.is_over = true;
     }
 
-    /// Erases the files, then reports the task's end, then sends the receipts.
-    fn finish(&mut self, end: &TaskEnd) {
-        self.receipts.expired = Vec::new();
-        self.receipts.begin_file_change();
-        let erased = self.file_sets.erase_all();
-        reach(FAILPOINT);
-        let mut report = end.report(&self.task.id);
-        if erased.is_err() && !self.file_sets.existing_files().is_empty() {
-            self.shared.outbox.change(|ledger| ledger.repeat_present_receipts(&self.task.id));
-            if end.state == TaskState::Rejected {
-                // The manager takes a rejected task for one that never had files.
-                report.set_state(TaskState::Failed);
-            }
-        }
-        self.shared.outbox.change(|ledger| ledger.queue_task_report(report));
-        match erased {
-            Ok(gone) => self.erased(&gone),
-            Err(error) => {
-                let held = self.file_sets.existing_files();
-                self.failed(&held, &error.to_string(), Attempt::First);
-            }
-        }
-        self.send_withdrawn_receipts();
-        self.receipts.end_file_change();
-    }
-
-    /// Sends receipts for withdrawn files, and repeats the receipts of those that are assigned again.
-    pub(super) fn send_withdrawn_receipts(&mut self) {
-        self.receipts.send_withdrawn_receipts(&self.file_sets.existing_files());
-        if let Some(wanted) = &*self.orders.borrow()
-            && self.file_sets.is_published(&wanted.files)
-        {
-            self.receipts.repeat_present_receipts(&wanted.files);
-        }
-    }
-
-    /// Sends receipts for an ended task, until the task is no longer assigned and all its files are erased.
-    async fn send_receipts_until_forgotten(&mut self) {
-        loop {
-            let held = !self.file_sets.existing_files().is_empty();
-            let order = self.orders.borrow_and_update().clone();
-            match order {
-                None if !held => {
-                    self.receipts.send_erased_receipts();
-                    self.send_withdrawn_receipts();
-                    return;
-                }
-                Some(wanted) if !held => {
-                    self.receipts.send_erased_receipts();
-                    self.receipts.send_never_held_receipts(&wanted);
-                }
-                _ => {}
-            }
-            self.send_withdrawn_receipts();
-            tokio::select! {
-                biased;
-                changed = self.orders.changed() => if changed.is_err() {
-                    return;
-                },
-                () = sleep_until_due(held.then(|| Instant::now() + self.shared.timings.erase_retry)) => {
-                    if let Ok(gone) = self.file_sets.erase_all() {
-                        self.erased(&gone);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Returns the current assignment, or `None` if the task must end.
-    pub(super) fn current_assignment(&mut self) -> Option<AssignedTask> {
-        let is_orphan = self.orders.has_changed().is_err();
-        let order = self.orders.borrow_and_update().clone();
-        let wanted = order.filter(|wanted| wanted.desired != Desired::Stopped && !is_orphan);
-        self.receipts.expired = wanted.iter().flat_map(|wanted| wanted.expired.clone()).collect();
-        if let Some(wanted) = &wanted {
-            if wanted.run != self.task.run {
-                tracing::error!(
-                    task = %self.task.id,
-                    "a manager sent a different run spec for a running task; the task keeps its current spec"
-                );
-            }
-            self.file_sets.withdraw(&wanted.withdrawn);
-        }
-        wanted
-    }
-
     fn report_state(&self, state: TaskState, message: &str) {
-        self.shared.outbox.change(|ledger| ledger.queue_task_report(report(&self.task.id, state, message)));
+        self.context
+            .shared
+            .outbox
+            .change(|ledger| ledger.queue_task_report(report(&self.context.task.id, state, message)));
     }
-}
 
-pub(super) async fn sleep_until_due(due: Option<Instant>) {
-    match due {
-        Some(due) => tokio::time::sleep_until(due).await,
-        None => std::future::pending().await,
+    fn supervisor(&mut self) -> Supervisor<'_> {
+        Supervisor { context: &self.context, files: &mut self.files, record: &mut self.record }
     }
 }

@@ -14,7 +14,8 @@
 
 mod adoption;
 mod contents;
-mod file_changes;
+mod context;
+mod file_keeper;
 mod file_sets;
 mod lifecycle;
 mod receipts;
@@ -28,6 +29,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wardroom_api::v1::{TaskReport, TaskState};
 use wardroom_keys::failpoint::is_planted;
@@ -44,6 +46,9 @@ use crate::reads::Reads;
 use crate::report::Outbox;
 use crate::template::Node;
 use crate::values::Values;
+
+/// The failpoint at which tests make a task panic. Every step passes it.
+const FAILPOINT: &str = "agent.task";
 
 /// The grace periods and retry interval of this worker's tasks.
 #[derive(Clone, Copy, Debug)]
@@ -233,6 +238,13 @@ impl TaskEnd {
 
 fn report(task: &TaskId, state: TaskState, message: &str) -> TaskReport {
     TaskReport { task_id: task.to_string(), state: state.into(), message: message.to_owned(), ..Default::default() }
+}
+
+async fn sleep_until_due(due: Option<Instant>) {
+    match due {
+        Some(due) => tokio::time::sleep_until(due).await,
+        None => std::future::pending().await,
+    }
 }
 
 #[cfg(test)]

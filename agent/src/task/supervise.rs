@@ -8,10 +8,10 @@ use tokio::time::{Instant, sleep};
 use wardroom_api::v1::{TaskReport, TaskState};
 use wardroom_api::{Backoff, TaskActivity};
 
-use super::adoption::Resumed;
-use super::file_changes::{Attempt, PublishOutcome};
-use super::lifecycle::{TaskRunner, sleep_until_due};
-use super::{TaskEnd, report};
+use super::adoption::{RecordKeeper, Resumed};
+use super::context::TaskContext;
+use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
+use super::{TaskEnd, report, sleep_until_due};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::{Executor, ExecutorError, Job, Running, WorkloadEvent};
 
@@ -64,7 +64,13 @@ impl TaskProblems {
     }
 }
 
-impl TaskRunner {
+pub(super) struct Supervisor<'a> {
+    pub(super) context: &'a TaskContext,
+    pub(super) files: &'a mut FileKeeper,
+    pub(super) record: &'a mut RecordKeeper,
+}
+
+impl Supervisor<'_> {
     /// Keeps the files of a running workload up to date, until the workload ends or must be stopped. Returns `None` if
     /// it is left to the next run of the worker.
     pub(super) async fn supervise(
@@ -86,16 +92,16 @@ impl TaskRunner {
         let mut backoff = RETRY_BACKOFF;
         loop {
             // An order may have arrived while the workload started.
-            let Some(wanted) = self.current_assignment() else {
+            let Some(wanted) = self.files.current_assignment() else {
                 return self.detach_or_stop(executor, &mut *running).await;
             };
-            if !self.file_sets.is_published(&wanted.files) {
-                self.remove_record();
+            if !self.files.file_sets.is_published(&wanted.files) {
+                self.record.remove();
             }
             let gives_feedback = running.gives_feedback();
             let has_hook = job.run.reload.is_some() || gives_feedback;
-            let has_work = !self.file_sets.is_published(&wanted.files) || problems.unnotified.is_some();
-            if has_hook && attempt == Attempt::First && !self.file_sets.is_published(&wanted.files) {
+            let has_work = !self.files.file_sets.is_published(&wanted.files) || problems.unnotified.is_some();
+            if has_hook && attempt == Attempt::First && !self.files.file_sets.is_published(&wanted.files) {
                 // Before the receipts of the new files, so that the leader never takes them for a success of the hook.
                 self.report_if_changed(
                     TaskReport { message: TaskActivity::Reloading.to_string(), ..report.clone() },
@@ -104,7 +110,7 @@ impl TaskRunner {
             }
             self.change_files(executor, &mut *running, &wanted, attempt, &mut problems).await;
             report.error = problems.summary();
-            let is_done = self.file_sets.is_published(&wanted.files) && problems.unnotified.is_none();
+            let is_done = self.files.file_sets.is_published(&wanted.files) && problems.unnotified.is_none();
             if gives_feedback && has_work {
                 report.message = if is_done && running.gives_feedback() {
                     TaskActivity::Reloaded.to_string()
@@ -115,22 +121,22 @@ impl TaskRunner {
             if !problems.is_interrupted() {
                 self.report_if_changed(report.clone(), &mut last_report);
             }
-            self.send_withdrawn_receipts();
-            self.receipts.end_file_change();
+            self.files.send_withdrawn_receipts();
+            self.files.receipts.end_file_change();
             if is_done {
-                self.save_record(executor, &report, &problems.unsignalled);
+                self.record.save(self.files, executor, &report, &problems.unsignalled);
             }
-            let reads = Arc::clone(&self.reads);
+            let reads = Arc::clone(&self.context.reads);
             let new_readers = async {
                 reads.wait_for_new_reader().await;
                 sleep(READERS_PAUSE).await;
             };
-            let has_record = self.has_record;
+            let has_record = self.record.exists;
             let retry = (!is_done).then(|| Instant::now() + backoff.pause());
             let event = tokio::select! {
                 biased;
                 event = running.next() => event,
-                () = self.wait_for_order() => {
+                () = self.files.wait_for_order() => {
                     attempt = Attempt::First;
                     backoff.reset();
                     continue;
@@ -163,13 +169,13 @@ impl TaskRunner {
     fn report_if_changed(&self, report: TaskReport, last: &mut Option<TaskReport>) {
         if last.as_ref() != Some(&report) {
             *last = Some(report.clone());
-            self.shared.outbox.change(|ledger| ledger.queue_task_report(report));
+            self.context.shared.outbox.change(|ledger| ledger.queue_task_report(report));
         }
     }
 
     /// The first report about a workload that has just started.
     fn first_report(&self, job: &Job, running: &dyn Running) -> TaskReport {
-        let id = &self.task.id;
+        let id = &self.context.task.id;
         let first = if running.is_checked() {
             TaskReport {
                 health: "starting".to_owned(),
@@ -183,8 +189,8 @@ impl TaskRunner {
 
     /// Returns `None` if the workload is left to the next run of the worker.
     async fn detach_or_stop(&mut self, executor: &dyn Executor, running: &mut dyn Running) -> Option<TaskEnd> {
-        let is_restart = self.shared.restart.is_cancelled();
-        if is_restart && self.has_record {
+        let is_restart = self.context.shared.restart.is_cancelled();
+        if is_restart && self.record.exists {
             running.detach();
             return None;
         }
@@ -196,21 +202,22 @@ impl TaskRunner {
     }
 
     async fn stop(&mut self, running: &mut dyn Running) -> i32 {
-        self.remove_record();
-        let grace = self.task.run.stop_grace_ms.map_or(self.shared.timings.stop_grace, Duration::from_millis);
+        self.record.remove();
+        let grace =
+            self.context.task.run.stop_grace_ms.map_or(self.context.shared.timings.stop_grace, Duration::from_millis);
         // Files must not be erased, nor their receipts be sent, before the workload's copies are gone.
         let exit = if running.keeps_copies() {
             running.stop(grace).await
         } else {
-            self.run_to_completion(running.stop(grace)).await
+            self.files.run_to_completion(running.stop(grace)).await
         };
         exit.code
     }
 
     /// Waits for `step`, unless an order ends the task or changes its files first. No file is erased meanwhile.
     async fn unless_files_change<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
-        let mut orders = self.orders.clone();
-        let file_sets = &self.file_sets;
+        let mut orders = self.files.orders.clone();
+        let file_sets = &self.files.file_sets;
         let stays = |wanted: &AssignedTask| wanted.desired != Desired::Stopped && file_sets.is_published(&wanted.files);
         let changes = async { drop(orders.wait_for(|order| !order.as_ref().is_some_and(stays)).await) };
         tokio::select! {
@@ -227,10 +234,10 @@ impl TaskRunner {
         running: &mut dyn Running,
         files: &[AssignedFile],
     ) -> Option<Result<(), ExecutorError>> {
-        let mut orders = self.orders.clone();
+        let mut orders = self.files.orders.clone();
         let stays = |wanted: &AssignedTask| wanted.desired != Desired::Stopped && wanted.files == files;
         let changes = async { drop(orders.wait_for(|order| !order.as_ref().is_some_and(stays)).await) };
-        let absolute = self.file_sets.absolute_paths();
+        let absolute = self.files.file_sets.absolute_paths();
         let answer = async {
             tokio::select! {
                 biased;
@@ -238,7 +245,7 @@ impl TaskRunner {
                 answer = running.changed(&absolute) => Some(answer),
             }
         };
-        self.run_to_completion(answer).await
+        self.files.run_to_completion(answer).await
     }
 
     /// Changes the files of a running workload, and notifies it. If the new set cannot be published, the files of the
@@ -251,7 +258,7 @@ impl TaskRunner {
         attempt: Attempt,
         problems: &mut TaskProblems,
     ) {
-        if !self.file_sets.is_published(&wanted.files) {
+        if !self.files.file_sets.is_published(&wanted.files) {
             if running.keeps_copies() {
                 // The workload has to start again, even if the files stay as they are after all.
                 problems.unnotified.get_or_insert_default();
@@ -260,10 +267,10 @@ impl TaskRunner {
                     return;
                 }
             }
-            match self.publish(executor, &wanted.files, attempt) {
+            match self.files.publish(executor, &wanted.files, attempt) {
                 PublishOutcome::Done { changed } => {
                     problems.notification.clear();
-                    problems.note_changes(changed, &[wanted.files.clone(), self.file_sets.insertions()].concat());
+                    problems.note_changes(changed, &[wanted.files.clone(), self.files.file_sets.insertions()].concat());
                 }
                 PublishOutcome::Overtaken => {}
                 PublishOutcome::Failed(error) => {
@@ -272,7 +279,7 @@ impl TaskRunner {
                 }
             }
         }
-        problems.files = self.file_sets.withheld().iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+        problems.files = self.files.file_sets.withheld().iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         let Some(unnotified) = problems.unnotified.take() else { return };
         let had_failed = !problems.notification.is_empty();
         let Some(failure) = self.notify(running, &unnotified, &wanted.files).await else {
@@ -284,11 +291,11 @@ impl TaskRunner {
             if !had_failed {
                 // The files are present, but the program does not use them. Report a failure, so that the rotation does
                 // not continue.
-                self.failed(&unnotified, &problems.notification, Attempt::First);
+                self.files.failed(&unnotified, &problems.notification, Attempt::First);
             }
             problems.unnotified = Some(unnotified);
         } else if had_failed
-            && let PublishOutcome::Failed(error) = self.publish(executor, &wanted.files, Attempt::Again)
+            && let PublishOutcome::Failed(error) = self.files.publish(executor, &wanted.files, Attempt::Again)
         {
             // The same files were published again, to replace the receipts of the failure.
             problems.files = error.to_string();
@@ -306,16 +313,16 @@ impl TaskRunner {
         let signals: BTreeSet<&String> = changed.iter().filter_map(|file| file.signal.as_ref()).collect();
         let mut failures = Vec::new();
         for signal in signals {
-            failures.extend(self.run_to_completion(running.signal(signal)).await.err());
+            failures.extend(self.files.run_to_completion(running.signal(signal)).await.err());
         }
         if failures.is_empty() {
-            let absolute = self.file_sets.absolute_paths();
+            let absolute = self.files.file_sets.absolute_paths();
             let notified = if running.keeps_copies() {
                 self.unless_files_change(running.changed(&absolute)).await?
             } else if running.gives_feedback() {
                 self.await_feedback(running, all).await?
             } else {
-                self.run_to_completion(running.changed(&absolute)).await
+                self.files.run_to_completion(running.changed(&absolute)).await
             };
             failures.extend(notified.err());
         }

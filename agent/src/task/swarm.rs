@@ -17,22 +17,27 @@ use wardroom_docker::sync::{SwarmSync, SyncStatus, SyncedFile, ValueId};
 use wardroom_keys::SecretBytes;
 
 use super::contents::Content;
-use super::file_changes::{Attempt, PublishOutcome};
-use super::lifecycle::{TaskRunner, sleep_until_due};
-use super::{TaskEnd, report};
+use super::context::TaskContext;
+use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
+use super::{TaskEnd, report, sleep_until_due};
 use crate::assignments::{AssignedFile, AssignedTask};
 use crate::executor::{Executor, Job};
 
 /// The wait before files that could not be written are tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-impl TaskRunner {
+pub(super) struct SwarmTask<'a> {
+    pub(super) context: &'a TaskContext,
+    pub(super) files: &'a mut FileKeeper,
+}
+
+impl SwarmTask<'_> {
     /// An error is an end before anything was written to the Swarm.
     pub(super) async fn sync_swarm(&mut self, executor: &dyn Executor, job: &Job) -> Result<TaskEnd, TaskEnd> {
-        let mut swarm = self.run_to_completion(executor.swarm(job)).await.map_err(TaskEnd::rejected)?;
-        self.run_to_completion(swarm.check()).await.map_err(TaskEnd::rejected)?;
+        let mut swarm = self.files.run_to_completion(executor.swarm(job)).await.map_err(TaskEnd::rejected)?;
+        self.files.run_to_completion(swarm.check()).await.map_err(TaskEnd::rejected)?;
         // It runs even if its files cannot be written, because it may have a revoked value to remove.
-        while let Some(wanted) = self.current_assignment() {
+        while let Some(wanted) = self.files.current_assignment() {
             if let Some(end) = self.sync_files(executor, &mut swarm, &wanted).await {
                 return Ok(end);
             }
@@ -49,15 +54,16 @@ impl TaskRunner {
     ) -> Option<TaskEnd> {
         self.report_sync(&SyncStatus::default(), &[], "");
         // Also for the same files, because their receipts may have been replaced by those of a failure.
-        let problem = match self.publish(executor, &wanted.files, Attempt::First) {
+        let problem = match self.files.publish(executor, &wanted.files, Attempt::First) {
             PublishOutcome::Done { .. } => None,
             PublishOutcome::Overtaken => return None,
             PublishOutcome::Failed(error) => Some(error.to_string()),
         };
-        self.send_withdrawn_receipts();
-        self.receipts.end_file_change();
+        self.files.send_withdrawn_receipts();
+        self.files.receipts.end_file_change();
         let retry = problem.as_ref().map(|_| Instant::now() + RETRY_DELAY);
-        let contents = self.file_sets.contents(&wanted.files, &self.shared).ok().filter(|_| problem.is_none());
+        let contents =
+            self.files.file_sets.contents(&wanted.files, &self.context.shared).ok().filter(|_| problem.is_none());
         let contents = contents.unwrap_or_default().files;
         let files: Vec<SyncedFile> = contents.iter().map(synced_file).collect();
 
@@ -67,12 +73,12 @@ impl TaskRunner {
         loop {
             tokio::select! {
                 biased;
-                () = self.wait_for_order() => {
-                    if self.current_assignment().is_none_or(|next| has_other_work(wanted, &next)) {
+                () = self.files.wait_for_order() => {
+                    if self.files.current_assignment().is_none_or(|next| has_other_work(wanted, &next)) {
                         return None;
                     }
-                    self.send_withdrawn_receipts();
-                    self.receipts.end_file_change();
+                    self.files.send_withdrawn_receipts();
+                    self.files.receipts.end_file_change();
                 }
                 Ok(()) = statuses.changed() => {
                     let status = statuses.borrow_and_update().clone();
@@ -98,14 +104,14 @@ impl TaskRunner {
     fn send_failure(&mut self, content: &Content, reason: &str) {
         let mut files: Vec<_> = content.inputs().iter().map(|input| input.inserted_into(&content.file)).collect();
         files.push(content.file.clone());
-        self.failed(&files, reason, Attempt::First);
+        self.files.failed(&files, reason, Attempt::First);
     }
 
     /// `problem` says why the task's own files could not be written.
     fn report_sync(&self, status: &SyncStatus, files: &[AssignedFile], problem: &str) {
         let mut errors = vec![problem.to_owned()];
         errors.extend(status.errors.iter().cloned());
-        errors.extend(self.file_sets.withheld().iter().map(ToString::to_string));
+        errors.extend(self.files.file_sets.withheld().iter().map(ToString::to_string));
         errors.extend(status.failures.values().cloned());
         errors.retain(|error| !error.is_empty());
         let message = if status.report.is_none() || !status.syncing.is_empty() {
@@ -124,8 +130,8 @@ impl TaskRunner {
         });
         let swarm = status.report.clone().map(|report| SwarmReport { syncing: syncing.collect(), ..report });
         let error = errors.join("; ");
-        let report = TaskReport { error, swarm, ..report(&self.task.id, TaskState::Running, &message) };
-        self.shared.outbox.change(|ledger| ledger.queue_task_report(report));
+        let report = TaskReport { error, swarm, ..report(&self.context.task.id, TaskState::Running, &message) };
+        self.context.shared.outbox.change(|ledger| ledger.queue_task_report(report));
     }
 }
 

@@ -1,12 +1,19 @@
 //! Changes the files of a task as its orders say, and sends the receipt of each change.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use tokio::sync::watch;
+use tokio::time::Instant;
+use wardroom_api::v1::TaskState;
 use wardroom_keys::failpoint::reach;
 
 use super::contents::PublishError;
-use super::lifecycle::{FAILPOINT, TaskRunner, sleep_until_due};
-use crate::assignments::AssignedFile;
+use super::context::TaskContext;
+use super::file_sets::FileSets;
+use super::receipts::Receipts;
+use super::{FAILPOINT, Order, TaskEnd, Withdrawn, sleep_until_due};
+use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::Executor;
 
 /// Whether publishing this set has failed before.
@@ -25,7 +32,21 @@ pub(super) enum PublishOutcome {
     Failed(PublishError),
 }
 
-impl TaskRunner {
+pub(super) struct FileKeeper {
+    pub(super) orders: watch::Receiver<Order>,
+    context: Arc<TaskContext>,
+    pub(super) file_sets: FileSets,
+    pub(super) receipts: Receipts,
+}
+
+impl FileKeeper {
+    pub(super) fn new(context: Arc<TaskContext>, orders: watch::Receiver<Order>, withdrawn: Withdrawn) -> Self {
+        let TaskContext { task, shared, reads, .. } = &*context;
+        let file_sets = FileSets::new(task, Arc::clone(reads), shared);
+        let receipts = Receipts::new(task.id.clone(), Arc::clone(&shared.outbox), withdrawn);
+        Self { orders, context, file_sets, receipts }
+    }
+
     /// Publishes `files` and sends their receipts, or reports the failure. In both cases, unwanted files are erased.
     pub(super) fn publish(
         &mut self,
@@ -39,7 +60,7 @@ impl TaskRunner {
         reach(FAILPOINT);
         self.file_sets.id_offsets = executor.id_offsets();
         self.file_sets.note_expired(&self.receipts.expired);
-        let placed = match self.file_sets.publish(executor.reach(), files, &self.shared) {
+        let placed = match self.file_sets.publish(executor.reach(), files, &self.context.shared) {
             Ok(proofs) => {
                 reach(FAILPOINT);
                 self.update_mask();
@@ -93,26 +114,26 @@ impl TaskRunner {
         reach(FAILPOINT);
         self.update_mask();
         for file in gone {
-            self.reads.forget_file(file);
+            self.context.reads.forget_file(file);
         }
         self.receipts.erased(gone);
     }
 
     /// Masks the values of files that are gone by fingerprint from now on.
     fn update_mask(&self) {
-        let known = self.log.masked_values();
+        let known = self.context.log.masked_values();
         let held = self.file_sets.existing_files();
         let value = |file: &AssignedFile| {
             if file.is_config {
                 return None;
             }
             let value = known.get(&file.version_id).cloned();
-            let value = value.or_else(|| self.shared.values.find(&file.version_id))?;
+            let value = value.or_else(|| self.context.shared.values.find(&file.version_id))?;
             Some((file.version_id.clone(), value))
         };
         let values: BTreeMap<_, _> = held.iter().filter_map(value).chain(self.file_sets.texts_to_mask()).collect();
         if !values.keys().eq(known.keys()) {
-            self.log.set_masked_values(values);
+            self.context.log.set_masked_values(values);
         }
     }
 
@@ -159,7 +180,7 @@ impl TaskRunner {
         let (gone, failure) = self.file_sets.erase_due();
         self.erased(&gone);
         if let Some(error) = failure {
-            tracing::warn!(task = %self.task.id, %error, "an erasure failed and will be retried");
+            tracing::warn!(task = %self.context.task.id, %error, "an erasure failed and will be retried");
         }
     }
 
@@ -179,5 +200,91 @@ impl TaskRunner {
                 }
             }
         }
+    }
+
+    /// Erases the files, then reports the task's end, then sends the receipts.
+    pub(super) fn finish(&mut self, end: &TaskEnd) {
+        self.receipts.expired = Vec::new();
+        self.receipts.begin_file_change();
+        let erased = self.file_sets.erase_all();
+        reach(FAILPOINT);
+        let mut report = end.report(&self.context.task.id);
+        if erased.is_err() && !self.file_sets.existing_files().is_empty() {
+            self.context.shared.outbox.change(|ledger| ledger.repeat_present_receipts(&self.context.task.id));
+            if end.state == TaskState::Rejected {
+                // The manager takes a rejected task for one that never had files.
+                report.set_state(TaskState::Failed);
+            }
+        }
+        self.context.shared.outbox.change(|ledger| ledger.queue_task_report(report));
+        match erased {
+            Ok(gone) => self.erased(&gone),
+            Err(error) => {
+                let held = self.file_sets.existing_files();
+                self.failed(&held, &error.to_string(), Attempt::First);
+            }
+        }
+        self.send_withdrawn_receipts();
+        self.receipts.end_file_change();
+    }
+
+    /// Sends receipts for withdrawn files, and repeats the receipts of those that are assigned again.
+    pub(super) fn send_withdrawn_receipts(&mut self) {
+        self.receipts.send_withdrawn_receipts(&self.file_sets.existing_files());
+        if let Some(wanted) = &*self.orders.borrow()
+            && self.file_sets.is_published(&wanted.files)
+        {
+            self.receipts.repeat_present_receipts(&wanted.files);
+        }
+    }
+
+    /// Sends receipts for an ended task, until the task is no longer assigned and all its files are erased.
+    pub(super) async fn send_receipts_until_forgotten(&mut self) {
+        loop {
+            let held = !self.file_sets.existing_files().is_empty();
+            let order = self.orders.borrow_and_update().clone();
+            match order {
+                None if !held => {
+                    self.receipts.send_erased_receipts();
+                    self.send_withdrawn_receipts();
+                    return;
+                }
+                Some(wanted) if !held => {
+                    self.receipts.send_erased_receipts();
+                    self.receipts.send_never_held_receipts(&wanted);
+                }
+                _ => {}
+            }
+            self.send_withdrawn_receipts();
+            tokio::select! {
+                biased;
+                changed = self.orders.changed() => if changed.is_err() {
+                    return;
+                },
+                () = sleep_until_due(held.then(|| Instant::now() + self.context.shared.timings.erase_retry)) => {
+                    if let Ok(gone) = self.file_sets.erase_all() {
+                        self.erased(&gone);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the current assignment, or `None` if the task must end.
+    pub(super) fn current_assignment(&mut self) -> Option<AssignedTask> {
+        let is_orphan = self.orders.has_changed().is_err();
+        let order = self.orders.borrow_and_update().clone();
+        let wanted = order.filter(|wanted| wanted.desired != Desired::Stopped && !is_orphan);
+        self.receipts.expired = wanted.iter().flat_map(|wanted| wanted.expired.clone()).collect();
+        if let Some(wanted) = &wanted {
+            if wanted.run != self.context.task.run {
+                tracing::error!(
+                    task = %self.context.task.id,
+                    "a manager sent a different run spec for a running task; the task keeps its current spec"
+                );
+            }
+            self.file_sets.withdraw(&wanted.withdrawn);
+        }
+        wanted
     }
 }
