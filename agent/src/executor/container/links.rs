@@ -11,12 +11,10 @@ use wardroom_engine::objects::{Created, PathStat};
 use wardroom_engine::{Engine as Docker, EngineError, Method, json};
 
 use super::error::SetUpError;
-use super::remove::remove_container;
+use super::labels::LINKS_LABEL;
+use super::requests::remove_container;
 use super::{create, images};
 use crate::files::{ABSOLUTE_DIR, CONTAINER_SECRETS_DIR};
-
-/// The label of images that are created here, and of the containers they are created from.
-pub(super) const LINKS_LABEL: &str = "wardroom.links";
 
 /// Creates a link at each of `paths`, and the missing directories above them. The engine would write through `mounts`
 /// into the node's own files, so a path that leads into one is refused, whichever links it takes.

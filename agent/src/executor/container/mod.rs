@@ -13,34 +13,34 @@
 mod create;
 mod error;
 pub(crate) mod images;
+mod labels;
+mod left_behind;
 mod links;
 mod networks;
 mod objects;
-mod remove;
 mod remove_after_kill;
+mod requests;
 mod routes;
 mod running;
 mod self_test;
-mod stop;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::{Duration, timeout};
 use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_api::v1::MountKind;
 use wardroom_docker::sync::{Owner, SwarmSync};
 use wardroom_engine::objects::Info;
-use wardroom_engine::{Engine as Docker, LocalEngine, LocalEngineError, escaped};
+use wardroom_engine::{Engine as Docker, LocalEngine, LocalEngineError};
 
-use self::create::Labels;
 pub(crate) use self::create::standalone_request;
 use self::error::SetUpError;
 pub use self::error::{ContainerError, PullError};
-pub(crate) use self::remove::{kill, remove_container};
+use self::labels::Labels;
 pub(crate) use self::remove_after_kill::{Remover, remove_if_requested};
-use self::running::{Container, Phase};
+pub(crate) use self::requests::{kill, remove_container};
+use self::running::Container;
 pub(crate) use self::self_test::read_in_container;
 use super::{Executor, ExecutorError, IdOffsets, Job, Running};
 use crate::files::Reach;
@@ -82,7 +82,7 @@ impl Containers {
     pub async fn sweep(&self) {
         // Before the time limit begins, which a grace period may exceed.
         if let Some(docker) = self.engine.client() {
-            stop::stop_left_behind(&docker, &self.labels).await;
+            left_behind::stop_left_behind(&docker, &self.labels).await;
         }
         match timeout(SWEEP_TIMEOUT, self.connect_and_sweep(OldContainers::Stopped)).await {
             Ok(Ok(_docker)) => {}
@@ -100,9 +100,9 @@ impl Containers {
         let docker = self.engine.connect().await?;
         let first = || async {
             if old == OldContainers::MayRun {
-                stop::stop_left_behind(&docker, &self.labels).await;
+                left_behind::stop_left_behind(&docker, &self.labels).await;
             }
-            remove::sweep(&docker, &self.labels).await?;
+            left_behind::sweep(&docker, &self.labels).await?;
             docker.info().await
         };
         match self.info.get_or_try_init(first).await {
@@ -115,35 +115,9 @@ impl Containers {
         }
     }
 
-    /// Creates and starts the container. After an error, the caller must remove it.
     async fn set_up(&self, container: &mut Container, job: &Job, absolute: &[String]) -> Result<(), SetUpError> {
-        let docker = container.docker.clone();
-        let name = container.name.clone();
-        container.networks_in_use = networks::create_networks(&docker, job, &self.labels).await?;
-        let mut body = create::body(job, &self.labels, self.info.get().is_some_and(Info::needs_labels));
-        if job.run.read_only && !absolute.is_empty() {
-            body["Image"] = container.image_with_links(self.labels.owner(job), absolute).await?.into();
-        }
-        let create = create::path(&name, &job.run);
-        match docker.post(&create, &body).await {
-            // The container exists from an earlier attempt whose answer was lost.
-            Err(error) if error.is_conflict() => {
-                remove_container(&docker, &name).await?;
-                docker.post(&create, &body).await?;
-            }
-            created => drop(created?),
-        }
-        for network in job.run.networks.iter().skip(1) {
-            let request = json!({ "Container": name, "EndpointConfig": networks::endpoint(job, network) });
-            docker.post(&format!("/networks/{}/connect", escaped(network)), &request).await?;
-        }
-        if !job.run.read_only {
-            container.add_links(absolute).await?;
-        }
-        container.attach().await?;
-        docker.post(&format!("/containers/{name}/start"), &Value::Null).await?;
-        container.phase = Phase::Started;
-        Ok(container.read_settings().await?)
+        let needs_selinux_labels = self.info.get().is_some_and(Info::needs_labels);
+        container.set_up(job, &self.labels, needs_selinux_labels, absolute).await
     }
 }
 

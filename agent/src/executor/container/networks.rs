@@ -10,8 +10,8 @@ use wardroom_engine::objects::Summary;
 use wardroom_engine::settings::{self, NETWORK, SUBNET, without_empty};
 use wardroom_engine::{Engine as Docker, EngineError, escaped, filters};
 
-use super::create::Labels;
 use super::error::SetUpError;
+use super::labels::Labels;
 use super::routes;
 use crate::executor::Job;
 

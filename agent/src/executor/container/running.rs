@@ -9,14 +9,16 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use serde_json::Value;
 use tokio::io::AsyncRead;
-use tokio::time::{Duration, Instant, sleep_until, timeout};
+use tokio::time::{Duration, Instant, sleep, sleep_until, timeout};
 use wardroom_api::Backoff;
 use wardroom_api::v1::RunSpec;
-use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, ProgramOutput, filters, json};
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, ProgramOutput, escaped, filters, json};
 
 use super::error::{ContainerError, SetUpError};
+use super::labels::{LINKS_LABEL, Labels};
 use super::objects::{Event, InspectedContainer};
-use super::{links, name};
+use super::requests::{inspect, kill, remove_container};
+use super::{create, links, name, networks};
 use crate::executor::{ExecutorError, Exit, Job, Running, WorkloadEvent};
 use crate::output::{Lines, Log, OutputReaders, Stream};
 use crate::reads::{Session, TaskReads};
@@ -98,6 +100,43 @@ impl Container {
             networks_in_use: Vec::new(),
             own_image: None,
         }
+    }
+
+    /// Creates and starts the container. After an error, the caller must remove it.
+    pub(super) async fn set_up(
+        &mut self,
+        job: &Job,
+        labels: &Labels,
+        needs_selinux_labels: bool,
+        absolute: &[String],
+    ) -> Result<(), SetUpError> {
+        let docker = self.docker.clone();
+        let name = self.name.clone();
+        self.networks_in_use = networks::create_networks(&docker, job, labels).await?;
+        let mut body = create::body(job, labels, needs_selinux_labels);
+        if job.run.read_only && !absolute.is_empty() {
+            body["Image"] = self.image_with_links(labels.owner(job), absolute).await?.into();
+        }
+        let create = create::path(&name, &job.run);
+        match docker.post(&create, &body).await {
+            // The container exists from an earlier attempt whose answer was lost.
+            Err(error) if error.is_conflict() => {
+                remove_container(&docker, &name).await?;
+                docker.post(&create, &body).await?;
+            }
+            created => drop(created?),
+        }
+        for network in job.run.networks.iter().skip(1) {
+            let request = serde_json::json!({ "Container": name, "EndpointConfig": networks::endpoint(job, network) });
+            docker.post(&format!("/networks/{}/connect", escaped(network)), &request).await?;
+        }
+        if !job.run.read_only {
+            self.add_links(absolute).await?;
+        }
+        self.attach().await?;
+        docker.post(&format!("/containers/{name}/start"), &Value::Null).await?;
+        self.phase = Phase::Started;
+        Ok(self.read_settings().await?)
     }
 
     /// Creates an image that contains the links, because links cannot be added to a read-only container.
@@ -252,7 +291,7 @@ impl Container {
         }
         self.is_checked = config.healthcheck.test.first().is_some_and(|kind| kind != "NONE");
         // A container has the labels of its image.
-        if config.labels.contains_key(links::LINKS_LABEL) {
+        if config.labels.contains_key(LINKS_LABEL) {
             self.own_image = Some(found.image.clone());
         }
     }
@@ -304,10 +343,65 @@ impl Container {
             (false, _) => output,
         }
     }
+
+    /// Kills and removes the container, and retries until the engine answers.
+    pub(super) async fn remove_with_retries(&mut self) {
+        let mut backoff = RETRY_BACKOFF;
+        while self.phase != Phase::Removed {
+            match remove_container(&self.docker, &self.name).await {
+                Ok(()) => {
+                    self.phase = Phase::Removed;
+                    release_resources(&self.docker, std::mem::take(&mut self.networks_in_use), self.own_image.take())
+                        .await;
+                }
+                Err(error) => {
+                    if backoff == RETRY_BACKOFF {
+                        tracing::warn!(
+                            container = self.name,
+                            words = self.engine.explain(error).to_string(),
+                            "the container cannot be removed yet; its files stay until then"
+                        );
+                    }
+                    sleep(backoff.fail()).await;
+                }
+            }
+        }
+    }
+
+    pub(super) async fn kill(&mut self, signal: &str) -> Result<(), EngineError> {
+        match kill(&self.docker, &self.name, signal).await {
+            // The container does not run or no longer exists. How it ended is reported elsewhere.
+            Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
+            result => result,
+        }
+    }
 }
 
-pub(crate) async fn inspect(docker: &Docker, name: &str) -> Result<InspectedContainer, EngineError> {
-    docker.read(&format!("/containers/{name}/json")).await
+impl Drop for Container {
+    fn drop(&mut self) {
+        if matches!(self.phase, Phase::Removed | Phase::Detached) {
+            return;
+        }
+        // Remove the container in the background. Without a runtime, the next start of this node removes it.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            let docker = self.docker.clone();
+            let name = std::mem::take(&mut self.name);
+            let networks_in_use = std::mem::take(&mut self.networks_in_use);
+            let own_image = self.own_image.take();
+            runtime.spawn(async move {
+                let _ = remove_container(&docker, &name).await;
+                release_resources(&docker, networks_in_use, own_image).await;
+            });
+        }
+    }
+}
+
+/// Removes the networks and the image of a container that no longer exists.
+async fn release_resources(docker: &Docker, networks_in_use: Vec<String>, own_image: Option<String>) {
+    networks::release_networks(docker, networks_in_use).await;
+    if let Some(image) = own_image {
+        let _ = docker.delete(&format!("/images/{image}")).await;
+    }
 }
 
 /// Reads output line by line into the task's log, until the container has ended or the engine has disconnected.

@@ -1,0 +1,65 @@
+//! Labels the containers, networks and images of a worker, so that a later run can find those that it has left behind.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use crate::executor::Job;
+use crate::ids::TaskId;
+
+pub(super) const TASK_LABEL: &str = "wardroom.task";
+pub(super) const SERVICE_LABEL: &str = "wardroom.service";
+pub(crate) const NODE_LABEL: &str = "wardroom.node";
+pub(super) const CLUSTER_LABEL: &str = "wardroom.cluster";
+/// A random id for each start of an agent.
+pub(super) const INSTANCE_LABEL: &str = "wardroom.life";
+/// The agent's directory for secrets.
+pub(super) const ROOT_LABEL: &str = "wardroom.root";
+/// The label of the images that contain links, and of the containers that they are created from.
+pub(super) const LINKS_LABEL: &str = "wardroom.links";
+
+pub(crate) struct Labels {
+    pub(super) cluster: String,
+    pub(super) node: String,
+    pub(super) instance: String,
+    /// The tasks of an earlier run whose containers stay.
+    pub(super) adopted: BTreeSet<TaskId>,
+}
+
+impl Labels {
+    pub(super) fn new(cluster: &str, node: &str) -> Self {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Self {
+            cluster: cluster.to_owned(),
+            node: node.to_owned(),
+            instance: format!("{}-{}", std::process::id(), now.as_nanos()),
+            adopted: BTreeSet::new(),
+        }
+    }
+
+    /// Labels for everything that this agent creates for a job, so that only its own next start removes it, or that of
+    /// another agent once this one is gone.
+    pub(super) fn owner(&self, job: &Job) -> [(&'static str, String); 3] {
+        let root = job.hidden.as_deref().unwrap_or(Path::new("")).display().to_string();
+        [(NODE_LABEL, self.node.clone()), (INSTANCE_LABEL, self.instance.clone()), (ROOT_LABEL, root)]
+    }
+
+    pub(super) fn of(&self, job: &Job) -> BTreeMap<String, String> {
+        let ours = [
+            (TASK_LABEL, job.task.to_string()),
+            (SERVICE_LABEL, job.service.name.clone()),
+            (CLUSTER_LABEL, self.cluster.clone()),
+            // Docker's own labels, which scripts and log collectors use to find a service's containers.
+            ("com.docker.swarm.node.id", self.node.clone()),
+            ("com.docker.swarm.service.id", job.service.id.clone()),
+            ("com.docker.swarm.service.name", job.service.name.clone()),
+            ("com.docker.swarm.task", String::new()),
+            ("com.docker.swarm.task.id", job.task.to_string()),
+            ("com.docker.swarm.task.name", format!("{}.{}", job.name, job.task)),
+        ];
+        let own = job.run.container_labels.clone().into_iter().filter(|(name, _)| name != LINKS_LABEL);
+        // Our labels override the user's labels of the same name.
+        let ours = ours.into_iter().chain(self.owner(job));
+        own.chain(ours.map(|(name, value)| (name.to_owned(), value))).collect()
+    }
+}

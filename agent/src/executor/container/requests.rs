@@ -1,0 +1,23 @@
+//! Sends the requests about a single container that tasks, the cleanup and `wardroom run --image` have in common.
+
+use serde_json::Value;
+use wardroom_engine::{Engine as Docker, EngineError, escaped};
+
+use super::objects::InspectedContainer;
+
+pub(super) async fn inspect(docker: &Docker, name: &str) -> Result<InspectedContainer, EngineError> {
+    docker.read(&format!("/containers/{name}/json")).await
+}
+
+/// Kills and removes a container with its anonymous volumes. Succeeds if it no longer exists.
+pub(crate) async fn remove_container(docker: &Docker, name: &str) -> Result<(), EngineError> {
+    match docker.delete(&format!("/containers/{name}?force=1&v=1")).await {
+        Err(error) if !error.is_not_found() => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Sends a signal to the container's first process.
+pub(crate) async fn kill(docker: &Docker, name: &str, signal: &str) -> Result<(), EngineError> {
+    docker.post(&format!("/containers/{name}/kill?signal={}", escaped(signal)), &Value::Null).await.map(drop)
+}
