@@ -1,4 +1,4 @@
-//! Starts a worker and shuts it down. Both erase all its files, except those of tasks that go on through a restart.
+//! Starts a worker and shuts it down. Both steps erase all of its files, except those of tasks that survive a restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::task::{Leftovers, Shared};
 use crate::template::Node;
 use crate::worker::{Worker, erase_expired_values};
 
-/// How long a killed task may take to end, because an engine may be slow.
+/// How long a shutdown waits for killed tasks after their grace period. A container engine may be slow.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before a session that panicked is opened again.
 const PANIC_RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ pub enum StartError {
     NoManagers,
 }
 
-/// A worker's surroundings. With simulated ones, many workers can run in one process.
+/// Everything outside a worker that it uses. With simulated dependencies, many workers can run in one process.
 #[derive(Clone)]
 pub struct AgentDependencies {
     pub random: Arc<dyn Random>,
@@ -58,7 +58,7 @@ pub struct AgentDependencies {
 }
 
 impl AgentDependencies {
-    /// The real surroundings: TCP, files in memory, processes of this host and containers of its engine.
+    /// The real dependencies: TCP, files in memory, processes of this host and containers of its engine.
     pub fn real(config: &AgentConfig, host: &Host) -> Result<Self, RootError> {
         let Prepared { files, containers, service_paths } = host.prepare()?;
         if !files.root().is_swap_free() {
@@ -79,7 +79,8 @@ impl AgentDependencies {
     }
 }
 
-/// If it is dropped without [`Agent::shutdown`], it ends its tasks and erases their files, but does not wait.
+/// A running worker. If it is dropped without [`Agent::shutdown`], it tells its tasks to end and to erase their files,
+/// but does not wait for them.
 pub struct Agent {
     session: Arc<SessionKeeper>,
     stop: CancellationToken,
@@ -91,12 +92,13 @@ impl Agent {
     /// once; [`Agent::served_by`] shows when a session with a manager is open. If `tls` gets a new certificate later,
     /// even for the other role, the next connection uses it and no task is affected.
     pub fn start(config: AgentConfig, tls: NodeTls, dependencies: AgentDependencies) -> Result<Self, StartError> {
-        check(&config, &tls)?;
+        check_config(&config, &tls)?;
         let leftovers = Leftovers::find(&*dependencies.files);
         leftovers.erase_unadoptable(&*dependencies.files)?;
         if !leftovers.adoptable.is_empty() {
             tracing::info!(tasks = leftovers.adoptable.len(), "adopting the tasks from the previous run");
         }
+
         let outbox = Arc::new(Outbox::default());
         let read_outbox = Arc::clone(&outbox);
         let report_reading = move |file, reading| read_outbox.change(|ledger| ledger.record_reading(&file, reading));
@@ -112,6 +114,7 @@ impl Agent {
             timings: config.pace,
             restart: CancellationToken::new(),
         };
+
         let instructions = Instructions { managers: config.managers.clone(), ..Instructions::default() };
         let session = Arc::new(SessionKeeper {
             config,
@@ -121,16 +124,19 @@ impl Agent {
             worker: Mutex::new(Worker::new(shared.clone(), leftovers)),
             shared,
             managers: Mutex::new(Managers::new(Vec::new())),
-            followers: Mutex::default(),
+            follower_channels: Mutex::default(),
             served_by: watch::Sender::new(None),
             instructions: watch::Sender::new(instructions),
         });
+
         let stop = CancellationToken::new();
-        let kept = Arc::clone(&session);
-        let session_task = tokio::spawn(stop.clone().run_until_cancelled_owned(async move { run(&kept).await }));
+        let task_session = Arc::clone(&session);
+        let session_task =
+            tokio::spawn(stop.clone().run_until_cancelled_owned(async move { run(&task_session).await }));
         Ok(Self { session, stop, session_task })
     }
 
+    /// The address of the manager with which this worker has a session, if any.
     pub fn served_by(&self) -> watch::Receiver<Option<String>> {
         self.session.served_by.subscribe()
     }
@@ -141,7 +147,7 @@ impl Agent {
 
     /// Waits until one of the tasks has failed, and returns why.
     pub(crate) async fn task_failure(&self) -> String {
-        self.session.shared.outbox.failure().await
+        self.session.shared.outbox.wait_for_failure().await
     }
 
     /// Like [`Self::shutdown`], but leaves the tasks that the next run of this worker can adopt, with their files.
@@ -155,25 +161,23 @@ impl Agent {
     pub fn shutdown(mut self) -> BoxFuture<'static, Result<(), FilesError>> {
         Box::pin(async move {
             let shared = &self.session.shared;
-            let (ending, grace) = {
+            let (tasks_ended, grace) = {
                 let mut worker = self.session.worker.lock();
-                let grace = worker.longest_grace().max(shared.timings.stop_grace);
+                let grace = worker.longest_stop_grace().max(shared.timings.stop_grace);
                 (join_all(worker.close()), grace)
             };
-            // The timeout is needed because a task retries a failed erasure without end. `leave` erases what such a
-            // task still has.
-            let _ = timeout(grace + KILL_TIMEOUT, ending).await;
-            let kept =
-                if shared.restart.is_cancelled() { Leftovers::find(&*shared.files).adoptable_ids() } else { [].into() };
-            let left = if kept.is_empty() { shared.files.leave() } else { shared.files.wipe_except(&kept) };
-            let is_served = self.session.served_by.borrow().is_some();
-            if is_served {
+            // The timeout is needed because a task retries a failed erasure forever. Its files are erased below.
+            let _ = timeout(grace + KILL_TIMEOUT, tasks_ended).await;
+            let erasure = erase_files_at_shutdown(shared);
+
+            let has_session = self.session.served_by.borrow().is_some();
+            if has_session {
                 let _ = timeout(LAST_REPORT_TIMEOUT, shared.outbox.wait_until_acknowledged()).await;
             }
             self.stop.cancel();
             // Ignore the result: a panic in this task has been reported already.
             let _ = (&mut self.session_task).await;
-            left
+            erasure
         })
     }
 }
@@ -185,48 +189,65 @@ impl Drop for Agent {
     }
 }
 
+/// Erases all files and removes the worker's directory. Before a restart, the files of adoptable tasks stay.
+fn erase_files_at_shutdown(shared: &Shared) -> Result<(), FilesError> {
+    if shared.restart.is_cancelled() {
+        let adoptable = Leftovers::find(&*shared.files).adoptable_ids();
+        if !adoptable.is_empty() {
+            return shared.files.wipe_except(&adoptable);
+        }
+    }
+    shared.files.leave()
+}
+
 /// Keeps a session open until the node is removed from the cluster. Then ends all tasks and erases all files.
 async fn run(session: &SessionKeeper) {
-    let removed = loop {
-        let attempt = async {
-            tokio::select! {
-                biased;
-                never = erase_expired_values(&session.worker) => match never {},
-                removed = session.keep() => removed,
-            }
-        };
-        // Restart after a panic: without a session no secret can be revoked here, and without the timer no lease
-        // expires.
-        if let Ok(removed) = crate::panics::catch(attempt).await {
-            break removed;
-        }
-        tracing::error!("the session with the managers panicked; restarting it");
-        session.recover();
-        sleep(PANIC_RESTART_DELAY).await;
-    };
-    tracing::warn!(words = removed, "this node was removed; its tasks are stopped and its secrets are erased");
-    session.instructions.send_modify(|instructions| instructions.removed = Some(removed));
+    let message = serve_until_removed(session).await;
+    tracing::warn!(words = message, "this node was removed; its tasks are stopped and its secrets are erased");
+    session.instructions.send_modify(|instructions| instructions.removed = Some(message));
     if is_planted("agent.removed-keeps-files") {
         return;
     }
-    let wipe = || {
-        let wiped = session.shared.files.wipe();
-        wiped.inspect_err(|error| tracing::warn!(%error, "an erasure failed and will be retried"))
-    };
+
     // Erase before the tasks end, because a task that erases its files at the same time would make this erasure fail.
-    let _ = wipe();
-    let ending = session.worker.lock().close();
-    join_all(ending).await;
+    let _ = wipe_or_warn(&*session.shared.files);
+    let tasks_ended = session.worker.lock().close();
+    join_all(tasks_ended).await;
     // Erase files that a task was still writing, and files whose erasure failed.
-    while wipe().is_err() {
+    while wipe_or_warn(&*session.shared.files).is_err() {
         sleep(session.shared.timings.erase_retry).await;
     }
 }
 
-fn check(config: &AgentConfig, tls: &NodeTls) -> Result<(), StartError> {
+/// Runs the session and the lease timer until the node is removed, and returns the manager's message about that. Both
+/// are restarted after a panic, because without them no secret could be revoked here, and no lease would expire.
+async fn serve_until_removed(session: &SessionKeeper) -> String {
+    loop {
+        let attempt = async {
+            tokio::select! {
+                biased;
+                never = erase_expired_values(&session.worker) => match never {},
+                message = session.run_until_removed() => message,
+            }
+        };
+        if let Ok(message) = crate::panics::catch(attempt).await {
+            return message;
+        }
+        tracing::error!("the session with the managers panicked; restarting it");
+        session.recover();
+        sleep(PANIC_RESTART_DELAY).await;
+    }
+}
+
+fn wipe_or_warn(files: &dyn Files) -> Result<(), FilesError> {
+    files.wipe().inspect_err(|error| tracing::warn!(%error, "an erasure failed and will be retried"))
+}
+
+/// Checks that the certificate belongs to the configured node, and that there is a manager to connect to.
+fn check_config(config: &AgentConfig, tls: &NodeTls) -> Result<(), StartError> {
     let identity = tls.identity();
-    let is_own = identity.node_id == config.node_id && identity.cluster_id == config.cluster_id;
-    if !is_own || !identity.role.is_node() {
+    let matches_config = identity.node_id == config.node_id && identity.cluster_id == config.cluster_id;
+    if !matches_config || !identity.role.is_node() {
         return Err(StartError::Identity {
             expected: format!("node {} of cluster {}", config.node_id, config.cluster_id),
             found: format!("{identity} of cluster {}", identity.cluster_id),

@@ -1,7 +1,7 @@
 //! Tracks which tasks and values the managers have assigned to this worker.
 //!
-//! A stream starts with one complete message. In each incremental message after it, `applies_to` is the `results_in` of
-//! the message before. Any other number is a gap: the message is refused, and the stream is opened again.
+//! A stream starts with one complete message. In each incremental message after it, `applies_to` must equal the
+//! `results_in` of the previous message. Otherwise there is a gap: the message is refused, and the stream is reopened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct AssignedTask {
     pub(crate) name: String,
     pub(crate) service: Arc<ServiceInfo>,
     pub(crate) slot: u32,
-    /// Never changes during the task's lifetime.
+    /// How the workload is run. It never changes during the task's lifetime.
     pub(crate) run: Arc<RunSpec>,
     pub(crate) desired: Desired,
     pub(crate) files: Vec<AssignedFile>,
@@ -37,12 +37,13 @@ pub(crate) struct AssignedTask {
     pub(crate) expired: Vec<AssignedFile>,
     /// Replaced files that are erased even if a program has them open.
     pub(crate) withdrawn: Vec<FileKey>,
-    /// The login to the registry of the task's image. It is stored with the values, but never written to a file.
+    /// The id under which the credentials for the image's registry are stored. They are never written to a file.
     pub(crate) credentials: Option<VersionId>,
-    /// With the swarm executor: the copies in the Docker Swarm that the managers know of.
+    /// For a task of the swarm executor, the copies in the Docker Swarm that the managers know of.
     pub(crate) swarm_values: Vec<SwarmValue>,
 }
 
+/// The state that the managers want a task to reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Desired {
     /// The task's files are complete, and its workload is not started yet.
@@ -51,7 +52,7 @@ pub(crate) enum Desired {
     Stopped,
 }
 
-/// A file that a task should have. Its target is checked where it becomes a path.
+/// A file that a task should have. Its target is not validated until it is parsed as a `Target`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AssignedFile {
     pub(crate) target: String,
@@ -61,7 +62,7 @@ pub(crate) struct AssignedFile {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     pub(crate) mode: u32,
-    /// The signal for the workload after this file has changed.
+    /// The signal to send to the workload when this file changes.
     pub(crate) signal: Option<String>,
     /// Whether this is a config, which is not secret and is not masked in the output.
     pub(crate) is_config: bool,
@@ -80,7 +81,14 @@ impl AssignedFile {
         FileKey { secret: self.secret.clone(), version: self.version, target: self.target.clone() }
     }
 
-    /// The copy of this file's value inside the file of `template`. A change of it is a change of the template.
+    /// Whether one of the `others` has the same version at the same target. Version ids are compared, because after a
+    /// restore from a backup, a different value can have the same version number.
+    pub(crate) fn has_same_version_in(&self, others: &[Self]) -> bool {
+        others.iter().any(|other| other.target == self.target && other.version_id == self.version_id)
+    }
+
+    /// Describes the copy of this file's value inside the expanded `template`. The copy has the signal of the template,
+    /// because that is the file which the program sees change.
     pub(crate) fn inserted_into(&self, template: &Self) -> Self {
         let target = Insertion { template: &template.target, input: &self.target }.target();
         Self { target, signal: template.signal.clone(), ..self.clone() }
@@ -91,7 +99,9 @@ impl AssignedFile {
 /// value or a task.
 #[derive(Default)]
 pub(crate) struct Update {
+    /// Whether the message lists all assignments, instead of the changes since the previous message.
     pub(crate) complete: bool,
+    /// The sequence numbers before and after this message.
     pub(crate) applies_to: u64,
     pub(crate) results_in: u64,
     pub(crate) values: BTreeMap<VersionId, Option<Value>>,
@@ -106,15 +116,16 @@ pub(crate) struct Update {
 pub(crate) enum Gap {
     #[error("the first message of the assignments is not a complete one")]
     NotComplete,
-    #[error("an assignments message applies to number {applies_to}, but this worker has number {held}")]
-    Sequence { held: u64, applies_to: u64 },
+    #[error("an assignments message applies to number {applies_to}, but this worker has number {current}")]
+    Sequence { current: u64, applies_to: u64 },
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Assignments {
+    /// The `results_in` of the last message, or `None` if the next message must be a complete one.
     sequence: Option<u64>,
     pub(crate) tasks: BTreeMap<TaskId, AssignedTask>,
-    /// The values held, and whether an assigned task has listed them yet.
+    /// The versions that the worker must keep, each with whether any task has used it yet.
     pub(crate) values: BTreeMap<VersionId, bool>,
 }
 
@@ -124,53 +135,77 @@ impl Assignments {
         self.sequence = None;
     }
 
-    /// The assigned tasks that list one of `versions`.
+    /// The assigned tasks that have a file with one of the `versions`.
     pub(crate) fn tasks_with<'a>(&'a self, versions: &'a [VersionId]) -> impl Iterator<Item = &'a AssignedTask> {
-        let lists = |task: &&AssignedTask| task.files.iter().any(|file| versions.contains(&file.version_id));
-        self.tasks.values().filter(lists)
+        self.tasks.values().filter(|task| task.files.iter().any(|file| versions.contains(&file.version_id)))
     }
 
-    /// Applies the tasks of a message. Returns those that are new or have changed. After an error nothing has changed.
+    /// Applies a message, and returns the tasks that are new or have changed. After an error nothing has changed.
     pub(crate) fn apply(&mut self, update: &mut Update) -> Result<Vec<AssignedTask>, Gap> {
         if update.complete {
-            // Everything that the complete message does not name is removed.
-            self.values.keys().for_each(|version| _ = update.values.entry(version.clone()).or_default());
-            self.tasks.keys().for_each(|id| _ = update.tasks.entry(id.clone()).or_default());
+            self.add_implied_removals(update);
         } else {
-            let held = self.sequence.ok_or(Gap::NotComplete)?;
-            if held != update.applies_to {
-                return Err(Gap::Sequence { held, applies_to: update.applies_to });
+            let current = self.sequence.ok_or(Gap::NotComplete)?;
+            if current != update.applies_to {
+                return Err(Gap::Sequence { current, applies_to: update.applies_to });
             }
         }
         self.sequence = Some(update.results_in);
-        let mut changed = Vec::new();
-        for (id, wanted) in std::mem::take(&mut update.tasks) {
-            match wanted {
-                Some(wanted) if self.tasks.get(&id) != Some(&wanted) => {
-                    self.tasks.insert(id, wanted.clone());
-                    changed.push(wanted);
-                }
-                Some(_) => {}
-                None => _ = self.tasks.remove(&id),
+        let changed_tasks = self.apply_tasks(std::mem::take(&mut update.tasks));
+        self.apply_values(&update.values);
+        Ok(changed_tasks)
+    }
+
+    /// Adds a removal to a complete message for each current value and task that the message does not mention.
+    fn add_implied_removals(&self, update: &mut Update) {
+        for version in self.values.keys() {
+            update.values.entry(version.clone()).or_insert(None);
+        }
+        for id in self.tasks.keys() {
+            update.tasks.entry(id.clone()).or_insert(None);
+        }
+    }
+
+    /// Adds, replaces and removes tasks. Returns those that are new or have changed.
+    fn apply_tasks(&mut self, changes: BTreeMap<TaskId, Option<AssignedTask>>) -> Vec<AssignedTask> {
+        let mut changed_tasks = Vec::new();
+        for (id, change) in changes {
+            let Some(task) = change else {
+                self.tasks.remove(&id);
+                continue;
+            };
+            if self.tasks.get(&id) != Some(&task) {
+                self.tasks.insert(id, task.clone());
+                changed_tasks.push(task);
             }
         }
-        let new = update.values.iter().filter(|(_, value)| value.is_some());
-        self.values.extend(new.map(|(version, _)| (version.clone(), false)));
-        // Drop the values that the manager removed, and those whose last task is gone. A value that no task has listed
-        // yet is kept, because its task may still come.
-        let files = self
-            .tasks
-            .values()
-            .flat_map(|task| task.files.iter().map(|file| &file.version_id).chain(&task.credentials));
-        let listed: BTreeSet<&VersionId> = files.collect();
-        self.values.retain(|version, was_listed| {
-            let is_listed = listed.contains(version);
-            let is_removed = matches!(update.values.get(version), Some(None));
-            let is_needed = !is_removed && (is_listed || !*was_listed);
-            *was_listed |= is_listed;
-            is_needed
+        changed_tasks
+    }
+
+    /// Adds the new versions, and drops those that the manager has removed or whose last task is gone. A version that
+    /// no task has used yet is kept, because its task may arrive in a later message.
+    fn apply_values(&mut self, changes: &BTreeMap<VersionId, Option<Value>>) {
+        for (version, value) in changes {
+            if value.is_some() {
+                self.values.insert(version.clone(), false);
+            }
+        }
+
+        let mut used_versions = BTreeSet::new();
+        for task in self.tasks.values() {
+            used_versions.extend(task.files.iter().map(|file| &file.version_id));
+            if let Some(credentials) = &task.credentials {
+                used_versions.insert(credentials);
+            }
+        }
+
+        self.values.retain(|version, was_used| {
+            let is_used = used_versions.contains(version);
+            let is_removed = matches!(changes.get(version), Some(None));
+            let has_lost_last_task = *was_used && !is_used;
+            *was_used |= is_used;
+            !is_removed && !has_lost_last_task
         });
-        Ok(changed)
     }
 }
 

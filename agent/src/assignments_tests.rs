@@ -102,7 +102,7 @@ fn a_gap_changes_nothing() {
     assert_eq!(held.apply(&mut next(0, vec![])), Err(Gap::NotComplete));
     held.apply(&mut complete(5, vec![])).unwrap();
     let a = Change::Task(task("a", Desired::Running, &[]));
-    assert_eq!(held.apply(&mut next(4, vec![a.clone()])), Err(Gap::Sequence { held: 5, applies_to: 4 }));
+    assert_eq!(held.apply(&mut next(4, vec![a.clone()])), Err(Gap::Sequence { current: 5, applies_to: 4 }));
     assert_eq!(held.apply(&mut next(5, vec![a])).unwrap().len(), 1, "the refused message left no trace");
     held.disconnected();
     assert_eq!(held.apply(&mut next(6, vec![])), Err(Gap::NotComplete));

@@ -12,11 +12,12 @@ pub struct AgentConfig {
     pub hostname: String,
     /// The program's version, which managers display.
     pub version: String,
-    /// `host:port` of managers' TLS ports. One that answers is enough, because the leader sends the others.
+    /// The `host:port` of the managers' TLS ports. One reachable manager is enough, because the leader sends the rest.
     pub managers: Vec<String>,
     /// The program that implements the [`crate::executor::shim::COMMAND`] command.
     pub shim: PathBuf,
+    // RENAME: timings
     pub pace: TaskTimings,
-    /// Facts about this node that the agent reports besides its own.
+    /// Facts about this node to report to the managers, in addition to those that the agent finds itself.
     pub facts: BTreeMap<String, String>,
 }

@@ -1,5 +1,5 @@
-//! Cleans up what an earlier run of a worker has left on this machine: containers, units, paths of services and files.
-//! Tasks that can be adopted stay, unless they are to end too. Containers get their grace period.
+//! Cleans up what an earlier run of a worker has left on this machine: containers, units, service paths and files.
+//! Tasks that can be adopted stay, unless the caller ends all tasks. Containers get their grace period.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,15 +11,15 @@ use crate::files::{Files, FilesError, RootError, TmpfsFiles, erase_node_files, l
 use crate::ids::TaskId;
 use crate::task::Leftovers;
 
-/// Where a worker has its tasks on this machine.
+/// The locations on this machine at which a worker keeps its tasks.
 #[derive(Clone, Debug)]
 pub struct Host {
     pub cluster_id: String,
     pub node_id: String,
     pub engine: LocalEngine,
-    /// The folder in which services of the files executor get their paths.
+    /// The directory in which each service of the files executor gets its path.
     pub service_paths: Option<PathBuf>,
-    /// The state directory of a daemon. The tasks of a worker without one end with it.
+    /// The daemon's state directory. Without one, tasks are never adopted, and end together with the worker.
     pub state_dir: Option<PathBuf>,
 }
 
@@ -31,7 +31,8 @@ pub enum HostError {
     Files(#[from] FilesError),
 }
 
-/// What a worker needs of its machine. It has only the workloads of adoptable tasks, but may have other files.
+/// The machine's resources for a starting worker. Only the workloads of adoptable tasks still run, but other tasks may
+/// still have files.
 pub(crate) struct Prepared {
     pub(crate) files: TmpfsFiles,
     pub(crate) containers: Containers,
@@ -39,14 +40,17 @@ pub(crate) struct Prepared {
 }
 
 impl Host {
-    /// Fails while an agent of the node runs.
+    /// Locks the node's directory for secrets, and removes the workloads that cannot be adopted. Fails while another
+    /// agent of the node is running.
     pub(crate) fn prepare(&self) -> Result<Prepared, RootError> {
         let files = TmpfsFiles::new(lock_root(&self.node_id)?).owned_by(self.state_dir.clone());
-        let kept = Leftovers::find(&files).adoptable_ids();
-        self.remove_workloads(files, &kept)
+        let adoptable = Leftovers::find(&files).adoptable_ids();
+        self.remove_workloads_except(files, &adoptable)
     }
 
-    /// For a node whose agent cannot run yet: ends the tasks that it could not adopt, and counts the others.
+    /// Ends the tasks that cannot be adopted, and returns the number of the others. This is for a node whose agent
+    /// cannot start yet.
+    // RENAME: keep_adoptable_tasks
     pub fn keep_tasks(&self) -> Result<usize, HostError> {
         let Prepared { files, .. } = self.prepare()?;
         let leftovers = Leftovers::find(&files);
@@ -61,41 +65,38 @@ impl Host {
     pub fn end_tasks(&self) -> Result<(), RootError> {
         match lock_root(&self.node_id) {
             Ok(root) => {
-                self.remove_workloads(TmpfsFiles::new(root), &BTreeSet::new())?;
+                self.remove_workloads_except(TmpfsFiles::new(root), &BTreeSet::new())?;
             }
-            // No task can have run here.
+            // Without any location for secrets, no task can have run on this machine.
             Err(RootError::Nothing { .. }) => {}
             Err(error) => return Err(error),
         }
         erase_node_files(&self.node_id)
     }
 
-    /// Stops the units that are bound to the path of any service, before a daemon stops for good.
+    /// Stops the systemd units that are bound to any service path. Call this before a daemon stops for good.
     pub async fn stop_units(&self) {
         if let Some(base_dir) = &self.service_paths {
             stop_bound_units(base_dir, &["*".to_owned()]).await;
         }
     }
 
-    fn containers(&self) -> Containers {
-        Containers::on(self.engine.clone(), &self.cluster_id, &self.node_id)
-    }
-
-    fn remove_workloads(&self, files: TmpfsFiles, kept: &BTreeSet<TaskId>) -> Result<Prepared, RootError> {
-        let containers = self.containers().adopting(kept);
+    /// Stops the units and containers of all tasks except the `adopted` ones, and removes their service paths.
+    fn remove_workloads_except(&self, files: TmpfsFiles, adopted: &BTreeSet<TaskId>) -> Result<Prepared, RootError> {
+        let containers = Containers::on(self.engine.clone(), &self.cluster_id, &self.node_id).adopting(adopted);
         let service_paths = self.service_paths.clone().map(|base_dir| Arc::new(ServicePaths::new(base_dir)));
-        let directories: Vec<PathBuf> = kept.iter().map(|task| files.directory(task)).collect();
+        let adopted_directories: Vec<PathBuf> = adopted.iter().map(|task| files.directory(task)).collect();
         block_on(async {
             if let Some(paths) = &service_paths {
-                let lost = paths.stale_services(&directories);
-                // A unit has copies of the files, which the managers are about to count as erased.
-                stop_bound_units(paths.base_dir(), &lost).await;
-                for service in &lost {
+                let stale_services = paths.stale_services(&adopted_directories);
+                // The units must stop, because they have copies of files that the managers will count as erased.
+                stop_bound_units(paths.base_dir(), &stale_services).await;
+                for service in &stale_services {
                     paths.unlink(service);
                 }
             }
-            // A task without a record may have a lease, which does not wait for a grace period. The caller erases the
-            // other files, and reports a failure.
+            // A task without a record may have a lease, so its files are erased before the containers get their grace
+            // period. An error is ignored here, because the caller erases again and reports it.
             let _ = files.wipe_except(&Leftovers::find(&files).ids_with_records());
             containers.sweep().await;
         });
@@ -104,7 +105,8 @@ impl Host {
     }
 }
 
-/// The start of a worker is synchronous, and may happen inside a runtime.
+/// Runs `work` to its end on a separate thread with its own runtime. The caller is synchronous, but may itself be
+/// running inside a runtime, where it must not block on another one.
 fn block_on(work: impl Future<Output = ()> + Send) {
     std::thread::scope(|scope| {
         scope.spawn(|| match tokio::runtime::Builder::new_current_thread().enable_all().build() {

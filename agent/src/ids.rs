@@ -24,11 +24,11 @@ macro_rules! id {
 }
 
 id! {
-    /// A task.
+    /// The id of a task.
     pub TaskId,
-    /// A secret, whatever its versions.
+    /// The id of a secret, which all of its versions share.
     pub(crate) SecretId,
-    /// One immutable version of a secret.
+    /// The id of one immutable version of a secret.
     pub(crate) VersionId,
 }
 

@@ -9,11 +9,11 @@
 //! ```
 //!
 //! - `agent` starts and stops a worker with its `config`, and [`runner`] does so inside `wardroom run`.
-//! - `host` cleans up after an earlier run, except for the tasks that this one adopts.
+//! - `host` cleans up after an earlier run of the worker, except for the tasks that can be adopted.
 //! - `session` talks to the leader, and [`manager_client`] makes all other calls.
 //! - `assignments` and `values` hold what was received, and `worker` starts and ends a `task` for each assignment.
 //! - [`files`] keeps the plaintext, and `template` expands it with [`wardroom_template`].
-//! - [`executor`] runs the workloads, and [`one_off`] the container of `wardroom run --image`.
+//! - [`executor`] runs the workloads, and [`one_off`] runs the container of `wardroom run --image`.
 //! - [`output`] keeps what they print, [`reads`] finds out which files they have read, and `report` queues the results.
 //! - [`self_test`] and [`sandbox`] find what the machine forbids.
 //!
@@ -21,7 +21,7 @@
 //! Neither keeps it beyond its lease. A worker knows only its own assignments, not the cluster's state, and makes no
 //! scheduling decisions. A manager that runs tasks has an agent like any other node.
 
-// Shared test support names this crate as other crates do.
+// The simulated files and workloads are shared with other crates' tests, so they import this crate by its name.
 #[cfg(test)]
 extern crate self as wardroom_agent;
 
@@ -58,13 +58,15 @@ pub use panics::recovers_from_panic;
 pub use session::{Instructions, removal};
 pub use task::TaskTimings;
 
-/// Runs one of the hidden commands with which a worker starts its own program, if this process was started with one.
-/// Call this first in `main`, before any thread is started.
+/// Runs a hidden command if this process was started with one, and returns its exit code. A worker uses these commands
+/// to start its own binary as a helper process. Call this first in `main`, before any thread is started.
 pub fn run_hidden_command() -> Option<std::process::ExitCode> {
-    let arguments = std::env::args_os;
-    executor::shim::run_if_requested(arguments())
-        .or_else(|| files::erase_after_kill::run_if_requested(arguments()))
-        .or_else(|| executor::remove_if_requested(arguments()))
-        .or_else(|| files::service_paths::wait_if_requested(arguments()))
-        .or_else(|| self_test::read_if_requested(arguments()))
+    let hidden_commands = [
+        executor::shim::run_if_requested,
+        files::erase_after_kill::run_if_requested,
+        executor::remove_if_requested,
+        files::service_paths::wait_if_requested,
+        self_test::read_if_requested,
+    ];
+    hidden_commands.into_iter().find_map(|run_if_requested| run_if_requested(std::env::args_os()))
 }

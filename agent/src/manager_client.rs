@@ -1,5 +1,5 @@
 //! Calls managers to join, to leave, and for certificates and secrets. Each call opens its own connection, and tries
-//! one manager after another. Joining only verifies the root; all other calls use the node's certificate.
+//! one manager after another. A join has only the root's hash to verify; all other calls use the node's certificate.
 
 use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,12 +11,17 @@ use wardroom_api::{BoxStream, CallError, Cause, Method, Net, v1};
 use wardroom_ca::{ExpectPeer, HandshakeError, JoinTls, NodeTls, PeerRefusal};
 
 /// Joins an error and its causes in one line, without repetitions.
+// RENAME: error_chain
 pub fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |cause| (*cause).source()).map(ToString::to_string) {
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
+    let mut next_cause = error.source();
+    while let Some(cause) = next_cause {
+        let cause_text = cause.to_string();
+        // Many errors already include their cause in their own message.
+        if !text.contains(&cause_text) {
+            text = format!("{text}: {cause_text}");
         }
+        next_cause = cause.source();
     }
     text
 }
@@ -34,14 +39,15 @@ pub enum CallFailure {
     Expired,
 }
 
-/// What has kept a manager from deciding, from the least to the most serious.
+/// Why a manager gave no answer, ordered from the least to the most serious reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     Unreachable,
     NoLeader,
     /// The server could not prove that it is a manager of the cluster. Nothing was sent to it.
+    // RENAME: Unverified
     Unproven,
-    /// The same, because it does not have the root that the token names.
+    /// The server does not have the root certificate that the token specifies. Nothing was sent to it.
     OtherRoot,
 }
 
@@ -55,11 +61,11 @@ where
     F: Future<Output = Result<T, CallFailure>>,
 {
     let mut reasons = Vec::new();
-    let mut worst = Obstacle::Unreachable;
+    let mut worst_obstacle = Obstacle::Unreachable;
     for address in addresses {
         match call_one(address.clone()).await {
             Err(CallFailure::Unanswered(obstacle, reason)) => {
-                worst = worst.max(obstacle);
+                worst_obstacle = worst_obstacle.max(obstacle);
                 reasons.push(format!("{address}: {reason}"));
             }
             answer => return answer,
@@ -68,7 +74,7 @@ where
     if reasons.is_empty() {
         reasons.push("no manager address is known".to_owned());
     }
-    Err(CallFailure::Unanswered(worst, reasons.join("; ")))
+    Err(CallFailure::Unanswered(worst_obstacle, reasons.join("; ")))
 }
 
 /// Makes one call with the node's certificate.
@@ -80,7 +86,7 @@ pub async fn call<M: Method>(
 ) -> Result<M::Answer, CallFailure> {
     in_turn(addresses, |address| async move {
         let channel = connect(net, tls, &address).await?;
-        classify(channel::call(channel, request(message.clone(), CALL_DEADLINE))).await
+        wait_for_answer(channel::call(channel, request(message.clone(), CALL_DEADLINE))).await
     })
     .await
 }
@@ -88,32 +94,35 @@ pub async fn call<M: Method>(
 /// Connects to a manager with the node's certificate.
 pub(crate) async fn connect(net: &dyn Net, tls: &NodeTls, address: &str) -> Result<Channel, CallFailure> {
     let stream = dial(net, address).await?;
-    channel_over(Box::new(tls.connect(stream, ExpectPeer::AnyManager).await.map_err(handshake)?)).await
+    let tls_stream = tls.connect(stream, ExpectPeer::AnyManager).await.map_err(handshake_failure)?;
+    channel_over(Box::new(tls_stream)).await
 }
 
-/// Sends a join request. `check` gets the verified root before anything is sent.
+/// Sends a join request. `check_root` gets the verified root certificate, and can refuse it before anything is sent.
 pub async fn join(
     net: &dyn Net,
     tls: &JoinTls,
     addresses: &[String],
     message: &v1::AdmitRequest,
-    check: impl Fn(&str) -> Result<(), Status>,
+    check_root: impl Fn(&str) -> Result<(), Status>,
 ) -> Result<v1::AdmitResponse, CallFailure> {
-    let check = &check;
+    let check_root = &check_root;
     in_turn(addresses, |address| async move {
         let stream = dial(net, &address).await?;
-        let connected = tls.connect(stream).await;
-        if matches!(connected, Err(HandshakeError::Protocol(_)))
+        let handshake = tls.connect(stream).await;
+        // A protocol error may mean that the address belongs to a Docker Swarm, which gets a clearer message.
+        if matches!(handshake, Err(HandshakeError::Protocol(_)))
             && let Ok(stream) = dial(net, &address).await
             && tls.is_docker_swarm(stream).await
         {
-            return Err(handshake(PeerRefusal::DockerSwarm.into()));
+            return Err(handshake_failure(PeerRefusal::DockerSwarm.into()));
         }
-        let (secured, root_pem) = connected.map_err(handshake)?;
-        check(&root_pem).map_err(CallFailure::Refused)?;
-        let channel = channel_over(Box::new(secured)).await?;
+        let (tls_stream, root_pem) = handshake.map_err(handshake_failure)?;
+        check_root(&root_pem).map_err(CallFailure::Refused)?;
+
+        let channel = channel_over(Box::new(tls_stream)).await?;
         let call = async { channel::join(channel).admit(request(message.clone(), CALL_DEADLINE)).await };
-        classify(call).await
+        wait_for_answer(call).await
     })
     .await
 }
@@ -126,7 +135,7 @@ async fn dial(net: &dyn Net, address: &str) -> Result<BoxStream, CallFailure> {
     }
 }
 
-fn handshake(error: HandshakeError) -> CallFailure {
+fn handshake_failure(error: HandshakeError) -> CallFailure {
     match error {
         HandshakeError::OwnExpired => CallFailure::Expired,
         HandshakeError::Refused(refusal @ PeerRefusal::OtherPin(_)) => {
@@ -144,17 +153,21 @@ async fn channel_over(stream: BoxStream) -> Result<Channel, CallFailure> {
         let stream = stream.lock().unwrap_or_else(PoisonError::into_inner).take();
         async move { stream.ok_or_else(|| std::io::Error::other("the connection was closed")) }
     };
-    let connected = channel::connected(connector).await;
-    connected.map_err(|error| unreachable(chain(&error)))
+    channel::connected(connector).await.map_err(|error| unreachable(chain(&error)))
 }
 
-/// Returns the answer. Distinguishes a final refusal from an error after which the next manager is asked.
-async fn classify<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, CallFailure> {
-    let answer = match tokio::time::timeout(CALL_DEADLINE, call).await {
-        Ok(answer) => answer,
-        Err(_elapsed) => return Err(unreachable("no response in time")),
-    };
-    answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
+/// Waits for the answer to a call, up to its deadline.
+async fn wait_for_answer<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, CallFailure> {
+    match tokio::time::timeout(CALL_DEADLINE, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(status_failure(status)),
+        Err(_elapsed) => Err(unreachable("no response in time")),
+    }
+}
+
+/// Distinguishes a final refusal from an error after which the next manager is asked.
+fn status_failure(status: Status) -> CallFailure {
+    match status.code() {
         Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled => {
             let error = CallError::from(status);
             let is_leaderless = error.cause() == Some(Cause::NoLeader);
@@ -162,7 +175,7 @@ async fn classify<T>(call: impl Future<Output = Result<tonic::Response<T>, Statu
             CallFailure::Unanswered(obstacle, error.to_string())
         }
         _ => CallFailure::Refused(status),
-    })
+    }
 }
 
 #[cfg(test)]
@@ -189,7 +202,8 @@ mod tests {
     #[tokio::test]
     async fn a_manager_without_a_leader_outweighs_unreachable_ones() {
         let addresses = [wardroom_api::NO_LEADER, "shutting down"].map(str::to_owned);
-        let answer = in_turn(&addresses, |text| classify::<()>(std::future::ready(Err(Status::unavailable(text)))));
+        let answer =
+            in_turn(&addresses, |text| wait_for_answer::<()>(std::future::ready(Err(Status::unavailable(text)))));
         assert!(matches!(answer.await, Err(CallFailure::Unanswered(Obstacle::NoLeader, _))));
     }
 

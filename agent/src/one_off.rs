@@ -27,7 +27,7 @@ use wardroom_engine::{Engine as Docker, EngineError, LocalEngineError, ProgramOu
 
 use crate::executor::{ContainerError, Job, LocalEngine, Remover, images, kill, remove_container, standalone_request};
 
-/// The limits for input that was typed and not read yet.
+/// The limits for input that was typed, but that the container has not read yet.
 const PIECES_MAX: usize = 16;
 const PIECE_BYTES: usize = 4096;
 
@@ -36,7 +36,7 @@ const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of requests to stop after which the container is killed, as in Docker.
 const STOP_REQUESTS_MAX: u32 = 3;
 
-/// What a container gets besides the caller's output: `-i` and `-t` of `docker run`.
+/// What a container gets in addition to the caller's output. The fields are the options `-i` and `-t` of `docker run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attachment {
     pub stdin: bool,
@@ -59,7 +59,7 @@ pub enum OneOffError {
     Engine(#[from] LocalEngineError),
     #[error("cannot start the process that removes the container if this command is killed: {0}")]
     Remover(#[source] io::Error),
-    /// The container was ended, because its output had nowhere to go.
+    /// The container was removed, because its output could not be written.
     #[error("cannot write the output: {0}")]
     Output(#[source] io::Error),
 }
@@ -69,13 +69,16 @@ pub fn fetch_image<'a>(engine: &'a LocalEngine, image: &'a str) -> BoxFuture<'a,
     Box::pin(async move {
         let docker = engine.connect().await?;
         let run = Arc::new(RunSpec { image: image.to_owned(), ..RunSpec::default() });
-        let report = |progress: String| tracing::info!(words = progress, "the image is not on this machine yet");
-        images::fetch(&Job { run, ..Job::default() }, &docker, engine, report).await
+        images::fetch(&Job { run, ..Job::default() }, &docker, engine, |progress| log_pull_progress(&progress)).await
     })
 }
 
-/// Runs the container to its end, removes it, and returns its exit code. `signals` are the numbers of those that this
-/// process receives, all of which are passed on.
+fn log_pull_progress(progress: &str) {
+    tracing::info!(words = progress, "the image is not on this machine yet");
+}
+
+/// Runs the container to its end, removes it, and returns its exit code. `signals` yields the number of each signal
+/// that this process receives, so that it can be forwarded to the container.
 pub fn run_attached<'a>(
     engine: &'a LocalEngine,
     one_off: OneOff,
@@ -84,29 +87,32 @@ pub fn run_attached<'a>(
 ) -> BoxFuture<'a, Result<i32, OneOffError>> {
     Box::pin(async move {
         let docker = engine.connect().await?;
-        // A proxy in front of the engine may allow only requests about containers.
+        // An error is ignored, because a proxy in front of the engine may allow only requests about containers.
         let needs_selinux_labels = docker.info().await.is_ok_and(|info| info.needs_labels());
         let remover = Remover::start(engine).map_err(OneOffError::Remover)?;
+
         let attachment = one_off.attachment;
         let path = format!("/containers/create?name={}", escaped(one_off.name.as_deref().unwrap_or_default()));
         let mut request = create_request(one_off, secrets_dir, needs_selinux_labels);
         request["Labels"] = remover.labels();
-        let created = docker.post(&path, &request).await;
-        // Its variables can be secret values. The program's allocator wipes them now instead of after the container's
-        // end.
+        let response = docker.post(&path, &request).await;
+        // The request's variables can be secret values. Dropping it makes the allocator wipe them now, instead of after
+        // the container has ended.
         drop(request);
-        let Created { id } = match created {
-            Ok(created) => json::read(&created),
+        let Created { id } = match response {
+            Ok(response) => json::read(&response),
             Err(error) => {
-                // Without a response, the container may exist, so the remover has to look for it.
-                if error.status().is_some() {
+                // Without an answer from the engine, the container may exist, and the remover has to look for it.
+                let has_engine_refused = error.status().is_some();
+                if has_engine_refused {
                     remover.cancel();
                 }
                 return Err(engine.explain(error).into());
             }
         };
+
         let container = Container { engine, docker, id, attachment };
-        let ended = container.run(signals).await;
+        let exit_code = container.run(signals).await;
         match container.remove().await {
             Ok(()) => remover.cancel(),
             Err(error) => tracing::warn!(
@@ -115,7 +121,7 @@ pub fn run_attached<'a>(
                 "the container could not be removed; remove it with docker rm"
             ),
         }
-        ended
+        exit_code
     })
 }
 
@@ -123,7 +129,7 @@ fn create_request(one_off: OneOff, secrets_dir: PathBuf, needs_selinux_labels: b
     let OneOff { run, network, ports, attachment, .. } = one_off;
     let mut body = standalone_request(&Job { run: Arc::new(run), secrets_dir, ..Job::default() }, needs_selinux_labels);
     publish(&mut body, ports);
-    // This also works if the remover is killed together with this process.
+    // The engine then removes the ended container even if the remover is killed together with this process.
     body["HostConfig"]["AutoRemove"] = true.into();
     if let Some(network) = network {
         body["HostConfig"]["NetworkMode"] = network.into();
@@ -132,15 +138,20 @@ fn create_request(one_off: OneOff, secrets_dir: PathBuf, needs_selinux_labels: b
     for field in ["OpenStdin", "StdinOnce", "AttachStdin"] {
         body[field] = attachment.stdin.into();
     }
-    // Engines before 23.0 ignore this. There the terminal gets its size just after the start.
-    if let Some(size) = terminal_size().filter(|_| attachment.tty) {
+    // Engines before 23.0 ignore this setting. For them, the terminal is resized just after the start.
+    if let Some(size) = terminal_size()
+        && attachment.tty
+    {
         body["HostConfig"]["ConsoleSize"] = vec![size.ws_row, size.ws_col].into();
     }
     body
 }
 
 fn terminal_size() -> Option<Winsize> {
-    tcgetwinsize(stdio::stdout()).or_else(|_| tcgetwinsize(stdio::stdin())).ok()
+    if let Ok(size) = tcgetwinsize(stdio::stdout()) {
+        return Some(size);
+    }
+    tcgetwinsize(stdio::stdin()).ok()
 }
 
 struct Container<'a> {
@@ -151,41 +162,62 @@ struct Container<'a> {
 }
 
 impl Container<'_> {
+    /// Starts the container, connects it to this process's input, output and signals, and returns its exit code.
     async fn run(&self, signals: &mut UnboundedReceiver<i32>) -> Result<i32, OneOffError> {
-        let failed = |error| OneOffError::Engine(self.engine.explain(error));
-        // The engine detaches the terminal when these keys are typed. Choose a sequence that is never typed, because
-        // the container would be left without a terminal.
-        let keys = escaped(&["ctrl-^"; 16].join(","));
         let Attachment { stdin, tty } = self.attachment;
-        let path = format!("/containers/{}/attach?stream=1&stdin={stdin}&stdout=1&stderr=1&detachKeys={keys}", self.id);
-        let (output, input) = tokio::io::split(self.docker.attach(&path).await.map_err(failed)?);
-        let removal = self.docker.watch_removal(&self.id).await.map_err(failed)?;
+        let connection = self.docker.attach(&self.attach_path()).await.map_err(|error| self.explain(error))?;
+        let (output, input) = tokio::io::split(connection);
+        let removal = self.docker.watch_removal(&self.id).await.map_err(|error| self.explain(error))?;
         // Without input the terminal stays as it is, so that ctrl-c still sends a signal.
-        let _raw = if tty && stdin { RawTerminal::take() } else { None };
-        self.docker.post(&format!("/containers/{}/start", self.id), &Value::Null).await.map_err(failed)?;
+        let _raw_terminal = if tty && stdin { RawTerminal::enable() } else { None };
+        let start_path = format!("/containers/{}/start", self.id);
+        self.docker.post(&start_path, &Value::Null).await.map_err(|error| self.explain(error))?;
         self.resize().await;
-        let over = CancellationToken::new();
-        let ending = async {
-            let code = removal.exit_code().await.map_err(failed);
-            over.cancel();
-            Ok(code)
+
+        let container_ended = CancellationToken::new();
+        let wait_for_exit = async {
+            let exit_code = removal.exit_code().await.map_err(|error| self.explain(error));
+            container_ended.cancel();
+            // An error is passed on inside `Ok`, so that it does not cut off the remaining output.
+            Ok(exit_code)
         };
-        // Write all output before the end is reported.
-        let ended = async { tokio::try_join!(copy_output(ProgramOutput::new(output, tty), &over), ending) };
-        let meanwhile = async {
-            let input = async {
-                if stdin {
-                    copy_input(input).await;
-                }
-            };
-            tokio::join!(self.forward_signals(signals), input);
-            std::future::pending::<Infallible>().await
+        let copy_output_until_exit = async {
+            let output = ProgramOutput::new(output, tty);
+            let ((), exit_code) = tokio::try_join!(copy_output(output, &container_ended), wait_for_exit)?;
+            exit_code
         };
         tokio::select! {
             biased;
-            ended = ended => ended.and_then(|((), code)| code),
-            never = meanwhile => match never {},
+            exit_code = copy_output_until_exit => exit_code,
+            never = self.forward_input_and_signals(input, signals) => match never {},
         }
+    }
+
+    fn attach_path(&self) -> String {
+        // The engine detaches the terminal when these keys are typed. Choose a sequence that is never typed, because
+        // the container would be left without a terminal.
+        let keys = escaped(&["ctrl-^"; 16].join(","));
+        let stdin = self.attachment.stdin;
+        format!("/containers/{}/attach?stream=1&stdin={stdin}&stdout=1&stderr=1&detachKeys={keys}", self.id)
+    }
+
+    fn explain(&self, error: EngineError) -> OneOffError {
+        OneOffError::Engine(self.engine.explain(error))
+    }
+
+    /// Passes this process's signals on to the container, and also its input if that was requested. Never returns.
+    async fn forward_input_and_signals(
+        &self,
+        input: impl AsyncWrite + Unpin,
+        signals: &mut UnboundedReceiver<i32>,
+    ) -> Infallible {
+        let forward_input = async {
+            if self.attachment.stdin {
+                copy_input(input).await;
+            }
+        };
+        tokio::join!(self.forward_signals(signals), forward_input);
+        std::future::pending().await
     }
 
     async fn resize(&self) {
@@ -208,14 +240,16 @@ impl Container<'_> {
                 self.resize().await;
                 continue;
             }
-            stop_requests += u32::from(matches!(signal, Signal::SIGINT | Signal::SIGTERM));
-            let must_kill = stop_requests >= STOP_REQUESTS_MAX;
-            // The container may have just ended. That is noticed elsewhere.
-            let _ = kill(&self.docker, &self.id, if must_kill { "SIGKILL" } else { signal.as_str() }).await;
+            if matches!(signal, Signal::SIGINT | Signal::SIGTERM) {
+                stop_requests += 1;
+            }
+            let signal_name = if stop_requests >= STOP_REQUESTS_MAX { "SIGKILL" } else { signal.as_str() };
+            // This fails if the container has just ended, which `run` notices by itself.
+            let _ = kill(&self.docker, &self.id, signal_name).await;
         }
     }
 
-    /// Returns once the container is gone, so that its name and ports are free.
+    /// Removes the container, and returns once it is gone, so that its name and ports are free.
     async fn remove(&self) -> Result<(), EngineError> {
         match remove_container(&self.docker, &self.id).await {
             // The engine is removing it already.
@@ -224,7 +258,7 @@ impl Container<'_> {
                 Err(error) if error.is_not_found() => Ok(()),
                 Err(error) => Err(error),
             },
-            removed => removed,
+            result => result,
         }
     }
 }
@@ -239,36 +273,42 @@ async fn copy_input(mut to: impl AsyncWrite + Unpin) {
     let _ = to.shutdown().await;
 }
 
-/// `over` says that the container has ended.
+/// Copies the container's output to this process's stdout and stderr, until the output ends.
 async fn copy_output(
     mut output: ProgramOutput<impl AsyncRead + Unpin>,
-    over: &CancellationToken,
+    container_ended: &CancellationToken,
 ) -> Result<(), OneOffError> {
     loop {
-        // Wait for a slow reader without a limit, but not for the engine, which may never end the stream.
-        let last = async {
-            over.cancelled().await;
+        // The engine may never end the stream. The limit restarts for each chunk, so a slow reader loses nothing.
+        let engine_timeout = async {
+            container_ended.cancelled().await;
             sleep(LAST_OUTPUT_TIMEOUT).await;
         };
         let chunk = tokio::select! {
             biased;
             chunk = output.next() => chunk,
-            () = last => None,
+            () = engine_timeout => None,
         };
         let Some((is_error, piece)) = chunk else { return Ok(()) };
-        let to = if is_error { stdio::stderr() } else { stdio::stdout() };
-        let written = spawn_blocking(move || write_all(to, piece.expose())).await;
-        written.map_err(io::Error::other).and_then(|written| written).map_err(OneOffError::Output)?;
+
+        let stream = if is_error { stdio::stderr() } else { stdio::stdout() };
+        match spawn_blocking(move || write_all(stream, piece.expose())).await {
+            Ok(result) => result.map_err(OneOffError::Output)?,
+            Err(join_error) => return Err(OneOffError::Output(io::Error::other(join_error))),
+        }
     }
 }
 
-/// Also waits for a pipe that the caller has made non-blocking, so that a slow reader does not end the container.
+/// Writes all `bytes`. If the caller has made its pipe non-blocking, this waits until the pipe has space, so that a
+/// slow reader does not end the container.
 fn write_all(to: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match rustix::io::write(to, bytes) {
             Ok(count) => bytes = &bytes[count..],
-            // If the wait fails, the next write says why.
-            Err(Errno::AGAIN | Errno::INTR) => _ = poll(&mut [PollFd::new(&to, PollFlags::OUT)], None),
+            Err(Errno::AGAIN | Errno::INTR) => {
+                // An error from the wait is ignored, because the next write reports the cause.
+                let _ = poll(&mut [PollFd::new(&to, PollFlags::OUT)], None);
+            }
             Err(error) => return Err(error.into()),
         }
     }
@@ -279,12 +319,12 @@ fn write_all(to: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
 struct RawTerminal(Termios);
 
 impl RawTerminal {
-    fn take() -> Option<Self> {
-        let before = tcgetattr(stdio::stdin()).ok()?;
-        let mut raw = before.clone();
-        raw.make_raw();
-        tcsetattr(stdio::stdin(), OptionalActions::Drain, &raw).ok()?;
-        Some(Self(before))
+    fn enable() -> Option<Self> {
+        let previous_mode = tcgetattr(stdio::stdin()).ok()?;
+        let mut raw_mode = previous_mode.clone();
+        raw_mode.make_raw();
+        tcsetattr(stdio::stdin(), OptionalActions::Drain, &raw_mode).ok()?;
+        Some(Self(previous_mode))
     }
 }
 
@@ -303,7 +343,7 @@ fn read_stdin() -> mpsc::Receiver<Vec<u8>> {
             let mut piece = vec![0; PIECE_BYTES];
             match input.read(&mut piece) {
                 Ok(0) | Err(_) => return,
-                Ok(read) => piece.truncate(read),
+                Ok(length) => piece.truncate(length),
             }
             if sender.blocking_send(piece).is_err() {
                 return;

@@ -1,4 +1,4 @@
-//! Catches the panics from which a worker recovers, and tells a panic hook which those are.
+//! Catches the panics from which a worker recovers, and lets a panic hook tell them apart from fatal ones.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use futures_util::FutureExt;
 
 tokio::task_local! {
+    /// Set while a future runs inside [`catch`].
     static CAUGHT: ();
 }
 
@@ -14,7 +15,7 @@ pub(crate) fn catch<T>(work: impl Future<Output = T>) -> impl Future<Output = Re
     AssertUnwindSafe(CAUGHT.scope((), work)).catch_unwind()
 }
 
-/// Whether the worker recovers from a panic in the code that runs now.
+/// Whether the worker would recover from a panic in the calling code.
 pub fn recovers_from_panic() -> bool {
     CAUGHT.try_with(|()| ()).is_ok()
 }

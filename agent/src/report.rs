@@ -4,15 +4,14 @@
 //! ```text
 //! tasks ──> Ledger ──take──> ReportRequest ──> manager
 //!             ^ └── lost: back into the ledger, unless something newer is there
-//!             └──── acknowledged: no longer owed, kept for the next inventory
+//!             └──── acknowledged: no longer pending, but kept for the next inventory
 //! ```
 //!
-//! A session begins with an inventory: everything that this worker holds, and every task's state. The manager treats
-//! files that an inventory leaves out as erased. So an inventory is never split, and it waits until no task is writing
-//! or erasing files. If it is too large for one report, task states, failures and erasures are sent before it. If a
-//! worker still holds more files than an inventory can contain, it sends plain reports until the inventory fits. Until
-//! then the manager may list files that are already gone, but never the reverse. A worker that has just started holds
-//! no files, so its first inventory always fits.
+//! A session begins with an inventory: every file that this worker has, and every task's state. The manager treats
+//! files that an inventory omits as erased. So an inventory is never split, and it waits until no task is writing or
+//! erasing files. If it is too large for one report, task states, failures and erasures are sent before it. If a
+//! worker still has more files than an inventory can contain, it sends plain reports until the inventory fits. Until
+//! then the manager may list files that are already gone, but it never misses a file that exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,12 +26,12 @@ use crate::reads::Reading;
 
 /// How long a read receipt waits for others, so that one report and one entry of the managers' log contain them all.
 const READS_PAUSE: Duration = Duration::from_millis(200);
-/// A manager stores each report as one entry of its log. It refuses reports of about 1 MiB or more, and those with more
-/// than 2000 tasks or receipts. An inventory cannot be split and may have 8000.
+/// The size limits of a report. A manager stores each report as one entry of its log, and refuses one of about 1 MiB or
+/// with more than 2000 tasks and receipts. An inventory may have 8000, because it cannot be split.
 const ITEMS_MAX: usize = 1900;
 const INVENTORY_ITEMS_MAX: usize = 7900;
 const BYTES_MAX: usize = 960 * 1024;
-/// What an item may need in a manager's log in addition to its size on the wire.
+/// The bytes that an item may need in a manager's log in addition to its size on the wire.
 const ITEM_BYTES: usize = 20;
 
 /// The remaining capacity of one report.
@@ -42,10 +41,16 @@ struct Budget {
 }
 
 impl Budget {
-    /// Returns whether the item fits. An item that is too large for any report is accepted if it is alone.
-    fn takes(&mut self, item: &impl Message) -> bool {
+    fn new(items: usize) -> Self {
+        Self { items, bytes: BYTES_MAX }
+    }
+
+    /// Reserves space for the item, and returns whether it fits. The first item always fits, so that an oversized one
+    /// cannot block the queue.
+    fn try_reserve(&mut self, item: &impl Message) -> bool {
         let bytes = ITEM_BYTES + item.encoded_len();
-        if self.items == 0 || (bytes > self.bytes && self.bytes < BYTES_MAX) {
+        let is_first_item = self.bytes >= BYTES_MAX;
+        if self.items == 0 || (bytes > self.bytes && !is_first_item) {
             return false;
         }
         self.items -= 1;
@@ -53,15 +58,19 @@ impl Budget {
         true
     }
 
-    /// Removes the first entries from `all`, as many as fit.
-    fn split_first<K: Ord + Clone, V, M: Message>(
+    /// Removes as many entries from the front of `queue` as fit, and returns them. `message` returns the part of an
+    /// entry that is sent.
+    fn take_from<K: Ord + Clone, V, M: Message>(
         &mut self,
-        all: &mut BTreeMap<K, V>,
+        queue: &mut BTreeMap<K, V>,
         message: impl Fn(&V) -> &M,
     ) -> BTreeMap<K, V> {
-        let first_left = all.iter().find(|(_, item)| !self.takes(message(item))).map(|(key, _)| key.clone());
-        let rest = first_left.map(|first_left| all.split_off(&first_left)).unwrap_or_default();
-        std::mem::replace(all, rest)
+        let first_excess = queue.iter().find(|(_, item)| !self.try_reserve(message(item))).map(|(key, _)| key.clone());
+        let excess = match first_excess {
+            Some(key) => queue.split_off(&key),
+            None => BTreeMap::new(),
+        };
+        std::mem::replace(queue, excess)
     }
 }
 
@@ -72,6 +81,7 @@ struct Batch {
     reads: BTreeMap<ReceiptKey, Read>,
 }
 
+/// Whether a task's program has read one file.
 #[derive(Clone)]
 struct Read {
     reading: Reading,
@@ -91,9 +101,9 @@ impl Read {
         Self { reading, receipt }
     }
 
-    fn at(&self, now: Instant) -> ReadReceipt {
+    fn to_receipt(&self, now: Instant) -> ReadReceipt {
         let age = match self.reading {
-            Reading::Read(at) => now.duration_since(at),
+            Reading::Read(read_at) => now.duration_since(read_at),
             Reading::Watched | Reading::Unknown => Duration::ZERO,
         };
         ReadReceipt { age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX), ..self.receipt.clone() }
@@ -101,31 +111,32 @@ impl Read {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum ReportKind {
     Plain,
     Inventory,
-    First,
+    /// Contains only [`Ledger::urgent`] receipts.
+    Urgent,
 }
 
-/// The state of all reports: known, owed and in flight. Does no I/O.
+/// Tracks what has to be reported, and decides what goes into the next report. It does no I/O.
 #[derive(Default)]
 pub(crate) struct Ledger {
     /// The latest state of each assigned task, and the receipts of all files that are present.
     current: Batch,
-    /// What is not acknowledged yet and not in flight.
+    /// The changes that still have to be sent.
     pending: Batch,
-    /// Receipts that are sent before all others, and that no later one replaces: of files that were erased because
-    /// their lease expired, and of files that outlast their task.
-    first: BTreeMap<ReceiptKey, Receipt>,
+    /// Receipts that are sent before all others, and that no later receipt replaces. They are about files that were
+    /// erased because their lease expired, and files that could not be erased when their task ended.
+    urgent: BTreeMap<ReceiptKey, Receipt>,
     /// The report that was sent and is not acknowledged yet.
-    in_flight: Option<(Batch, Kind)>,
+    in_flight: Option<(Batch, ReportKind)>,
     inventory_pending: bool,
-    /// When read receipts are sent, if there is nothing else to report until then.
+    /// When the pending read receipts are sent, unless another report takes them along earlier.
     reads_due: Option<Instant>,
     /// Tasks that are writing or erasing files at this moment.
     changing_tasks: BTreeSet<TaskId>,
-    /// Why the last task that has failed did so.
-    failure: Option<String>,
+    /// The error of the task that has failed most recently.
+    last_failure: Option<String>,
 }
 
 impl Ledger {
@@ -133,29 +144,33 @@ impl Ledger {
     pub(crate) fn queue_task_report(&mut self, report: TaskReport) {
         let id = TaskId::new(report.task_id.clone());
         if matches!(report.state(), v1::TaskState::Failed | v1::TaskState::Rejected) {
-            self.failure = Some(report.error.clone());
+            self.last_failure = Some(report.error.clone());
         }
         self.current.tasks.insert(id.clone(), report.clone());
         self.pending.tasks.insert(id, report);
     }
 
+    /// Queues the receipt of a file. It replaces an earlier receipt that was not sent yet.
     pub(crate) fn queue_receipt(&mut self, receipt: Receipt) {
-        let key = key(&receipt);
+        let key = receipt_key(&receipt);
         match receipt.state() {
             FileRecordState::Present => {
-                let before = self.current.receipts.insert(key.clone(), receipt.clone());
-                // After a restore, another value can have the same version number. Earlier reads were not of this one.
-                if before.is_some_and(|before| before.digest != receipt.digest) {
-                    self.current.reads.entry(key.clone()).and_modify(|read| *read = Read::new(&key, Reading::Unknown));
+                let previous = self.current.receipts.insert(key.clone(), receipt.clone());
+                // After a restore from a backup, a different value can have the same version number. Reads of the
+                // previous value say nothing about this one.
+                if previous.is_some_and(|previous| previous.digest != receipt.digest)
+                    && let Some(read) = self.current.reads.get_mut(&key)
+                {
+                    *read = Read::new(&key, Reading::Unknown);
                 }
                 self.queue_read_receipt(&key);
             }
             FileRecordState::Erased => {
                 self.current.receipts.remove(&key);
                 self.current.reads.remove(&key);
-                // Keep an unsent reading, because a program may have read the file and ended before the next report.
-                let was_read = |read: &Read| matches!(read.reading, Reading::Read(_));
-                if !self.pending.reads.get(&key).is_some_and(was_read) {
+                // An unsent read stays, because a program may have read the file and ended before the next report.
+                let was_read = matches!(self.pending.reads.get(&key), Some(Read { reading: Reading::Read(_), .. }));
+                if !was_read {
                     self.pending.reads.remove(&key);
                 }
             }
@@ -165,16 +180,18 @@ impl Ledger {
         self.pending.receipts.insert(key, receipt);
     }
 
-    /// Records whether a file was read. A later reading means that the program has returned to this version. If
-    /// readings cannot be tracked for a file, that stays so when the same file is written again.
+    /// Records whether a file was read, and queues a read receipt if that is new information.
     pub(crate) fn record_reading(&mut self, key: &ReceiptKey, reading: Reading) {
-        let before = self.current.reads.get(key).map(|read| read.reading);
-        let is_known = match before {
-            None => false,
-            Some(Reading::Read(first)) => !matches!(reading, Reading::Read(at) if at > first),
-            Some(before) => reading == Reading::Watched || reading == before,
+        let previous = self.current.reads.get(key).map(|read| read.reading);
+        let is_new = match (previous, reading) {
+            (None, _) => true,
+            // A later read means that the program has returned to this version.
+            (Some(Reading::Read(previous_time)), Reading::Read(time)) => time > previous_time,
+            // A read is never taken back, and writing the same file again does not reset what is known about it.
+            (Some(Reading::Read(_)), _) | (Some(_), Reading::Watched) => false,
+            (Some(previous), _) => reading != previous,
         };
-        if !is_known {
+        if is_new {
             self.current.reads.insert(key.clone(), Read::new(key, reading));
             self.queue_read_receipt(key);
         }
@@ -192,22 +209,25 @@ impl Ledger {
         }
     }
 
-    /// Queues the receipt of a file that was erased because its lease expired, and drops what was owed about it before.
-    /// It is sent first, whatever happens to the file later. `current.reads` stays, because the program may still have
-    /// the value.
+    /// Queues the receipt of a file that was erased because its lease expired, and drops the file's pending receipts.
+    /// This receipt is sent first, even if the file is restored later. The ledger still remembers whether the file was
+    /// read, because the program may still have the value.
     pub(crate) fn queue_lease_expiry(&mut self, receipt: Receipt) {
-        let key = key(&receipt);
+        let key = receipt_key(&receipt);
         self.current.receipts.remove(&key);
         self.pending.receipts.remove(&key);
         self.pending.reads.remove(&key);
-        self.first.insert(key, receipt);
+        self.urgent.insert(key, receipt);
     }
 
-    /// Repeats the receipts of the files of `task` that could not be erased. Call it before the task's end is queued:
-    /// with that, the manager counts each file as erased that it does not know to be present.
+    /// Repeats the receipts of the files of `task` that could not be erased. Call this before the task's end is queued,
+    /// because when a task ends, the manager counts each file as erased that it does not know to be present.
     pub(crate) fn repeat_present_receipts(&mut self, task: &TaskId) {
-        let present = self.current.receipts.iter().filter(|(key, _)| key.task == task.as_str());
-        self.first.extend(present.map(|(key, receipt)| (key.clone(), receipt.clone())));
+        for (key, receipt) in &self.current.receipts {
+            if key.task == task.as_str() {
+                self.urgent.insert(key.clone(), receipt.clone());
+            }
+        }
     }
 
     /// Notes that files of `task` are being written or erased. No inventory is sent until [`Self::end_file_change`].
@@ -219,14 +239,14 @@ impl Ledger {
         self.changing_tasks.remove(task);
     }
 
-    /// Removes an unassigned task from later inventories. Receipts that are still owed are sent.
+    /// Removes an unassigned task from later inventories. Its pending receipts are still sent.
     pub(crate) fn forget(&mut self, task: &TaskId) {
         self.current.tasks.remove(task);
         self.current.reads.retain(|key, _| key.task != task.as_str());
         self.changing_tasks.remove(task);
     }
 
-    /// Starts a new session: an unacknowledged report is owed again, and an inventory is sent first.
+    /// Queues the whole current state for a new session, which must begin with an inventory.
     pub(crate) fn begin_session(&mut self) {
         self.requeue_in_flight();
         self.inventory_pending = true;
@@ -236,8 +256,8 @@ impl Ledger {
         for (key, receipt) in &self.current.receipts {
             self.pending.receipts.entry(key.clone()).or_insert_with(|| receipt.clone());
         }
-        let present: Vec<ReceiptKey> = self.current.receipts.keys().cloned().collect();
-        for key in present {
+        let present_keys: Vec<ReceiptKey> = self.current.receipts.keys().cloned().collect();
+        for key in present_keys {
             self.queue_read_receipt(&key);
         }
     }
@@ -248,84 +268,103 @@ impl Ledger {
             return None;
         }
         let now = Instant::now();
-        let (batch, kind) = self.next(now)?;
+        let (batch, kind) = self.take_next_batch(now)?;
         let request = ReportRequest {
             session_id: session_id.to_owned(),
             tasks: batch.tasks.values().cloned().collect(),
             receipts: batch.receipts.values().cloned().collect(),
-            inventory: kind == Kind::Inventory,
-            reads: batch.reads.values().map(|read| read.at(now)).collect(),
+            inventory: kind == ReportKind::Inventory,
+            reads: batch.reads.values().map(|read| read.to_receipt(now)).collect(),
         };
         self.in_flight = Some((batch, kind));
         Some(request)
     }
 
-    fn next(&mut self, now: Instant) -> Option<(Batch, Kind)> {
-        if !self.first.is_empty() {
-            let receipts = Budget { items: ITEMS_MAX, bytes: BYTES_MAX }.split_first(&mut self.first, |item| item);
-            let batch = Batch { receipts, ..Batch::default() };
-            return Some((batch, Kind::First));
+    /// Chooses what to send next: urgent receipts first, then the inventory, then all other changes.
+    fn take_next_batch(&mut self, now: Instant) -> Option<(Batch, ReportKind)> {
+        if !self.urgent.is_empty() {
+            let receipts = Budget::new(ITEMS_MAX).take_from(&mut self.urgent, |receipt| receipt);
+            return Some((Batch { receipts, ..Batch::default() }, ReportKind::Urgent));
         }
+
         if self.inventory_pending {
             if !self.changing_tasks.is_empty() {
                 return None;
             }
-            if let Some(inventory) = self.inventory() {
+            if let Some(inventory) = self.take_inventory() {
                 self.inventory_pending = false;
-                return Some((inventory, Kind::Inventory));
+                return Some((inventory, ReportKind::Inventory));
             }
         }
-        if self.pending.tasks.is_empty() && self.pending.receipts.is_empty() && self.reads_due > Some(now) {
+
+        let has_only_reads = self.pending.tasks.is_empty() && self.pending.receipts.is_empty();
+        let reads_must_wait = self.reads_due.is_some_and(|due| due > now);
+        if has_only_reads && reads_must_wait {
             return None;
         }
         let batch = self.take_pending();
-        (!batch.is_empty()).then_some((batch, Kind::Plain))
+        if batch.is_empty() { None } else { Some((batch, ReportKind::Plain)) }
     }
 
-    /// Returns everything held and owed, if it fits into one report and no other report must be sent first.
-    fn inventory(&mut self) -> Option<Batch> {
-        // The inventory must list the file as present, because its bytes are still there. So the receipt of a failed
-        // erasure is sent first.
-        let hides =
-            |(key, receipt): (&ReceiptKey, &Receipt)| !is_present(receipt) && self.current.receipts.contains_key(key);
-        if self.pending.receipts.iter().any(hides) {
+    /// Takes all current and pending items as an inventory. Returns `None` if they do not fit into one report, or if
+    /// another report must be sent first.
+    fn take_inventory(&mut self) -> Option<Batch> {
+        // If a file still exists after a failure, the inventory must list it as present. That would replace the
+        // receipt of the failure, which is therefore sent first.
+        for (key, receipt) in &self.pending.receipts {
+            if !is_present(receipt) && self.current.receipts.contains_key(key) {
+                return None;
+            }
+        }
+
+        let mut budget = Budget::new(INVENTORY_ITEMS_MAX);
+        let mut other_receipts =
+            self.current.receipts.iter().filter(|(key, _)| !self.pending.receipts.contains_key(*key));
+        let fits = self.pending.tasks.values().all(|report| budget.try_reserve(report))
+            && self.pending.receipts.values().all(|receipt| budget.try_reserve(receipt))
+            && other_receipts.all(|(_, receipt)| budget.try_reserve(receipt));
+        if !fits {
             return None;
         }
-        let mut budget = Budget { items: INVENTORY_ITEMS_MAX, bytes: BYTES_MAX };
-        let held = self.current.receipts.iter().filter(|(key, _)| !self.pending.receipts.contains_key(*key));
-        let fits = self.pending.tasks.values().all(|report| budget.takes(report))
-            && self.pending.receipts.values().all(|receipt| budget.takes(receipt))
-            && held.map(|(_, receipt)| receipt).all(|receipt| budget.takes(receipt));
-        fits.then(|| {
-            let reads = budget.split_first(&mut self.pending.reads, |read| &read.receipt);
-            let mut receipts = std::mem::take(&mut self.pending.receipts);
-            receipts.extend(self.current.receipts.clone());
-            let tasks = std::mem::take(&mut self.pending.tasks);
-            Batch { tasks, receipts, reads }
-        })
+
+        let reads = budget.take_from(&mut self.pending.reads, |read| &read.receipt);
+        let mut receipts = std::mem::take(&mut self.pending.receipts);
+        receipts.extend(self.current.receipts.clone());
+        let tasks = std::mem::take(&mut self.pending.tasks);
+        Some(Batch { tasks, receipts, reads })
     }
 
-    /// Returns as much as fits into one report. If an inventory is still owed, begins with receipts that the inventory
-    /// will not repeat.
+    /// Takes as many pending items as fit into one plain report. While an inventory is pending, the receipts of present
+    /// files wait until nothing else is left, because the inventory will repeat them.
     fn take_pending(&mut self) -> Batch {
-        let mut budget = Budget { items: ITEMS_MAX, bytes: BYTES_MAX };
-        let tasks = budget.split_first(&mut self.pending.tasks, |report| report);
+        let mut budget = Budget::new(ITEMS_MAX);
+        let tasks = budget.take_from(&mut self.pending.tasks, |report| report);
+
         let mut receipts = BTreeMap::new();
         if self.inventory_pending {
-            let pending = std::mem::take(&mut self.pending.receipts);
-            let (mut repeated, others): (BTreeMap<_, _>, _) = pending.into_iter().partition(|(_, it)| is_present(it));
-            self.pending.receipts = others;
-            receipts = budget.split_first(&mut self.pending.receipts, |receipt| receipt);
-            self.pending.receipts.append(&mut repeated);
+            receipts = self.take_failures_and_erasures(&mut budget);
         }
         if !self.inventory_pending || (tasks.is_empty() && receipts.is_empty()) {
-            receipts = budget.split_first(&mut self.pending.receipts, |receipt| receipt);
+            receipts = budget.take_from(&mut self.pending.receipts, |receipt| receipt);
         }
-        // Read receipts follow the receipts of all files.
-        let are_due = self.pending.receipts.is_empty();
-        let reads =
-            if are_due { budget.split_first(&mut self.pending.reads, |read| &read.receipt) } else { BTreeMap::new() };
+
+        // A read receipt must not arrive before the receipt of its file.
+        let mut reads = BTreeMap::new();
+        if self.pending.receipts.is_empty() {
+            reads = budget.take_from(&mut self.pending.reads, |read| &read.receipt);
+        }
         Batch { tasks, receipts, reads }
+    }
+
+    /// Takes the pending receipts that do not report a file as present, as many as fit into `budget`.
+    fn take_failures_and_erasures(&mut self, budget: &mut Budget) -> BTreeMap<ReceiptKey, Receipt> {
+        let pending_receipts = std::mem::take(&mut self.pending.receipts);
+        let (mut present_receipts, other_receipts): (BTreeMap<_, _>, _) =
+            pending_receipts.into_iter().partition(|(_, receipt)| is_present(receipt));
+        self.pending.receipts = other_receipts;
+        let receipts = budget.take_from(&mut self.pending.receipts, |receipt| receipt);
+        self.pending.receipts.append(&mut present_receipts);
+        receipts
     }
 
     /// Notes that the manager has acknowledged the report in flight.
@@ -333,19 +372,22 @@ impl Ledger {
         self.in_flight = None;
     }
 
-    /// Queues the report in flight again, because it may not have arrived.
+    /// Queues the report in flight again, because it may not have arrived. Items that have changed since then keep
+    /// their newer state.
     pub(crate) fn requeue_in_flight(&mut self) {
         let Some((batch, kind)) = self.in_flight.take() else {
             return;
         };
-        self.inventory_pending |= kind == Kind::Inventory;
+        if kind == ReportKind::Inventory {
+            self.inventory_pending = true;
+        }
         for (id, report) in batch.tasks {
             self.pending.tasks.entry(id).or_insert(report);
         }
         for (key, receipt) in batch.receipts {
-            if kind == Kind::First {
-                self.first.entry(key).or_insert(receipt);
-            } else if !self.first.contains_key(&key) {
+            if kind == ReportKind::Urgent {
+                self.urgent.entry(key).or_insert(receipt);
+            } else if !self.urgent.contains_key(&key) {
                 self.pending.receipts.entry(key).or_insert(receipt);
             }
         }
@@ -354,13 +396,13 @@ impl Ledger {
         }
     }
 
+    /// Whether everything was sent and acknowledged.
     fn is_idle(&self) -> bool {
-        let owes = !self.pending.is_empty() || !self.first.is_empty() || self.inventory_pending;
-        self.in_flight.is_none() && !owes
+        self.in_flight.is_none() && self.pending.is_empty() && self.urgent.is_empty() && !self.inventory_pending
     }
 }
 
-fn key(receipt: &Receipt) -> ReceiptKey {
+fn receipt_key(receipt: &Receipt) -> ReceiptKey {
     ReceiptKey {
         task: receipt.task_id.clone(),
         secret: receipt.secret_id.clone(),
@@ -384,37 +426,43 @@ impl Batch {
 pub(crate) struct Outbox(watch::Sender<Ledger>);
 
 impl Outbox {
+    /// Changes the ledger, and wakes everyone who is waiting for it.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Ledger)) {
         self.0.send_modify(change);
     }
 
-    /// Waits until a task has failed, and returns why.
-    pub(crate) async fn failure(&self) -> String {
+    /// Waits until a task has failed, and returns its error.
+    pub(crate) async fn wait_for_failure(&self) -> String {
         let mut changes = self.0.subscribe();
-        let failed = changes.wait_for(|ledger| ledger.failure.is_some()).await;
-        failed.ok().and_then(|ledger| ledger.failure.clone()).unwrap_or_default()
+        match changes.wait_for(|ledger| ledger.last_failure.is_some()).await {
+            Ok(ledger) => ledger.last_failure.clone().unwrap_or_default(),
+            Err(_closed) => String::new(),
+        }
     }
 
     /// Waits for the next report. Can be cancelled without losing anything.
     pub(crate) async fn next(&self, session_id: &str) -> ReportRequest {
         let mut changes = self.0.subscribe();
         loop {
-            let mut next = None;
-            let mut due = None;
+            let mut next_report = None;
+            let mut wake_at = None;
             self.0.send_if_modified(|ledger| {
-                // From before `take`, or read receipts that become due right after it would wait for another change.
+                // Read the clock before `take`, or read receipts that become due in between would not set the timer.
                 let now = Instant::now();
-                next = ledger.take(session_id);
-                due = ledger.reads_due.filter(|due| *due > now);
+                next_report = ledger.take(session_id);
+                if ledger.reads_due.is_some_and(|due| due > now) {
+                    wake_at = ledger.reads_due;
+                }
+                // Taking a report is no reason to wake anyone.
                 false
             });
-            if let Some(report) = next {
+            if let Some(report) = next_report {
                 return report;
             }
             tokio::select! {
                 biased;
                 _ = changes.changed() => {}
-                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+                () = sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
             }
         }
     }

@@ -263,7 +263,7 @@ fn readings(request: &ReportRequest) -> Vec<(u32, v1::Reading)> {
 }
 
 fn file(version: u32) -> ReceiptKey {
-    key(&receipt("a", version, FileRecordState::Present))
+    receipt_key(&receipt("a", version, FileRecordState::Present))
 }
 
 #[test]
@@ -345,7 +345,7 @@ fn store(manager: &mut Batch, request: &ReportRequest) {
         manager.tasks.insert(TaskId::new(report.task_id.clone()), report.clone());
     }
     for receipt in &request.receipts {
-        manager.receipts.insert(key(receipt), receipt.clone());
+        manager.receipts.insert(receipt_key(receipt), receipt.clone());
     }
     for read in &request.reads {
         let about = ReceiptKey {
@@ -380,17 +380,17 @@ proptest! {
                 Step::Receipt(task, version, there) => {
                     let state = if there { FileRecordState::Present } else { FileRecordState::Erased };
                     let receipt = receipt(&format!("t{task}"), version, state);
-                    expected.receipts.insert(key(&receipt), receipt.clone());
+                    expected.receipts.insert(receipt_key(&receipt), receipt.clone());
                     ledger.queue_receipt(receipt);
                 }
                 Step::Read(task, version, read) => {
-                    let about = key(&receipt(&format!("t{task}"), version, FileRecordState::Present));
+                    let about = receipt_key(&receipt(&format!("t{task}"), version, FileRecordState::Present));
                     let reading = if read { Reading::Read(Instant::now()) } else { Reading::Watched };
                     ledger.record_reading(&about, reading);
                 }
                 Step::Expire(task, version) => {
                     let receipt = receipt(&format!("t{task}"), version, FileRecordState::Erased);
-                    expected.receipts.insert(key(&receipt), receipt.clone());
+                    expected.receipts.insert(receipt_key(&receipt), receipt.clone());
                     ledger.queue_lease_expiry(receipt);
                 }
                 Step::Exchange(outcome) => {
@@ -398,7 +398,11 @@ proptest! {
                     if !matches!(outcome, Outcome::LostOnTheWay) {
                         store(&mut manager, &request);
                     }
-                    if matches!(outcome, Outcome::Acknowledged) { ledger.acknowledge() } else { ledger.requeue_in_flight() }
+                    if matches!(outcome, Outcome::Acknowledged) {
+                        ledger.acknowledge();
+                    } else {
+                        ledger.requeue_in_flight();
+                    }
                 }
                 Step::Connect => ledger.begin_session(),
             }

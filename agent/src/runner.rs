@@ -1,5 +1,5 @@
-//! Runs a worker inside the process of `wardroom run`, for a machine without a daemon. The token of a runner admits
-//! it. It only holds the files of one program, and leaves the cluster with that program.
+//! Runs a worker inside the process of `wardroom run`, for a machine without a daemon. This worker joins with a runner
+//! token, holds the files of one program only, and leaves the cluster when that program ends.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,17 +36,18 @@ pub enum RunnerError {
     Start(#[from] StartError),
     #[error("cannot start the process that erases the secrets after a crash: {0}")]
     Eraser(#[source] std::io::Error),
-    /// `error` is that of the task's report.
+    /// `error` is the text from the task's report.
     #[error("{error}")]
     TaskFailed { error: String },
 }
 
-/// If it is dropped without [`Runner::leave`], the cluster notices its end only after some heartbeats.
+/// A worker for one program. If it is dropped without [`Runner::leave`], the cluster notices that it is gone only after
+/// several missed heartbeats.
 pub struct Runner {
     agent: Agent,
     tls: NodeTls,
     managers: Vec<String>,
-    held: watch::Receiver<Option<HeldFiles>>,
+    held_files: watch::Receiver<Option<HeldFiles>>,
     eraser: Eraser,
 }
 
@@ -69,25 +70,28 @@ impl Runner {
                 identity: identity.map(|token| v1::Confidential::new(token.expose().to_vec())),
                 ..v1::AdmitRequest::default()
             };
-            let pinned = JoinTls::new(token.join.pin(), Arc::new(SystemClock));
-            let node = manager_client::join(&TcpNet, &pinned, &token.managers, &message, |_| Ok(())).await?;
+            let join_tls = JoinTls::new(token.join.pin(), Arc::new(SystemClock));
+            let node = manager_client::join(&TcpNet, &join_tls, &token.managers, &message, |_| Ok(())).await?;
+            // Wipe the tokens now, because they are no longer needed.
             drop((message, token.join));
             let tls = NodeTls::new(&node.roots_pem, &node.certificate_pem, &key.key, Arc::new(SystemClock))?;
             // The addresses in the token come first, because the others may not be reachable from here.
             let mut managers = token.managers;
             managers.extend(node.managers);
+
             let eraser = Eraser::start(&node.node_id).map_err(RunnerError::Eraser)?;
             let pid = std::process::id();
             let process = format!("{pid}:{}", started_at(pid).unwrap_or_default());
-            let holder = Arc::new(FilesOnly { runner: Some(process), ..FilesOnly::default() });
-            let held = holder.held.subscribe();
+            let executor = Arc::new(FilesOnly { runner: Some(process), ..FilesOnly::default() });
+            let held_files = executor.held_files.subscribe();
             let dependencies = AgentDependencies {
                 random: Arc::new(OsRandom),
                 net: Arc::new(TcpNet),
                 files: Arc::new(TmpfsFiles::new(choose_root(&node.node_id)?)),
-                executors: Executors { process: holder.clone(), files: holder, container: None },
+                executors: Executors { process: executor.clone(), files: executor, container: None },
                 reads: Watcher::Kernel,
             };
+
             let config = AgentConfig {
                 cluster_id: node.cluster_id,
                 node_id: node.node_id,
@@ -99,20 +103,21 @@ impl Runner {
                 facts: [].into(),
             };
             let agent = Agent::start(config, tls.clone(), dependencies)?;
-            Ok(Self { agent, tls, managers, held, eraser })
+            Ok(Self { agent, tls, managers, held_files, eraser })
         })
     }
 
+    /// Calls a manager with this runner's certificate.
     pub async fn call<M: Method>(&self, message: &M) -> Result<M::Answer, CallFailure> {
         manager_client::call(&TcpNet, &self.tls, &self.managers, message).await
     }
 
-    /// Waits until all files are complete. The error is why they cannot be written.
+    /// Waits until all files are complete. Fails if the task fails first, for example because it cannot write them.
     pub async fn files(&mut self) -> Result<HeldFiles, RunnerError> {
-        let complete = async { self.held.wait_for(Option::is_some).await.ok()?.clone() };
+        let complete_files = async { self.held_files.wait_for(Option::is_some).await.ok()?.clone() };
         tokio::select! {
             biased;
-            Some(files) = complete => Ok(files),
+            Some(files) = complete_files => Ok(files),
             error = self.agent.task_failure() => Err(RunnerError::TaskFailed { error }),
         }
     }
@@ -121,13 +126,14 @@ impl Runner {
     pub fn removed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut instructions = self.agent.instructions();
         async move {
-            if instructions.wait_for(|instructions| instructions.removed.is_some()).await.is_err() {
+            let is_agent_gone = instructions.wait_for(|instructions| instructions.removed.is_some()).await.is_err();
+            if is_agent_gone {
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// Erases all files, proves that to the managers, and leaves the cluster.
+    /// Erases all files, sends their receipts to the managers, and leaves the cluster.
     pub fn leave(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Self { agent, tls, managers, eraser, .. } = self;

@@ -1,14 +1,15 @@
-//! Finds out what the systemd unit around this worker forbids, and names the line that allows it.
+//! Finds out what the systemd unit around this worker forbids, and which line of the unit would allow it.
 //!
-//! The kernel only answers "not permitted" or "no such file". The texts here follow such an error, so that a task, the
-//! daemon's journal, `wardroom status` and `wardroom doctor` all name the same line.
+//! The kernel only answers "not permitted" or "no such file". The advice in this file is appended to such errors, so
+//! that a task, the daemon's journal, `wardroom status` and `wardroom doctor` all show the same fix.
 
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
 use rustix::process::{Pid, getppid};
 
-/// For `ENOSYS` from `openat2`. systemd cannot inspect the arguments of that call, so this setting forbids all of it.
+/// The advice for `ENOSYS` from `openat2`. systemd cannot inspect the arguments of that call, so `RestrictSUIDSGID=yes`
+/// forbids the call entirely.
 pub(crate) const ALLOW_OPENAT2: &str = "openat2 needs Linux 5.6, and `RestrictSUIDSGID=no` in wardroom.service";
 pub(crate) const ALLOW_MOUNTS: &str = "the worker needs `CapabilityBoundingSet=CAP_SYS_ADMIN`, \
                                        `SystemCallFilter=@mount` and `RestrictNamespaces=mnt` in wardroom.service";
@@ -16,7 +17,7 @@ pub(crate) const ALLOW_USERS: &str = "the worker needs `CapabilityBoundingSet=CA
                                       `SystemCallFilter=@setuid` in wardroom.service";
 pub(crate) const ALLOW_OWNERS: &str = "the worker needs `CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER` and \
                                        `SystemCallFilter=@chown` in wardroom.service";
-/// For `EINVAL` from a change of a file's owner, whom the user namespace does not have.
+/// The advice for `EINVAL` from `fchown`, which means that the new owner does not exist in the user namespace.
 pub(crate) const MAP_USERS: &str =
     "the worker needs all user ids of its machine: `PrivateUsers=no` in wardroom.service";
 pub(crate) const ALLOW_FANOTIFY: &str = "the worker needs `CapabilityBoundingSet=CAP_SYS_ADMIN` and \
@@ -24,11 +25,11 @@ pub(crate) const ALLOW_FANOTIFY: &str = "the worker needs `CapabilityBoundingSet
 pub(crate) const MOUNT_ON_HOST: &str = "mount a tmpfs at /run/wardroom/secrets on the host before the daemon starts, \
                                         as `ExecStartPre=` of the package's wardroom.service does";
 
-/// A folder that a unit can hide.
+/// A directory that a systemd unit can hide from its processes.
 #[derive(Clone, Copy, Debug)]
 struct HiddenDirectory {
     path: &'static str,
-    /// The line of the unit that shows it again.
+    /// The line of the unit that makes the directory visible again.
     line: &'static str,
 }
 
@@ -40,7 +41,7 @@ const HIDDEN_DIRECTORIES: [HiddenDirectory; 5] = [
     HiddenDirectory { path: "/var/tmp", line: "PrivateTmp=no" },
 ];
 
-/// What the machine's other programs do not see.
+/// A directory of the worker that other programs on the machine cannot see.
 #[derive(Debug, thiserror::Error)]
 pub enum PrivateMountError {
     #[error("the mount with the secret files is visible only to the daemon; {MOUNT_ON_HOST}")]
@@ -60,37 +61,47 @@ pub fn is_system_service() -> bool {
 
 /// Whether this process has only some of the machine's user ids.
 pub(crate) fn has_user_namespace() -> bool {
-    fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| !map.split_whitespace().eq(["0", "0", "4294967295"]))
+    let Ok(uid_map) = fs::read_to_string("/proc/self/uid_map") else { return false };
+    let maps_all_ids = uid_map.split_whitespace().eq(["0", "0", "4294967295"]);
+    !maps_all_ids
 }
 
-/// Fails if the machine's programs and its container engine do not see the worker's `files`, or the folder with the
-/// paths of its services.
+/// Fails if the machine's programs and its container engine cannot see the worker's `files`, or the directory with its
+/// service paths.
 pub(crate) fn check_host_sees(files: &Path, service_paths: Option<&Path>) -> Result<(), PrivateMountError> {
     if !host_sees(files) {
         return Err(PrivateMountError::Files);
     }
-    match service_paths.filter(|folder| !host_sees(folder)) {
-        Some(folder) => Err(PrivateMountError::ServicePaths(folder.to_owned())),
-        None => Ok(()),
+    if let Some(directory) = service_paths
+        && !host_sees(directory)
+    {
+        return Err(PrivateMountError::ServicePaths(directory.to_owned()));
     }
+    Ok(())
 }
 
-/// Only a system service can know that. A worker that was started by hand shares its mounts with those who started it.
+/// Whether `path` is on the same file system for this process as for the machine's first process. If that cannot be
+/// determined, the path counts as visible.
 fn host_sees(path: &Path) -> bool {
+    // A worker that was started by hand shares its mounts with the user who started it.
     if !is_system_service() {
         return true;
     }
-    let own = mount_table("self");
-    let host = mount_table("1");
-    mount_of(&own, path).zip(mount_of(&host, path)).is_none_or(|(own, host)| own.device == host.device)
+    let own_table = mount_table("self");
+    let host_table = mount_table("1");
+    match (mount_of(&own_table, path), mount_of(&host_table, path)) {
+        (Some(own_mount), Some(host_mount)) => own_mount.device == host_mount.device,
+        _ => true,
+    }
 }
 
-/// The end of an error about paths: the line that allows one of them, if the unit hides it from this process. Empty
-/// otherwise.
+/// A suffix for an error about a path. If the unit hides that path from this process, the suffix says how to make it
+/// visible. Otherwise it is empty.
 #[derive(Debug, Default)]
 pub struct HiddenDirectoryHint(Option<HiddenDirectory>);
 
 impl HiddenDirectoryHint {
+    /// Creates the hint for the first of the `paths` that is hidden.
     pub(crate) fn new(paths: &[impl AsRef<Path>]) -> Self {
         let table = mount_table("self");
         Self(paths.iter().find_map(|path| hidden_directory(&table, path.as_ref())))
@@ -104,13 +115,17 @@ impl fmt::Display for HiddenDirectoryHint {
     }
 }
 
+/// Returns the directory above `path` that systemd has covered with an inaccessible or private one, if any.
 fn hidden_directory(table: &str, path: &Path) -> Option<HiddenDirectory> {
     let source = mount_of(table, path)?.source;
     let is_hidden = source.contains("/inaccessible/dir") || source.contains("/systemd-private-");
-    HIDDEN_DIRECTORIES.into_iter().find(|folder| is_hidden && path.starts_with(folder.path))
+    if !is_hidden {
+        return None;
+    }
+    HIDDEN_DIRECTORIES.into_iter().find(|directory| path.starts_with(directory.path))
 }
 
-/// The text of `/proc/PROCESS/mountinfo`. Empty if it cannot be read.
+/// Returns the text of `/proc/PROCESS/mountinfo`, or an empty string if it cannot be read.
 pub(crate) fn mount_table(process: &str) -> String {
     fs::read_to_string(format!("/proc/{process}/mountinfo")).unwrap_or_default()
 }
@@ -118,21 +133,23 @@ pub(crate) fn mount_table(process: &str) -> String {
 /// One line of a mount table.
 pub(crate) struct Mount<'a> {
     device: &'a str,
-    /// The folder of the device that is mounted.
+    /// The directory on the device that is mounted.
     source: &'a str,
     target: &'a str,
     /// The options of the file system, separated by commas.
     pub(crate) options: &'a str,
 }
 
-/// The mount that contains `path`: the innermost one above it, and of several at one place the last.
+/// Finds the innermost mount that contains `path`. Of several mounts at the same location, the last one is visible.
 pub(crate) fn mount_of<'a>(table: &'a str, path: &Path) -> Option<Mount<'a>> {
-    let parse = |line: &'a str| {
-        let mut fields = line.split(' ').skip(2);
-        Some(Mount { device: fields.next()?, source: fields.next()?, target: fields.next()?, options: fields.last()? })
-    };
-    let above = table.lines().filter_map(parse).filter(|mount| path.starts_with(mount.target));
-    above.max_by_key(|mount| mount.target.len())
+    let enclosing_mounts = table.lines().filter_map(parse_mount).filter(|mount| path.starts_with(mount.target));
+    enclosing_mounts.max_by_key(|mount| mount.target.len())
+}
+
+fn parse_mount(line: &str) -> Option<Mount<'_>> {
+    // The first two fields are the ids of the mount and of its parent.
+    let mut fields = line.split(' ').skip(2);
+    Some(Mount { device: fields.next()?, source: fields.next()?, target: fields.next()?, options: fields.last()? })
 }
 
 #[cfg(test)]

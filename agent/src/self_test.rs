@@ -1,5 +1,5 @@
-//! Delivers a file of its own in the way in which secrets are delivered, and reads it as tasks would. This finds what
-//! the kernel or the daemon's unit forbids before a task does. The file contains no secret.
+//! Delivers a test file in the same way as a secret, and reads it as tasks would. This finds what the kernel or the
+//! daemon's unit forbids before a real task fails. The file contains no secret.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use wardroom_keys::SecretBytes;
 
 use crate::assignments::AssignedFile;
 use crate::executor::shim::SECRETS_DIR;
-use crate::executor::{Exit, Job, LocalEngine, Processes, SpawnError, read_in_container};
+use crate::executor::{ContainerTest, Exit, Job, LocalEngine, Processes, SpawnError, read_in_container};
 use crate::files::{Files, FilesError, NewFile, Reach, RootError, Target, TargetError, TmpfsFiles, lock_root};
 use crate::ids::{SecretId, TaskId, VersionId};
 use crate::reads::{Reading, Reads, TaskReads, Watcher, check_fanotify};
@@ -28,9 +28,9 @@ use crate::sandbox;
 const TARGET: &str = "self-test";
 /// The hidden command that is the program of the test's task.
 const READ_COMMAND: &str = "internal-read";
-/// The user and group `nobody`, as numbers, which need no entry in the machine's accounts.
+/// The id of the user and the group `nobody`. A numeric id works even if the machine has no such account.
 const NOBODY: u32 = 65534;
-/// How long the test's program, and then the report of its read, may take.
+/// The time limit for the test's program, and again for the kernel's report of its read.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Numbers the tests of this process, because several may run at once.
@@ -63,8 +63,8 @@ pub struct SelfTest {
 }
 
 impl SelfTest {
-    /// `program` implements the hidden commands of the shim and of this test. Containers are tried only with an
-    /// `engine`.
+    /// Runs the test. `program` is the binary that implements the hidden commands of the shim and of this test.
+    /// Containers are tested only if an `engine` is given.
     pub fn run(
         program: PathBuf,
         service_paths: Option<PathBuf>,
@@ -88,26 +88,34 @@ impl SelfTest {
 
     /// Whether the kernel guarantees that the file never goes to swap.
     pub fn is_swap_free(&self) -> bool {
-        self.delivery.as_ref().is_some_and(|delivery| delivery.files.0.root().is_swap_free())
+        self.delivery.as_ref().is_some_and(|delivery| delivery.files.tmpfs.root().is_swap_free())
     }
 }
 
 fn trial(ability: Ability, result: Result<(), impl std::error::Error>) -> Trial {
-    Trial { ability: ability.into(), problem: result.err().map(|error| error.to_string()).unwrap_or_default() }
+    let problem = match result {
+        Ok(()) => String::new(),
+        Err(error) => error.to_string(),
+    };
+    Trial { ability: ability.into(), problem }
 }
 
 /// Removes the directory of the test when it is dropped.
-struct TestFiles(TmpfsFiles);
+struct TestFiles {
+    tmpfs: TmpfsFiles,
+}
 
 impl Drop for TestFiles {
     fn drop(&mut self) {
-        // Where files cannot be opened, none were written. Anything else is removed when the next worker starts.
-        if self.0.leave().is_err() {
-            let _ = self.0.root().release();
+        // `leave` fails if the unit forbids opening files. Then none were written, and the empty directory can still be
+        // removed. After any other failure, the next worker that starts cleans up.
+        if self.tmpfs.leave().is_err() {
+            let _ = self.tmpfs.root().release();
         }
     }
 }
 
+/// The test file, with everything that is needed to read it as a task.
 struct Delivery {
     /// The name of the test's directory, and of its container.
     name: String,
@@ -117,9 +125,10 @@ struct Delivery {
 }
 
 impl Delivery {
+    /// Writes the test file into a directory of its own, and starts watching it for reads.
     fn new() -> Result<Self, TrialError> {
         let name = format!("wardroom-self-test-{}-{}", std::process::id(), TESTS.fetch_add(1, Ordering::Relaxed));
-        let files = TestFiles(TmpfsFiles::new(lock_root(&name)?));
+        let files = TestFiles { tmpfs: TmpfsFiles::new(lock_root(&name)?) };
         let task = TaskId::new("test");
         let (report, reading) = watch::channel(Reading::Watched);
         let watcher = Reads::start(Watcher::Kernel, Arc::new(move |_file, reading| _ = report.send_replace(reading)));
@@ -144,15 +153,16 @@ impl Delivery {
             value: &SecretBytes::new(SELF_TEST_CONTENT.to_vec()),
             kept_in: None,
         };
-        files.0.publish_and(&task, Reach::Host, &[file], &mut |written| {
-            reads.watch_new_file(&assigned, &[], written.handle)
+        files.tmpfs.publish_and(&task, Reach::Host, &[file], &mut |written| {
+            reads.watch_new_file(&assigned, &[], written.handle);
         })?;
-        let job =
-            Job { secrets_dir: files.0.directory(&task), hidden: files.0.hidden(), task, reads, ..Job::default() };
+
+        let secrets_dir = files.tmpfs.directory(&task);
+        let job = Job { secrets_dir, hidden: files.tmpfs.hidden(), task, reads, ..Job::default() };
         Ok(Self { name, files, job, reading })
     }
 
-    /// Leaves out what cannot be tried here: other users without root, and containers without an engine.
+    /// Tries each way of reading the file. Another user is tried only as root, and a container only with an `engine`.
     async fn try_readers(
         &self,
         program: PathBuf,
@@ -161,6 +171,7 @@ impl Delivery {
     ) -> Vec<Trial> {
         let mut trials = vec![trial(Ability::Files, Ok::<_, TrialError>(()))];
         trials.push(trial(Ability::Host, sandbox::check_host_sees(&self.job.secrets_dir, service_paths.as_deref())));
+
         let processes = Processes::new(program.clone());
         let as_own_user = self.read_in_process(&processes, &program, "").await;
         let has_read = as_own_user.is_ok();
@@ -172,15 +183,17 @@ impl Delivery {
             let as_nobody = self.read_in_process(&processes, &program, &format!("{NOBODY}:{NOBODY}")).await;
             trials.push(trial(Ability::User, as_nobody));
         }
+
         if let Some(engine) = engine {
-            match read_in_container(&engine, &self.job, &self.name, TARGET).await {
-                Ok(false) => {}
-                result => trials.push(trial(Ability::Container, result.map(drop))),
+            let result = read_in_container(&engine, &self.job, &self.name, TARGET).await;
+            if !matches!(result, Ok(ContainerTest::NoEngine)) {
+                trials.push(trial(Ability::Container, result.map(drop)));
             }
         }
         trials
     }
 
+    /// Starts `program` as a task of `user`, and checks that it can read the file.
     async fn read_in_process(&self, processes: &Processes, program: &Path, user: &str) -> Result<(), TrialError> {
         let command = vec![program.display().to_string(), READ_COMMAND.to_owned()];
         let run = RunSpec { command, user: user.to_owned(), ..RunSpec::default() };
@@ -207,12 +220,12 @@ impl Delivery {
 /// Reads the test's file as a task's program if `args` request it. `args` are the arguments of the process, beginning
 /// with its own name.
 pub fn read_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
-    (args.into_iter().nth(1)? == READ_COMMAND).then(|| {
-        let file = PathBuf::from(std::env::var_os(SECRETS_DIR).unwrap_or_default()).join(TARGET);
-        if std::fs::read(file).is_ok_and(|content| content == SELF_TEST_CONTENT) {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        }
-    })
+    if args.into_iter().nth(1)? != READ_COMMAND {
+        return None;
+    }
+    let file = PathBuf::from(std::env::var_os(SECRETS_DIR).unwrap_or_default()).join(TARGET);
+    match std::fs::read(file) {
+        Ok(content) if content == SELF_TEST_CONTENT => Some(ExitCode::SUCCESS),
+        _ => Some(ExitCode::FAILURE),
+    }
 }

@@ -4,8 +4,8 @@
 //! {{ .Service.Name }} {{ .Node.Hostname }} {{ .Task.Slot }}    {{ secret "other_target" }} {{ env "VARIABLE" }}
 //! ```
 //!
-//! Errors contain the template engine's message, in which every value of the task is masked. All templates of a set
-//! of files share the limits of [`wardroom_template`], as do those of a run spec.
+//! Errors contain the template engine's message, in which every value of the task is masked. All templates in one set
+//! of files share one [`Budget`], and so do all templates in one run spec.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,10 +19,10 @@ use wardroom_keys::SecretBytes;
 use wardroom_template::{Budget, LimitedTemplate, binary, name_in_error};
 
 use crate::assignments::AssignedTask;
-use crate::output::masked;
+use crate::output::masked_excerpt;
 use crate::values::Value as Secret;
 
-/// The same limit as for any secret value.
+/// The maximum size of an expanded template, which is the same as for any secret value.
 const EXPANSION_BYTES_MAX: usize = 512_000;
 
 /// The fields of `.Node` in templates.
@@ -32,6 +32,7 @@ pub(crate) struct Node {
     pub(crate) hostname: String,
 }
 
+/// What the templates of one task can refer to: fields such as `.Service.Name`, and the task's environment variables.
 #[derive(Clone)]
 pub(crate) struct TemplateContext {
     fields: Value,
@@ -40,7 +41,7 @@ pub(crate) struct TemplateContext {
 
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(crate) enum ExpandError {
-    /// Has no source, because that may contain a value.
+    /// The engine's error is kept only as masked text, because it may contain a secret value.
     #[error("the template of {target} cannot be expanded: {reason}")]
     Template { target: String, reason: String },
     #[error("this worker does not support template driver '{0}'; update it to the managers' version")]
@@ -50,13 +51,14 @@ pub(crate) enum ExpandError {
 /// The result of a template.
 pub(crate) struct Expanded {
     pub(crate) text: Result<SecretBytes, ExpandError>,
-    /// The targets whose values it has asked for, also those that the task does not have.
+    /// The targets that the template has asked for, including those that the task does not have.
     pub(crate) inputs: BTreeSet<String>,
 }
 
 impl TemplateContext {
     pub(crate) fn new(task: &AssignedTask, node: &Node) -> Self {
         let service = &task.service;
+        // A task of a global service has no slot number, so Docker uses the node's id instead.
         let slot = if task.slot == 0 { node.id.clone() } else { task.slot.to_string() };
         let name = format!("{}.{}", task.name, task.id);
         let fields = tmap! {
@@ -68,55 +70,49 @@ impl TemplateContext {
             },
             "Task" => tmap! { "ID" => task.id.as_str(), "Name" => name, "Slot" => slot },
         };
-        let env = task.run.env.iter().filter_map(|variable| variable.split_once('='));
-        Self { fields, env: Arc::new(env.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()) }
+        let variables = task.run.env.iter().filter_map(|variable| variable.split_once('='));
+        let env = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        Self { fields, env: Arc::new(env) }
     }
 
-    /// Expands the template at `target`. `others` are the values of the task's files, by target.
+    /// Expands the template at `target`. `values` are the values of all files of the task, by target.
     pub(crate) fn expand(
         &self,
         target: &str,
         template: &SecretBytes,
-        others: &BTreeMap<String, Arc<Secret>>,
+        values: &BTreeMap<String, Arc<Secret>>,
         budget: &Budget,
     ) -> Expanded {
-        let targets = Targets::new(template.expose(), others.clone());
+        let targets = Targets::new(template.expose(), values.clone());
         let text = self.execute(template.expose(), &targets, budget).map_err(|error| ExpandError::Template {
             target: target.escape_default().to_string(),
-            // The message may contain a value.
-            reason: masked(reason(&error).as_bytes(), others.values().cloned()),
+            // The engine's message may contain a secret value.
+            reason: masked_excerpt(error_line(&error).as_bytes(), values.values().cloned()),
         });
         let inputs = std::mem::take(&mut *targets.requested.lock());
         Expanded { text: text.map(SecretBytes::new), inputs }
     }
 
-    /// Expands the templates in a container's variables, hostname and mounts.
+    /// Expands the templates in a container's variables, hostname and mounts. These cannot insert secrets.
     pub(crate) fn expand_run(&self, run: &Arc<RunSpec>, budget: &Budget) -> Result<Arc<RunSpec>, ExpandError> {
         if run.executor() != Executor::Container {
             return Ok(Arc::clone(run));
         }
         let mut run = RunSpec::clone(run);
-        let mut texts = vec![("the hostname".to_owned(), &mut run.hostname)];
-        texts.extend(run.env.iter_mut().map(|variable| {
-            let name = variable.split('=').next().unwrap_or_default();
-            (format!("variable {}", name.escape_default()), variable)
-        }));
-        for mount in &mut run.mounts {
-            texts.push(("a mount's source".to_owned(), &mut mount.source));
-            texts.push(("a mount's target".to_owned(), &mut mount.target));
-            let named = |kind| move |(name, text): (&String, _)| (format!("{kind} {}", name.escape_default()), text);
-            texts.extend(mount.driver_options.iter_mut().map(named("the volume option")));
-            texts.extend(mount.volume_labels.iter_mut().map(named("the volume label")));
-        }
-        for (target, text) in texts.into_iter().filter(|(_, text)| text.contains("{{")) {
-            let expanded = self.execute(text.as_bytes(), &Targets::new(text.as_bytes(), BTreeMap::new()), budget);
-            let expanded = expanded.map_err(|error| ExpandError::Template { target, reason: reason(&error) })?;
+        for (description, text) in expandable_texts(&mut run) {
+            if !text.contains("{{") {
+                continue;
+            }
+            let no_targets = Targets::new(text.as_bytes(), BTreeMap::new());
+            let expanded = self
+                .execute(text.as_bytes(), &no_targets, budget)
+                .map_err(|error| ExpandError::Template { target: description, reason: error_line(&error) })?;
             *text = String::from_utf8_lossy(&expanded).into_owned();
         }
         Ok(Arc::new(run))
     }
 
-    /// The error may contain a value.
+    /// Runs a template with Docker's functions. The error may contain a secret value from `targets`.
     fn execute(&self, template: &[u8], targets: &Arc<Targets>, budget: &Budget) -> Result<Vec<u8>, TemplateError> {
         let env = Arc::clone(&self.env);
         let secrets = Arc::clone(targets);
@@ -136,7 +132,27 @@ impl TemplateContext {
     }
 }
 
-/// The result of a template. A write beyond its limit fails.
+/// The texts of a run spec that may contain templates, each with its description for error messages.
+fn expandable_texts(run: &mut RunSpec) -> Vec<(String, &mut String)> {
+    let mut texts = vec![("the hostname".to_owned(), &mut run.hostname)];
+    for variable in &mut run.env {
+        let name = variable.split('=').next().unwrap_or_default();
+        texts.push((format!("variable {}", name.escape_default()), variable));
+    }
+    for mount in &mut run.mounts {
+        texts.push(("a mount's source".to_owned(), &mut mount.source));
+        texts.push(("a mount's target".to_owned(), &mut mount.target));
+        for (name, text) in &mut mount.driver_options {
+            texts.push((format!("the volume option {}", name.escape_default()), text));
+        }
+        for (name, text) in &mut mount.volume_labels {
+            texts.push((format!("the volume label {}", name.escape_default()), text));
+        }
+    }
+    texts
+}
+
+/// Collects the output of a template. A write beyond [`EXPANSION_BYTES_MAX`] fails.
 #[derive(Default)]
 struct Expansion(Vec<u8>);
 
@@ -151,18 +167,21 @@ impl fmt::Write for Expansion {
     }
 }
 
-/// Go's `index`. A label that does not exist is an empty text, as in Docker.
+/// Implements Go's `index` function. As in Docker, a label that does not exist yields an empty string.
 fn index(args: &[Value]) -> Result<Value, TemplateError> {
-    let (first, keys) =
-        args.split_first().ok_or_else(|| TemplateError::Exec("index requires a value and a key".into()))?;
-    let found = keys.iter().try_fold(first.clone(), |value, key| value.index(key))?;
-    Ok(if matches!(found, Value::Nil) { "".to_value() } else { found })
+    let Some((collection, keys)) = args.split_first() else {
+        return Err(TemplateError::Exec("index requires a value and a key".into()));
+    };
+    let element = keys.iter().try_fold(collection.clone(), |value, key| value.index(key))?;
+    Ok(if matches!(element, Value::Nil) { "".to_value() } else { element })
 }
 
-/// The files that a template can include.
+/// The files whose values a template can insert.
 struct Targets {
     files: BTreeMap<String, Arc<Secret>>,
+    /// The template's own text. An error shows a target's name only if it appears here, and so was not computed.
     source: String,
+    /// The targets that the template has asked for so far.
     requested: Mutex<BTreeSet<String>>,
 }
 
@@ -171,28 +190,30 @@ impl Targets {
         Arc::new(Self { files, source: binary::encode(template).into_owned(), requested: Mutex::default() })
     }
 
-    /// Returns the secret or config that the task has at a target.
+    /// Implements the template functions `secret` and `config`, which return the value of the task's file at a target.
     fn value(&self, function: &str, args: &[Value]) -> Result<Value, TemplateError> {
         let target = argument(function, args)?;
         self.requested.lock().insert(target.to_owned());
-        let value = self.files.get(target).ok_or_else(|| {
+        let Some(value) = self.files.get(target) else {
             let name = name_in_error(&self.source, target);
-            TemplateError::Exec(format!("{function} {name} is not a target of this task"))
-        })?;
+            return Err(TemplateError::Exec(format!("{function} {name} is not a target of this task")));
+        };
         Ok(binary::encode(value.bytes.expose()).to_value())
     }
 }
 
+/// Returns the only argument of a template function, which must be a string.
 fn argument<'a>(function: &str, args: &'a [Value]) -> Result<&'a str, TemplateError> {
-    match args {
-        [name] => name.as_str(),
-        _ => None,
+    if let [only_argument] = args
+        && let Some(name) = only_argument.as_str()
+    {
+        return Ok(name);
     }
-    .ok_or_else(|| TemplateError::Exec(format!("{function} requires one argument, a quoted name")))
+    Err(TemplateError::Exec(format!("{function} requires one argument, a quoted name")))
 }
 
-/// The error in one line.
-fn reason(error: &TemplateError) -> String {
+/// Describes an error of the template engine in one line.
+fn error_line(error: &TemplateError) -> String {
     match error {
         TemplateError::Write => "its result is larger than 500 KiB".to_owned(),
         error => error.to_string().lines().next().unwrap_or_default().to_owned(),

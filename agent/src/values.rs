@@ -15,10 +15,11 @@ use wardroom_keys::SecretBytes;
 
 use crate::ids::VersionId;
 
+/// The plaintext of one version of a secret, with the settings for its delivery.
 #[derive(Default)]
 pub(crate) struct Value {
     pub(crate) bytes: SecretBytes,
-    /// The key for the digests in its receipts.
+    /// The key with which the digests in this value's receipts are computed.
     pub(crate) digest_key: SecretBytes,
     pub(crate) driver: Driver,
     /// How long the value may be kept without contact with the leader. `None` means indefinitely.
@@ -50,47 +51,48 @@ impl Driver {
 pub(crate) struct Leases {
     /// The shortest running lease. The leader must be contacted more often than that.
     pub(crate) shortest: Option<Duration>,
-    /// Whether an assigned value is missing because its lease has expired. Only a complete message brings it back.
+    /// Whether an assigned value is missing because its lease has expired. Only a new session brings it back.
     pub(crate) any_expired: bool,
 }
 
 /// The values that the tasks of one worker share. A task borrows a value only while it writes the file.
-pub(crate) struct Values(Mutex<Held>);
+pub(crate) struct Values(Mutex<Store>);
 
-struct Held {
-    contact: Instant,
+struct Store {
+    /// The last contact with the leader, from which all leases count.
+    last_contact: Instant,
     /// `None` for an assigned version that was erased because its lease had expired.
     values: BTreeMap<VersionId, Option<Arc<Value>>>,
 }
 
 impl Default for Values {
     fn default() -> Self {
-        Self(Mutex::new(Held { contact: Instant::now(), values: BTreeMap::new() }))
+        Self(Mutex::new(Store { last_contact: Instant::now(), values: BTreeMap::new() }))
     }
 }
 
-impl Held {
-    fn is_over(&self, value: Option<&Value>) -> bool {
-        value.is_none_or(|value| value.lease.is_some_and(|lease| lease <= self.contact.elapsed()))
+impl Store {
+    fn is_past_lease(&self, value: &Value) -> bool {
+        value.lease.is_some_and(|lease| lease <= self.last_contact.elapsed())
     }
 }
 
 impl Values {
-    /// Stores a value. Returns whether its tasks have to know: it was missing because its lease had expired, or it has
-    /// gained or lost a lease.
+    /// Stores a value. Returns whether the tasks that use it need a new order: either the value is back after its lease
+    /// had expired, or it has gained or lost a lease.
     pub(crate) fn insert(&self, version: VersionId, value: Value) -> bool {
         let has_lease = value.lease.is_some();
         match self.0.lock().values.insert(version, Some(Arc::new(value))) {
             Some(None) => true,
-            Some(Some(before)) => before.lease.is_some() != has_lease,
-            // An adopted task has its file already.
+            Some(Some(previous)) => previous.lease.is_some() != has_lease,
+            // An adopted task may already have a file with this value, and assumes that it has no lease.
             None => has_lease,
         }
     }
 
-    /// Removes all other values. Their bytes are wiped at once, or when a task that is writing them has finished.
-    pub(crate) fn retain(&self, is_kept: impl Fn(&VersionId) -> bool) {
-        self.0.lock().values.retain(|version, _| is_kept(version));
+    /// Removes the values that are not needed. Their bytes are wiped as soon as no task is using them.
+    pub(crate) fn retain(&self, is_needed: impl Fn(&VersionId) -> bool) {
+        self.0.lock().values.retain(|version, _| is_needed(version));
     }
 
     pub(crate) fn clear(&self) {
@@ -101,16 +103,25 @@ impl Values {
         self.0.lock().values.get(version).cloned().flatten()
     }
 
-    /// Renews all leases: the leader answered a request that was sent at `at`, or sent a message then.
-    pub(crate) fn renew_leases(&self, at: Instant) {
-        let mut held = self.0.lock();
-        held.contact = held.contact.max(at);
+    /// Renews all leases from `contact` on. That is the time at which a message from the leader arrived, or at which a
+    /// request was sent that the leader has answered.
+    pub(crate) fn renew_leases(&self, contact: Instant) {
+        let mut store = self.0.lock();
+        store.last_contact = store.last_contact.max(contact);
     }
 
+    /// The versions whose leases have expired, and that are not erased yet.
     pub(crate) fn expired(&self) -> Vec<VersionId> {
-        let held = self.0.lock();
-        let over = held.values.iter().filter(|(_, value)| value.is_some() && held.is_over(value.as_deref()));
-        over.map(|(version, _)| version.clone()).collect()
+        let store = self.0.lock();
+        let mut versions = Vec::new();
+        for (version, value) in &store.values {
+            if let Some(value) = value
+                && store.is_past_lease(value)
+            {
+                versions.push(version.clone());
+            }
+        }
+        versions
     }
 
     /// Erases a version whose lease has expired, but remembers that it is assigned.
@@ -120,28 +131,38 @@ impl Values {
         }
     }
 
+    /// Whether the lease of `version` has expired, even if the value is not erased yet.
     pub(crate) fn has_expired(&self, version: &VersionId) -> bool {
-        let held = self.0.lock();
-        held.values.get(version).is_some_and(|value| held.is_over(value.as_deref()))
-    }
-
-    pub(crate) fn has_lease(&self, version: &VersionId) -> bool {
-        let held = self.0.lock();
-        held.values.get(version).is_some_and(|value| value.as_ref().is_none_or(|value| value.lease.is_some()))
-    }
-
-    pub(crate) fn leases(&self) -> Leases {
-        let held = self.0.lock();
-        Leases {
-            shortest: held.values.values().flatten().filter_map(|value| value.lease).min(),
-            any_expired: held.values.values().any(Option::is_none),
+        let store = self.0.lock();
+        match store.values.get(version) {
+            Some(Some(value)) => store.is_past_lease(value),
+            Some(None) => true,
+            None => false,
         }
     }
 
-    /// When the next lease expires, if there is no further contact. `None` also if that time cannot be represented.
+    /// Whether `version` has a lease, running or expired.
+    pub(crate) fn has_lease(&self, version: &VersionId) -> bool {
+        match self.0.lock().values.get(version) {
+            Some(Some(value)) => value.lease.is_some(),
+            Some(None) => true,
+            None => false,
+        }
+    }
+
+    pub(crate) fn leases(&self) -> Leases {
+        let store = self.0.lock();
+        Leases {
+            shortest: store.values.values().flatten().filter_map(|value| value.lease).min(),
+            any_expired: store.values.values().any(Option::is_none),
+        }
+    }
+
+    /// The time at which the next lease expires if there is no further contact with the leader. `None` if no lease is
+    /// running, or if that time is too far in the future to be represented.
     pub(crate) fn next_expiry(&self) -> Option<Instant> {
         let shortest = self.leases().shortest?;
-        self.0.lock().contact.checked_add(shortest)
+        self.0.lock().last_contact.checked_add(shortest)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Why an executor cannot prepare, start or notify a workload. Each text is for users, as the error of a task.
+//! Defines why an executor cannot prepare, start or notify a workload. Users see each message as the error of a task.
 
 use super::container::ContainerError;
 use super::feedback::FeedbackError;

@@ -1,7 +1,7 @@
-//! Lets a worker ask `wardroom run` whether its program works with the task's present files.
+//! Lets a worker ask `wardroom run` whether its program works with the task's current files.
 //!
-//! `run` listens at an abstract socket that is named after its process, but only if it passes changes on to its
-//! program. Each connection is one question. The answer comes when it is known: `+`, or `-` and the reason.
+//! If `run` passes changes on to its program, it listens at an abstract socket that is named after its process. Each
+//! connection is one question. `run` answers as soon as it knows: with `+`, or with `-` followed by the reason.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,16 +15,17 @@ use wardroom_api::host_files::RELOAD_TIMEOUT_MS;
 const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
 const ANSWER_BYTES_MAX: u64 = 512;
 
-/// What has come of a change of the files.
+/// Whether a program works with its changed files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
+    // RENAME: Accepted
     Taken,
-    /// Every viewer can read the reason.
+    /// The reason must contain no secret, because everyone who can view the cluster can read it.
     Failed(String),
 }
 
 impl Outcome {
-    /// One line, without its end.
+    /// Encodes the outcome as one line, without a newline.
     pub fn encode(&self) -> String {
         match self {
             Self::Taken => "+".to_owned(),
@@ -33,10 +34,11 @@ impl Outcome {
     }
 
     pub fn decode(text: &str) -> Option<Self> {
-        match text.strip_prefix('-') {
-            Some(reason) => Some(Self::Failed(printable(reason))),
-            None => (text == "+").then_some(Self::Taken),
+        if text == "+" {
+            return Some(Self::Taken);
         }
+        let reason = text.strip_prefix('-')?;
+        Some(Self::Failed(printable(reason)))
     }
 }
 
@@ -44,7 +46,7 @@ fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
-/// The socket of the process `PID:STARTED`.
+/// The address of the abstract socket of `process`, which is given as `PID:STARTED`.
 pub fn address(process: &str) -> PathBuf {
     format!("\0wardroom-run-{process}").into()
 }
@@ -60,35 +62,37 @@ pub enum FeedbackError {
 }
 
 pub(super) enum Answer {
-    Taken,
+    Accepted,
     /// `wardroom run` is ending, so no program needs the files.
     Ended,
 }
 
-/// A `wardroom run` that answers.
+/// A `wardroom run` process that answers questions about its program.
 pub(super) struct Feedback {
     process: String,
 }
 
 impl Feedback {
-    /// `None` if the process `PID:STARTED` does not listen.
-    pub(super) async fn of(process: &str) -> Option<Self> {
+    /// Returns `None` if `process`, which is given as `PID:STARTED`, does not listen at its socket.
+    pub(super) async fn if_listening(process: &str) -> Option<Self> {
         let feedback = Self { process: process.to_owned() };
-        feedback.connect().await.is_ok().then_some(feedback)
+        feedback.connect().await.ok()?;
+        Some(feedback)
     }
 
     async fn connect(&self) -> io::Result<UnixStream> {
         let stream = UnixStream::connect(address(&self.process)).await?;
-        // Every user can take the name of an abstract socket.
-        let listener = stream.peer_cred()?.pid();
-        let is_theirs = listener.is_some_and(|pid| self.process.starts_with(&format!("{pid}:")));
-        if is_theirs { Ok(stream) } else { Err(io::ErrorKind::ConnectionRefused.into()) }
+        // Any user can bind the name of an abstract socket, so check who is listening.
+        let listener_pid = stream.peer_cred()?.pid();
+        let is_expected_process = listener_pid.is_some_and(|pid| self.process.starts_with(&format!("{pid}:")));
+        if is_expected_process { Ok(stream) } else { Err(io::ErrorKind::ConnectionRefused.into()) }
     }
 
+    /// Asks whether the program works with the current files, and waits for the answer.
     pub(super) async fn ask(&self) -> Result<Answer, FeedbackError> {
         let mut text = Vec::new();
-        let read = async { self.connect().await?.take(ANSWER_BYTES_MAX).read_to_end(&mut text).await };
-        match timeout(TIMEOUT, read).await.map_err(|_elapsed| FeedbackError::Timeout)? {
+        let read_answer = async { self.connect().await?.take(ANSWER_BYTES_MAX).read_to_end(&mut text).await };
+        match timeout(TIMEOUT, read_answer).await.map_err(|_elapsed| FeedbackError::Timeout)? {
             Ok(_) => {}
             Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset) => {
                 return Ok(Answer::Ended);
@@ -96,7 +100,7 @@ impl Feedback {
             Err(error) => return Err(error.into()),
         }
         match Outcome::decode(&String::from_utf8_lossy(&text)) {
-            Some(Outcome::Taken) => Ok(Answer::Taken),
+            Some(Outcome::Taken) => Ok(Answer::Accepted),
             Some(Outcome::Failed(reason)) => Err(FeedbackError::Failed { reason }),
             None => Ok(Answer::Ended),
         }
@@ -114,11 +118,11 @@ mod tests {
     #[tokio::test]
     async fn only_the_named_process_is_asked() {
         let own = format!("{}:1", std::process::id());
-        assert!(Feedback::of(&own).await.is_none(), "it does not listen");
+        assert!(Feedback::if_listening(&own).await.is_none(), "it does not listen");
         let _listener = UnixListener::bind(address(&own)).unwrap();
-        assert!(Feedback::of(&own).await.is_some());
+        assert!(Feedback::if_listening(&own).await.is_some());
         let other = format!("{}0:1", std::process::id());
         let _impostor = UnixListener::bind(address(&other)).unwrap();
-        assert!(Feedback::of(&other).await.is_none());
+        assert!(Feedback::if_listening(&other).await.is_none());
     }
 }

@@ -1,8 +1,8 @@
 //! Keeps a task's files without running a process, and tells host programs when they change. Meant for systemd units
 //! and other programs of the host that read the files. The task runs until it is stopped.
 //!
-//! `wardroom run` uses this executor, too. Its task ends with the process that it was created for, which the variable
-//! [`FOR_PROCESS`] names. That process takes the place of a reload hook, if it gives [feedback](super::feedback).
+//! `wardroom run` uses this executor too. Its task ends together with the process that the variable [`FOR_PROCESS`]
+//! identifies. If that process gives [feedback](super::feedback), its answer replaces a reload hook.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,11 +34,11 @@ pub struct HeldFiles {
 
 #[derive(Default)]
 pub struct FilesOnly {
-    /// The files of the last task that has started. Only kept for a runner.
-    pub held: watch::Sender<Option<HeldFiles>>,
+    /// The files of the task that has started last. Only a runner sets this.
+    pub held_files: watch::Sender<Option<HeldFiles>>,
     /// This process as `PID:STARTED`, if it is a `wardroom run` with a worker inside.
     pub runner: Option<String>,
-    /// Where each service gets a path that stays.
+    /// Gives each service a path that stays the same when its task is replaced.
     pub service_paths: Option<Arc<ServicePaths>>,
 }
 
@@ -48,83 +48,110 @@ impl Executor for FilesOnly {
         Reach::Host
     }
 
-    /// Refuses files that their readers could not see, so that they never count as delivered.
+    /// Refuses the task if the host's programs could not see its files, so that they never count as delivered.
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
-        let Some(files) = &job.hidden else { return Ok(()) };
-        Ok(sandbox::check_host_sees(files, self.service_paths.as_deref().map(ServicePaths::base_dir))?)
+        let Some(secrets_root) = &job.hidden else { return Ok(()) };
+        Ok(sandbox::check_host_sees(secrets_root, self.service_paths.as_deref().map(ServicePaths::base_dir))?)
     }
 
-    async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
-        let process = for_process(&job.run.env);
-        let lifetime = process.map_or(Ok(Lifetime::UntilStopped), watch)?;
-        let paths = self.service_paths.as_ref().filter(|_| process.is_none());
-        let path = paths.map(|paths| paths.add(&job.service.name, &job.secrets_dir)).transpose()?;
-        let feedback = match process.or(self.runner.as_deref()) {
-            Some(process) => Feedback::of(process).await,
+    async fn start(&self, job: &Job, _absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+        let tied_process = tied_process(job);
+        let lifetime = match tied_process {
+            Some(process) => Lifetime::of_process(process)?,
+            None => Lifetime::UntilStopped,
+        };
+        let path = match self.service_paths_for(job) {
+            Some(paths) => Some(paths.add(&job.service.name, &job.secrets_dir)?),
             None => None,
         };
+        let feedback = match tied_process.or(self.runner.as_deref()) {
+            Some(process) => Feedback::if_listening(process).await,
+            None => None,
+        };
+
         if self.runner.is_some() {
-            self.held.send_replace(Some(HeldFiles { dir: job.secrets_dir.clone(), reads: Arc::clone(&job.reads) }));
+            let files = HeldFiles { dir: job.secrets_dir.clone(), reads: Arc::clone(&job.reads) };
+            self.held_files.send_replace(Some(files));
         }
-        Ok(Box::new(WithoutProcess { job: job.clone(), lifetime, path, feedback }))
+        Ok(Box::new(FilesTask { job: job.clone(), lifetime, path, feedback }))
     }
 
     fn can_adopt(&self) -> bool {
         true
     }
 
-    async fn adopt(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
-        let Some(paths) = self.service_paths.as_ref().filter(|_| for_process(&job.run.env).is_none()) else {
-            return self.start(job, absolute).await;
+    async fn adopt(&self, job: &Job, absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+        let Some(paths) = self.service_paths_for(job) else {
+            return self.start(job, absolute_paths).await;
         };
         let had_path = paths.current_target(&job.service.name).is_some();
         let path = paths.adopt(&job.service.name, &job.secrets_dir)?;
         if !had_path {
-            // The path led to another task of the service, which was not adopted.
-            hand_over(job).await;
+            // The path was removed, because it pointed to another task of the service that was not adopted.
+            notify_of_new_task(job).await;
         }
-        Ok(Box::new(WithoutProcess {
-            job: job.clone(),
-            lifetime: Lifetime::UntilStopped,
-            path: Some(path),
-            feedback: None,
-        }))
+        Ok(Box::new(FilesTask { job: job.clone(), lifetime: Lifetime::UntilStopped, path: Some(path), feedback: None }))
     }
 }
 
-struct WithoutProcess {
+impl FilesOnly {
+    /// Returns the service paths if this task gets one. The temporary task of a `wardroom run` does not.
+    fn service_paths_for(&self, job: &Job) -> Option<&Arc<ServicePaths>> {
+        if tied_process(job).is_some() {
+            return None;
+        }
+        self.service_paths.as_ref()
+    }
+}
+
+/// A running task of the files executor. It has no process of its own.
+struct FilesTask {
     job: Job,
     lifetime: Lifetime,
     path: Option<ServicePath>,
     feedback: Option<Feedback>,
 }
 
-impl WithoutProcess {
-    /// Whether this task's files are those that the host's programs find at the service's path.
+impl FilesTask {
+    /// Whether the host's programs use this task's files, and not those of another task of the service.
     fn is_current(&self) -> bool {
         self.path.as_ref().is_none_or(ServicePath::is_current)
     }
 
-    /// The unit that copies this task's files.
-    fn restarted_unit(&self) -> Option<&str> {
-        self.job.run.reload.as_ref()?.restarted_unit().filter(|_| self.is_current())
+    /// The systemd unit that has copies of this task's files, if any.
+    fn unit_with_copies(&self) -> Option<&str> {
+        let unit = restarted_unit(&self.job)?;
+        if self.is_current() { Some(unit) } else { None }
+    }
+
+    /// Gives up the service's path. If it pointed to this task, returns the directory of the task that gets it now.
+    fn release_path(&mut self) -> Option<PathBuf> {
+        let path = self.path.take()?;
+        if path.is_current() { path.successor() } else { None }
     }
 }
 
-/// Tells the host's programs to read the files of `job`.
-async fn notify(job: &Job) -> Result<(), ReloadError> {
+/// The systemd unit that the service restarts when its files change, if any.
+fn restarted_unit(job: &Job) -> Option<&str> {
+    job.run.reload.as_ref()?.restarted_unit()
+}
+
+/// Tells the host's programs to read the files of `job`, by the service's reload hook.
+async fn run_reload_hook(job: &Job) -> Result<(), ReloadError> {
     let Some(hook) = &job.run.reload else { return Ok(()) };
-    match (hook.restarted_unit(), &hook.how) {
-        (Some(name), _) => unit::restart(name, job).await,
-        (None, Some(how)) => reload::notify(how, job).await,
-        (None, None) => Ok(()),
+    if let Some(unit) = hook.restarted_unit() {
+        return unit::restart(unit, job).await;
+    }
+    match &hook.how {
+        Some(how) => reload::notify(how, job).await,
+        None => Ok(()),
     }
 }
 
-/// Tells the host's programs that the service's path leads to the task of `job` now. Those that have mounted the
-/// directory of another task need this one.
-async fn hand_over(job: &Job) {
-    if let Err(error) = notify(job).await {
+/// Tells the host's programs that the service's path now points to the task of `job`, because they may still be using
+/// the directory of the previous task. A failure is only logged.
+async fn notify_of_new_task(job: &Job) {
+    if let Err(error) = run_reload_hook(job).await {
         let error = error.to_string();
         tracing::warn!(
             service = job.service.name,
@@ -134,15 +161,30 @@ async fn hand_over(job: &Job) {
     }
 }
 
+/// How long a task without a process of its own runs.
 enum Lifetime {
     UntilStopped,
-    /// Until a process ends. The handle becomes readable then.
-    With(AsyncFd<OwnedFd>),
-    Over,
+    /// The task ends together with a process. The handle becomes readable when that process exits.
+    UntilProcessExits(AsyncFd<OwnedFd>),
+    Ended,
+}
+
+impl Lifetime {
+    /// The lifetime of a task that ends together with `process`, which is given as `PID:STARTED`.
+    fn of_process(process: &str) -> Result<Self, ExecutorError> {
+        let (pid, start_time) = parse_process(process).ok_or(ExecutorError::InvalidProcess)?;
+        let handle = exit_handle(pid);
+        // Check the start time after taking the handle. If the process id was reused, the start time differs.
+        let is_same_process = started_at(pid.as_raw_nonzero().get().unsigned_abs()) == Some(start_time);
+        match handle {
+            Ok(handle) if is_same_process => Ok(Self::UntilProcessExits(handle)),
+            _ => Ok(Self::Ended),
+        }
+    }
 }
 
 #[tonic::async_trait]
-impl Running for WithoutProcess {
+impl Running for FilesTask {
     fn pid(&self) -> u32 {
         0
     }
@@ -150,39 +192,45 @@ impl Running for WithoutProcess {
     async fn next(&mut self) -> WorkloadEvent {
         match &self.lifetime {
             Lifetime::UntilStopped => std::future::pending().await,
-            Lifetime::Over => {}
-            // Treat an error as the end, because the real end would not be noticed any more.
-            Lifetime::With(process) => drop(process.readable().await.map(|_ready| ())),
+            Lifetime::UntilProcessExits(handle) => {
+                // An error also ends the task, because the exit of the process would no longer be noticed.
+                let _ = handle.readable().await;
+            }
+            Lifetime::Ended => {}
         }
-        self.lifetime = Lifetime::Over;
+        self.lifetime = Lifetime::Ended;
         WorkloadEvent::Ended(Exit::with_code(0))
     }
 
     fn keeps_copies(&self) -> bool {
-        self.restarted_unit().is_some()
+        self.unit_with_copies().is_some()
     }
 
     async fn remove_copies(&mut self) -> Result<(), ExecutorError> {
-        match self.restarted_unit() {
-            Some(name) => Ok(unit::stop(name, &self.job).await?),
-            None => Ok(()),
+        if let Some(unit) = self.unit_with_copies() {
+            unit::stop(unit, &self.job).await?;
         }
+        Ok(())
     }
 
     fn gives_feedback(&self) -> bool {
         self.feedback.is_some()
     }
 
-    async fn changed(&mut self, _absolute: &[String]) -> Result<(), ExecutorError> {
+    async fn changed(&mut self, _absolute_paths: &[String]) -> Result<(), ExecutorError> {
         if let Some(feedback) = &self.feedback
             && matches!(feedback.ask().await?, Answer::Ended)
         {
             self.feedback = None;
         }
-        self.path.as_ref().map_or(Ok(()), ServicePath::update)?;
-        let restarts = self.job.run.reload.as_ref().is_some_and(|hook| hook.restarted_unit().is_some());
-        // Of several tasks on one node, only one restarts the unit.
-        if restarts && !self.is_current() { Ok(()) } else { Ok(notify(&self.job).await?) }
+        if let Some(path) = &self.path {
+            path.update()?;
+        }
+        // If the service has several tasks on this node, only the current one restarts the unit.
+        if restarted_unit(&self.job).is_some() && !self.is_current() {
+            return Ok(());
+        }
+        Ok(run_reload_hook(&self.job).await?)
     }
 
     async fn signal(&mut self, _signal: &str) -> Result<(), ExecutorError> {
@@ -194,9 +242,8 @@ impl Running for WithoutProcess {
             let error = error.to_string();
             tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
         }
-        let successor = self.path.take().filter(ServicePath::is_current).and_then(|path| path.successor());
-        if let Some(secrets_dir) = successor {
-            hand_over(&Job { secrets_dir, ..self.job.clone() }).await;
+        if let Some(successor_dir) = self.release_path() {
+            notify_of_new_task(&Job { secrets_dir: successor_dir, ..self.job.clone() }).await;
         }
         Exit::with_code(0)
     }
@@ -208,19 +255,19 @@ impl Running for WithoutProcess {
     }
 }
 
-fn for_process(env: &[String]) -> Option<&str> {
-    env.iter().find_map(|variable| variable.strip_prefix(FOR_PROCESS)?.strip_prefix('='))
+/// The process with which the task must end, as `PID:STARTED`, if its environment names one.
+fn tied_process(job: &Job) -> Option<&str> {
+    job.run.env.iter().find_map(|variable| variable.strip_prefix(FOR_PROCESS)?.strip_prefix('='))
 }
 
-fn watch(process: &str) -> Result<Lifetime, ExecutorError> {
-    let malformed = || ExecutorError::InvalidProcess;
-    let (pid, started) = process.split_once(':').ok_or_else(malformed)?;
-    let pid = pid.parse().ok().filter(|&pid: &i32| pid > 0).and_then(Pid::from_raw).ok_or_else(malformed)?;
-    let started: u64 = started.parse().map_err(|_| malformed())?;
-    let handle = exit_handle(pid);
-    // Check the start time after taking the handle. If the process id was reused, the start time differs.
-    let is_running = started_at(pid.as_raw_nonzero().get().unsigned_abs()) == Some(started);
-    Ok(handle.ok().filter(|_| is_running).map_or(Lifetime::Over, Lifetime::With))
+/// Parses `PID:STARTED` into the process id and the start time.
+fn parse_process(process: &str) -> Option<(Pid, u64)> {
+    let (pid, start_time) = process.split_once(':')?;
+    let pid: i32 = pid.parse().ok()?;
+    if pid <= 0 {
+        return None;
+    }
+    Some((Pid::from_raw(pid)?, start_time.parse().ok()?))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub(super) enum CheckError {
     Timeout(Duration),
     #[error("{}", .0.error)]
     Failed(Exit),
-    /// `output` is masked.
+    /// Secret values in `output` are masked.
     #[error("{output} ({})", exit.error)]
     FailedWithOutput { exit: Exit, output: String },
 }
@@ -31,14 +31,17 @@ pub(super) type RunningCheck = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
 pub(super) type StartCheck = Box<dyn Fn() -> RunningCheck + Send + Sync>;
 
+/// The schedule and the results of one process's health checks.
 pub(super) struct Checks {
     start_check: StartCheck,
     interval: Duration,
+    /// The number of consecutive failures at which the process is unhealthy.
     retries: u32,
-    starting_until: Instant,
-    failures: u32,
+    start_period_end: Instant,
+    consecutive_failures: u32,
     was_healthy: bool,
-    due: Instant,
+    next_check_at: Instant,
+    /// The check in progress, with its start time. It is kept here so that it survives a cancelled [`Self::next`].
     running: Option<(Instant, RunningCheck)>,
 }
 
@@ -50,66 +53,69 @@ impl Checks {
             start_check,
             interval,
             retries: health.retries_or_default(),
-            starting_until: later(now, Duration::from_millis(health.start_period_ms)),
-            failures: 0,
+            start_period_end: add_capped(now, Duration::from_millis(health.start_period_ms)),
+            consecutive_failures: 0,
             was_healthy: false,
-            due: later(now, interval),
+            next_check_at: add_capped(now, interval),
             running: None,
         }
     }
 
-    /// Waits for the next change. Can be cancelled without losing anything.
+    /// Runs checks until one has a result to report. Can be cancelled without losing anything.
     pub(super) async fn next(&mut self) -> WorkloadEvent {
         loop {
-            if self.running.is_none() {
-                sleep_until(self.due).await;
+            let Some((started_at, check)) = &mut self.running else {
+                sleep_until(self.next_check_at).await;
                 self.running = Some((Instant::now(), (self.start_check)()));
-            }
-            let Some((started_at, running)) = &mut self.running else {
                 continue;
             };
             let started_at = *started_at;
-            let outcome = running.await;
+            let outcome = check.await;
             self.running = None;
-            self.due = later(Instant::now(), self.interval);
+            self.next_check_at = add_capped(Instant::now(), self.interval);
             if let Some(event) = self.record(outcome, started_at) {
                 return event;
             }
         }
     }
 
+    /// Counts the outcome of a check, and returns the event to report, if any.
     fn record(&mut self, outcome: Outcome, started_at: Instant) -> Option<WorkloadEvent> {
-        match outcome {
-            Ok(()) => {
-                let has_changed = !self.was_healthy || self.failures > 0;
-                self.was_healthy = true;
-                self.failures = 0;
-                has_changed.then_some(WorkloadEvent::Healthy)
-            }
-            Err(_) if !self.was_healthy && started_at < self.starting_until => None,
-            Err(error) => {
-                let message = error.to_string();
-                self.failures += 1;
-                let is_unhealthy = self.failures >= self.retries;
-                Some(if is_unhealthy { WorkloadEvent::Unhealthy(message) } else { WorkloadEvent::Failing(message) })
-            }
+        let Err(error) = outcome else {
+            let has_become_healthy = !self.was_healthy || self.consecutive_failures > 0;
+            self.was_healthy = true;
+            self.consecutive_failures = 0;
+            return if has_become_healthy { Some(WorkloadEvent::Healthy) } else { None };
+        };
+
+        let is_still_starting = !self.was_healthy && started_at < self.start_period_end;
+        if is_still_starting {
+            return None;
+        }
+        self.consecutive_failures += 1;
+        if self.consecutive_failures >= self.retries {
+            Some(WorkloadEvent::Unhealthy(error.to_string()))
+        } else {
+            Some(WorkloadEvent::Failing(error.to_string()))
         }
     }
 }
 
-/// Returns the command, or an empty list without a check. Docker writes `CMD`, `CMD-SHELL` or `NONE` before it.
+/// Converts Docker's `test` list, which begins with `CMD`, `CMD-SHELL` or `NONE`, into a command. The result is empty
+/// if there is no check.
 pub(super) fn command_of(test: &[String]) -> Vec<String> {
-    match test.split_first().map(|(word, rest)| (word.as_str(), rest)) {
-        Some(("CMD", command)) => command.to_vec(),
-        Some(("CMD-SHELL", line)) => vec!["/bin/sh".to_owned(), "-c".to_owned(), line.join(" ")],
+    let Some((kind, args)) = test.split_first() else { return Vec::new() };
+    match kind.as_str() {
+        "CMD" => args.to_vec(),
+        "CMD-SHELL" => vec!["/bin/sh".to_owned(), "-c".to_owned(), args.join(" ")],
         _ => Vec::new(),
     }
 }
 
-/// Adds a duration. Times too far in the future to be represented are replaced by ten years from now.
-fn later(from: Instant, by: Duration) -> Instant {
+/// Adds `duration` to `start`, but at most ten years, so that a huge setting cannot overflow.
+fn add_capped(start: Instant, duration: Duration) -> Instant {
     const NEVER: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
-    from + by.min(NEVER)
+    start + duration.min(NEVER)
 }
 
 #[cfg(test)]

@@ -20,12 +20,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use wardroom_api::v1::{Executor as Kind, RunSpec};
+use wardroom_api::v1::{Executor as ExecutorKind, RunSpec};
 use wardroom_docker::sync::SwarmSync;
 
 pub use container::{ContainerError, Containers, PullError};
 pub(crate) use container::{
-    Remover, images, kill, read_in_container, remove_container, remove_if_requested, standalone_request,
+    ContainerTest, Remover, images, kill, read_in_container, remove_container, remove_if_requested, standalone_request,
 };
 pub use error::ExecutorError;
 pub use files_only::{FilesOnly, HeldFiles};
@@ -54,6 +54,7 @@ pub struct Job {
     pub run: Arc<RunSpec>,
     pub secrets_dir: PathBuf,
     /// The path on the host that contains other tasks' files. The workload must not see it.
+    // RENAME: secrets_root
     pub hidden: Option<PathBuf>,
     pub log: Arc<Log>,
     /// Must be notified of health checks and `exec` sessions, because they read the task's files, too.
@@ -63,15 +64,16 @@ pub struct Job {
     pub progress: Arc<watch::Sender<String>>,
 }
 
-/// An optional login to a registry: Docker's `AuthConfig` as JSON.
+/// The credentials for an image's registry, if the service has any: Docker's `AuthConfig` as JSON.
 #[derive(Clone, Default)]
 pub struct RegistryCredentials(pub(crate) Option<Arc<Value>>);
 
+/// How a workload has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exit {
     /// The exit code as in a shell: 128 + n after signal n.
     pub code: i32,
-    /// The reason of a failure. Empty after success.
+    /// The reason for a failure. It is empty after a success.
     pub error: String,
 }
 
@@ -81,15 +83,16 @@ impl Exit {
     }
 }
 
+/// Something that has happened to a running workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WorkloadEvent {
-    /// Its health check succeeded for the first time, or again after failures.
+    /// The health check has succeeded for the first time, or again after failures.
     Healthy,
-    /// Its health check failed, but not often enough to be unhealthy.
+    /// The health check has failed, but not often enough for the workload to be unhealthy.
     Failing(String),
-    /// Its health check has failed too often, so it must be stopped.
+    /// The health check has failed too often, so the workload must be stopped.
     Unhealthy(String),
-    /// Its state is unknown for this reason. An empty text means that the state is known again.
+    /// The state of the workload is unknown for this reason. An empty string means that the state is known again.
     Unknown(String),
     Ended(Exit),
 }
@@ -107,7 +110,7 @@ pub trait Executor: Send + Sync {
     /// Which users need access to the task's directory by its path on the host.
     fn reach(&self) -> Reach;
 
-    /// What is added to the owner of each file.
+    /// The offsets to add to the owner and the group of each file, if workloads run in a user namespace.
     fn id_offsets(&self) -> IdOffsets {
         IdOffsets::default()
     }
@@ -124,32 +127,33 @@ pub trait Executor: Send + Sync {
     }
 
     /// Starts the workload, and returns once its own command runs. After an error, no process is left that could read
-    /// the files. `absolute` are the absolute paths at which a container must find some of its files.
-    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError>;
+    /// the files. `absolute_paths` are the targets outside the secrets directory, at which a container needs links.
+    async fn start(&self, job: &Job, absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError>;
 
     /// Connects a task of the swarm executor to the Docker Swarm of the node's engine. Such a task has no workload.
     async fn swarm(&self, _job: &Job) -> Result<SwarmSync, ExecutorError> {
         Err(ExecutorError::NoContainers)
     }
 
-    /// Whether workloads go on without the worker, so that its next run can adopt them.
+    /// Whether workloads keep running without the worker, so that its next run can adopt them.
     fn can_adopt(&self) -> bool {
         false
     }
 
     /// Takes over a workload that an earlier run of the worker has started, and that may have ended since.
-    async fn adopt(&self, _job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+    async fn adopt(&self, _job: &Job, _absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         Err(ExecutorError::NotAdoptable)
     }
 
-    /// Removes the workload, and returns once none of its processes runs. Called after the task's supervision has
-    /// panicked. That dropped its [`Running`], which kills the workload, but does not wait for its end.
+    /// Removes the workload, and returns once none of its processes runs. This is called after the task's supervision
+    /// has panicked. The panic has dropped the [`Running`], which kills the workload but does not wait for it.
     async fn remove(&self, _job: &Job) {}
 }
 
-/// A running workload. It is killed if this is dropped without [`Running::stop`]. The future of [`Running::next`] can
-/// be cancelled at any await point and requested again. So can that of [`Running::changed`], if the workload keeps
-/// copies or gives feedback. All other futures must run to their end.
+/// A running workload. It is killed if this is dropped without [`Running::stop`].
+///
+/// [`Running::next`] can be cancelled at any await point and called again. So can [`Running::changed`], if the workload
+/// keeps copies or gives feedback. All other calls must run to their end.
 #[tonic::async_trait]
 pub trait Running: Send {
     /// The process id, or 0 if there is no process.
@@ -160,9 +164,11 @@ pub trait Running: Send {
         false
     }
 
-    /// Waits for the next event. Can be cancelled without losing anything. After the end, returns the end every time.
+    /// Waits for the next event. Can be cancelled without losing anything. Once the workload has ended, every call
+    /// returns [`WorkloadEvent::Ended`].
     async fn next(&mut self) -> WorkloadEvent;
 
+    /// Waits until the workload has ended, and ignores all other events.
     async fn wait(&mut self) -> Exit {
         loop {
             if let WorkloadEvent::Ended(exit) = self.next().await {
@@ -176,7 +182,7 @@ pub trait Running: Send {
         false
     }
 
-    /// Removes those copies, before the files change. [`Running::changed`] has them made again.
+    /// Removes the workload's copies of its files, before the files change. [`Running::changed`] creates new copies.
     async fn remove_copies(&mut self) -> Result<(), ExecutorError> {
         Ok(())
     }
@@ -186,9 +192,9 @@ pub trait Running: Send {
         false
     }
 
-    /// Notifies programs that the files have changed, as the service specifies. Some files are also visible at the
-    /// paths in `_absolute`.
-    async fn changed(&mut self, _absolute: &[String]) -> Result<(), ExecutorError> {
+    /// Notifies the workload that its files have changed, in the way that its service specifies. `_absolute_paths` are
+    /// the targets outside the secrets directory, at which a container needs links.
+    async fn changed(&mut self, _absolute_paths: &[String]) -> Result<(), ExecutorError> {
         Ok(())
     }
 
@@ -198,10 +204,12 @@ pub trait Running: Send {
     /// Asks the workload to stop, kills it after `grace`, and returns when it has ended.
     async fn stop(&mut self, grace: Duration) -> Exit;
 
-    /// Lets the workload go on after this is dropped. Only called if its executor [can adopt](Executor::can_adopt) it.
+    /// Lets the workload keep running after this is dropped. Only called if the executor
+    /// [can adopt](Executor::can_adopt) it.
     fn detach(&mut self) {}
 }
 
+/// The executors of one worker. The container executor also serves tasks that sync into a Docker Swarm.
 #[derive(Clone)]
 pub struct Executors {
     pub process: Arc<dyn Executor>,
@@ -211,10 +219,12 @@ pub struct Executors {
 
 impl Executors {
     pub(crate) fn select(&self, run: &RunSpec) -> Result<Arc<dyn Executor>, ExecutorError> {
-        match Kind::try_from(run.executor) {
-            Ok(Kind::Process | Kind::Unspecified) => Ok(Arc::clone(&self.process)),
-            Ok(Kind::Files) => Ok(Arc::clone(&self.files)),
-            Ok(Kind::Container | Kind::Swarm) => self.container.clone().ok_or(ExecutorError::NoContainers),
+        match ExecutorKind::try_from(run.executor) {
+            Ok(ExecutorKind::Process | ExecutorKind::Unspecified) => Ok(Arc::clone(&self.process)),
+            Ok(ExecutorKind::Files) => Ok(Arc::clone(&self.files)),
+            Ok(ExecutorKind::Container | ExecutorKind::Swarm) => {
+                self.container.clone().ok_or(ExecutorError::NoContainers)
+            }
             Err(_) => Err(ExecutorError::UnknownExecutor(run.executor)),
         }
     }

@@ -9,7 +9,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::process::{Pid, PidfdFlags, Signal as Number, kill_process_group, pidfd_open, pidfd_send_signal};
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open, pidfd_send_signal};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ use wardroom_api::v1::reload::How;
 use wardroom_api::v1::{PidfileSignal, ReloadCommand};
 
 use super::Job;
-use super::process::{SignalError, parse_signal};
+use super::process::{SignalError, parse_signal, pid_of};
 use super::shim::SECRETS_DIR;
 use crate::output::read_end;
 use crate::sandbox::HiddenDirectoryHint;
@@ -62,40 +62,49 @@ pub enum CommandError {
     Wait(io::Error),
     #[error("{0}")]
     Failed(ExitStatus),
-    /// `stderr` is masked.
+    /// Secret values in `stderr` are masked.
     #[error("{stderr} ({status})")]
     FailedWithOutput { status: ExitStatus, stderr: String },
 }
 
+/// Runs the reload hook `how` for the files of `job`.
 pub(super) async fn notify(how: &How, job: &Job) -> Result<(), ReloadError> {
     match how {
-        How::Pidfile(PidfileSignal { path, signal }) => send(path, signal)
+        How::Pidfile(PidfileSignal { path, signal }) => signal_pidfile_process(path, signal)
             .map_err(|source| ReloadError::Pidfile { source, hint: HiddenDirectoryHint::new(&[path]) }),
         How::Unit(unit) => systemctl("reload", unit, job, TIMEOUT).await,
         How::Command(ReloadCommand { words: command }) => {
-            let ran = run(command, job, TIMEOUT).await;
-            // The program or any of its arguments may be a path.
-            ran.map_err(|source| ReloadError::Command { source, hint: HiddenDirectoryHint::new(command) })
+            let result = run_command(command, job, TIMEOUT).await;
+            // The program or any of its arguments may be a path that the daemon's unit hides.
+            result.map_err(|source| ReloadError::Command { source, hint: HiddenDirectoryHint::new(command) })
         }
     }
 }
 
 pub(super) async fn systemctl(verb: &'static str, unit: &str, job: &Job, limit: Duration) -> Result<(), ReloadError> {
     let command = ["systemctl", verb, "--", unit].map(ToOwned::to_owned);
-    run(&command, job, limit).await.map_err(|source| ReloadError::Systemctl { verb, unit: unit.to_owned(), source })
+    let result = run_command(&command, job, limit).await;
+    result.map_err(|source| ReloadError::Systemctl { verb, unit: unit.to_owned(), source })
 }
 
-fn send(path: &str, signal: &str) -> Result<(), PidfileError> {
+/// Sends `signal` to the process whose id is in the file at `path`.
+fn signal_pidfile_process(path: &str, signal: &str) -> Result<(), PidfileError> {
     let signal = parse_signal(signal)?;
     let text = std::fs::read_to_string(path).map_err(|source| PidfileError::Read { path: path.to_owned(), source })?;
-    let number = text.split_whitespace().next().and_then(|pid| pid.parse().ok()).filter(|&pid: &i32| pid > 1);
-    let pid = number.and_then(Pid::from_raw).ok_or_else(|| PidfileError::NoProcessId { path: path.to_owned() })?;
-    // Signal through a handle, so that the signal cannot reach another process with the same id.
-    let sent = pidfd_open(pid, PidfdFlags::empty()).and_then(|process| pidfd_send_signal(process, signal));
-    sent.map_err(|source| PidfileError::Signal { path: path.to_owned(), pid, source })
+    let pid = parse_pidfile(&text).ok_or_else(|| PidfileError::NoProcessId { path: path.to_owned() })?;
+    pidfd_open(pid, PidfdFlags::empty())
+        .and_then(|process| pidfd_send_signal(process, signal))
+        .map_err(|source| PidfileError::Signal { path: path.to_owned(), pid, source })
 }
 
-/// Without input, terminal and the worker's environment, and in a process group of its own.
+/// Returns the process id at the start of a pidfile. It must be above 1, so that the init process is never signalled.
+fn parse_pidfile(text: &str) -> Option<Pid> {
+    let pid: i32 = text.split_whitespace().next()?.parse().ok()?;
+    if pid > 1 { Pid::from_raw(pid) } else { None }
+}
+
+/// Prepares a command of the host. It runs in a process group of its own, without input and without the worker's
+/// environment. Only its stderr is captured.
 pub fn host_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env_clear().env("PATH", PATH).current_dir("/").process_group(0);
@@ -104,17 +113,21 @@ pub fn host_command(program: impl AsRef<OsStr>) -> Command {
 }
 
 /// The process group of a running command. It is killed when this is dropped.
-pub struct ProcessGroup(Option<Pid>);
+pub struct ProcessGroup {
+    /// `None` once the command was reaped, because its id may then be reused.
+    leader: Option<Pid>,
+}
 
 impl ProcessGroup {
+    // RENAME: led_by
     pub fn of(child: &Child) -> Self {
-        Self(child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw))
+        Self { leader: pid_of(child) }
     }
 
     pub fn kill(&self) {
-        if let Some(group) = self.0 {
-            // Fails if all of its processes have ended already.
-            let _ = kill_process_group(group, Number::KILL);
+        if let Some(leader) = self.leader {
+            // This fails if all processes of the group have ended already.
+            let _ = kill_process_group(leader, Signal::KILL);
         }
     }
 }
@@ -125,7 +138,8 @@ impl Drop for ProcessGroup {
     }
 }
 
-async fn run(command: &[String], job: &Job, limit: Duration) -> Result<(), CommandError> {
+/// Runs a command of the host with the path of the task's files in its environment, and kills it after `limit`.
+async fn run_command(command: &[String], job: &Job, limit: Duration) -> Result<(), CommandError> {
     let (program, args) = command.split_first().ok_or(CommandError::Empty)?;
     let mut child = host_command(program)
         .args(args)
@@ -133,20 +147,24 @@ async fn run(command: &[String], job: &Job, limit: Duration) -> Result<(), Comma
         .spawn()
         .map_err(|source| CommandError::Start { program: program.clone(), source })?;
     let mut group = ProcessGroup::of(&child);
-    let running = async {
+
+    let completion = async {
         let stderr = read_end(child.stderr.take()).await;
-        let ended = child.wait().await;
+        let status = child.wait().await;
         // The process was reaped, so its id may be reused from now on.
-        group.0 = None;
-        (stderr, ended)
+        group.leader = None;
+        (stderr, status)
     };
-    let ended = timeout(limit, running).await;
-    let (stderr, ended) = ended.map_err(|_elapsed| CommandError::Timeout(limit))?;
-    let status = ended.map_err(CommandError::Wait)?;
-    match job.log.excerpt(stderr.expose()).as_str() {
-        _ if status.success() => Ok(()),
-        "" => Err(CommandError::Failed(status)),
-        stderr => Err(CommandError::FailedWithOutput { status, stderr: stderr.to_owned() }),
+    let (stderr, status) = timeout(limit, completion).await.map_err(|_elapsed| CommandError::Timeout(limit))?;
+    let status = status.map_err(CommandError::Wait)?;
+
+    let stderr = job.log.excerpt(stderr.expose());
+    if status.success() {
+        Ok(())
+    } else if stderr.is_empty() {
+        Err(CommandError::Failed(status))
+    } else {
+        Err(CommandError::FailedWithOutput { status, stderr })
     }
 }
 
@@ -199,7 +217,7 @@ mod tests {
         let mut process = std::process::Command::new("sleep").arg("1000").spawn().unwrap();
         std::fs::write(&path, format!("{}\n", process.id())).unwrap();
         notify(&how, &job()).await.unwrap();
-        assert_eq!(process.wait().unwrap().signal(), Some(Number::USR1.as_raw()));
+        assert_eq!(process.wait().unwrap().signal(), Some(Signal::USR1.as_raw()));
         assert!(notify(&how, &job()).await.unwrap_err().to_string().contains("cannot be signalled"), "it is gone");
         for nobody in ["", "x", "-1", "0", "1"] {
             std::fs::write(&path, nobody).unwrap();

@@ -49,7 +49,7 @@ const PROGRAM_MARK: MountFlags = MountFlags::NODIRATIME;
 /// The exit code of a shell when a command cannot be run.
 const CANNOT_RUN: u8 = 126;
 
-/// Why the command does not run. The worker gets its text.
+/// Why the command could not be started. The shim sends the message to the worker.
 #[derive(Debug, thiserror::Error)]
 enum ShimError {
     #[error("{COMMAND} cannot read its request")]
@@ -72,7 +72,7 @@ enum ShimError {
     Exec(std::io::Error),
 }
 
-/// A system call that prepares the mounts or the user.
+/// A failed system call that was meant to prepare the mounts or to switch the user.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action}: {source}")]
 struct FailedStep {
@@ -80,6 +80,7 @@ struct FailedStep {
     source: Errno,
 }
 
+/// Returns a function for `map_err` that describes an error as a failure of `action`.
 fn step(action: &'static str) -> impl Fn(Errno) -> FailedStep {
     move |source| FailedStep { action, source }
 }
@@ -87,7 +88,7 @@ fn step(action: &'static str) -> impl Fn(Errno) -> FailedStep {
 /// The request to the shim, as its first argument.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// The process with whose end the command is killed.
+    /// The id of the parent process. The command is killed when that process ends.
     pub parent: u32,
     pub secrets_dir: PathBuf,
     /// Whether the command gets a mount namespace in which its files are at `/run/secrets`.
@@ -96,22 +97,23 @@ pub struct Request {
     pub check: bool,
     /// The directory with the files of all tasks, which the command must not see.
     pub hide: Option<PathBuf>,
-    /// The user id and the group id. A pair, because a running worker may start the program of a newer release.
+    /// The user id and the group id. This must stay a pair, because a running worker may start the shim of a newer
+    /// release.
     pub user: Option<(u32, u32)>,
     pub groups: Vec<u32>,
     pub dir: Option<PathBuf>,
-    /// The handle from which the command reads its input. Tasks have no input, but a command that was started at a
-    /// terminal or in a pipeline does. Such a command also inherits the other handles of its caller.
+    /// The file descriptor from which the command reads its input. Tasks have no input, but the command of
+    /// `wardroom run` does. That command also inherits the other file descriptors of its caller.
     pub stdin: Option<i32>,
-    /// The signals that such a command ignores, because its caller did, for example after `nohup`.
+    /// The signals that the command of `wardroom run` ignores because its caller did, for example under `nohup`.
     #[serde(default)]
     pub ignored_signals: Vec<i32>,
 }
 
 impl Request {
-    /// The arguments with which this program becomes the shim, and then `command`.
+    /// The arguments with which this program runs as the shim, and then executes `command`.
     pub fn args(&self, command: impl IntoIterator<Item = OsString>) -> impl Iterator<Item = OsString> {
-        // Without a request, which paths that are no text would cause, the shim refuses to start.
+        // Serializing fails for a path that is not UTF-8. The request is then empty, and the shim refuses to start.
         let request = serde_json::to_string(self).unwrap_or_default();
         [COMMAND.into(), request.into()].into_iter().chain(command)
     }
@@ -122,7 +124,10 @@ impl Request {
 /// was started for another purpose.
 pub fn run_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let mut args = args.into_iter().skip(1);
-    (args.next()? == COMMAND).then(|| run(args))
+    if args.next()? != COMMAND {
+        return None;
+    }
+    Some(run(args))
 }
 
 /// Runs the shim with the arguments that follow [`COMMAND`]. Returns only if that fails.
@@ -130,17 +135,19 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     // Standard input is a pipe to the worker, which the command must not inherit.
     let error_pipe = take_error_pipe();
     let mut args = args.into_iter();
-    let request = args.next().and_then(|text| serde_json::from_str::<Request>(text.to_str()?).ok());
-    let request = request.ok_or(ShimError::InvalidRequest);
-    let error = match request.and_then(|request| become_task(&request, args)) {
-        Err(error) => error,
-        Ok(never) => match never {},
+    let Err(error) = match parse_request(args.next()) {
+        Some(request) => become_task(&request, args),
+        None => Err(ShimError::InvalidRequest),
     };
     if let Some(error_pipe) = error_pipe {
         // Ignore write errors, because then the worker has ended.
         let _ = std::fs::File::from(error_pipe).write_all(error.to_string().as_bytes());
     }
     ExitCode::from(CANNOT_RUN)
+}
+
+fn parse_request(arg: Option<OsString>) -> Option<Request> {
+    serde_json::from_str(arg?.to_str()?).ok()
 }
 
 /// Resets all signals to their default actions. The worker may have been started with ignored signals. Its tasks would
@@ -168,6 +175,7 @@ fn take_error_pipe() -> Option<OwnedFd> {
     Some(error_pipe)
 }
 
+/// Makes the inherited file descriptor `number` the standard input of the command.
 fn take_stdin(number: i32) {
     if number > 2 {
         // SAFETY: borrowed for calls that only duplicate the handle and set a flag. The caller of this program left it
@@ -178,6 +186,7 @@ fn take_stdin(number: i32) {
     }
 }
 
+/// Sets this process up as `request` says, and replaces it with `command`. Returns only if that fails.
 fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -> Result<Infallible, ShimError> {
     match request.stdin {
         Some(number) => take_stdin(number),
@@ -185,19 +194,22 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
     }
     ignore_signals(&request.ignored_signals);
     end_with_parent(request.parent)?;
+
     let mut secrets_dir = request.secrets_dir.as_path();
     if request.mount {
-        own_mounts(request).map_err(|failed| with_advice(request, failed, sandbox::ALLOW_MOUNTS))?;
+        mount_secrets(request).map_err(|failure| with_advice(request, failure, sandbox::ALLOW_MOUNTS))?;
         secrets_dir = Path::new(MOUNTED_AT);
     }
     if request.stdin.is_none() {
         close_at_exec().map_err(ShimError::OpenFiles)?;
     }
     if let Some((uid, gid)) = request.user {
-        switch_user(uid, gid, &request.groups).map_err(|failed| with_advice(request, failed, sandbox::ALLOW_USERS))?;
-        // Do this after the change of user, which resets the setting.
+        switch_user(uid, gid, &request.groups)
+            .map_err(|failure| with_advice(request, failure, sandbox::ALLOW_USERS))?;
+        // Request the signal again, because a change of user resets it.
         end_with_parent(request.parent)?;
     }
+
     if let Some(dir) = &request.dir {
         std::env::set_current_dir(dir).map_err(|source| ShimError::WorkingDirectory { dir: dir.clone(), source })?;
     }
@@ -205,7 +217,8 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
     Err(ShimError::Exec(Command::new(program).args(command).env(SECRETS_DIR, secrets_dir).exec()))
 }
 
-/// `advice` is for a worker whose unit forbids the step; a command at a terminal has no unit.
+/// Adds `advice` to the error if the worker's systemd unit may have forbidden the step. The command of `wardroom run`
+/// has no unit, and gets no advice.
 fn with_advice(request: &Request, source: FailedStep, advice: &'static str) -> ShimError {
     let is_task = request.stdin.is_none();
     match source.source {
@@ -218,12 +231,9 @@ fn with_advice(request: &Request, source: FailedStep, advice: &'static str) -> S
 fn switch_user(uid: u32, gid: u32, groups: &[u32]) -> Result<(), FailedStep> {
     let uid = Uid::from_raw(uid);
     let gid = Gid::from_raw(gid);
-    // Give the output streams to the new user, because a program that opens /dev/stdout again must own them. Only
-    // pipes: a file, a terminal or /dev/null would stay that user's after the command.
-    let is_pipe = |stream: &BorrowedFd<'_>| {
-        rustix::fs::fstat(stream).is_ok_and(|found| rustix::fs::FileType::from_raw_mode(found.st_mode).is_fifo())
-    };
-    for stream in [rustix::stdio::stdout(), rustix::stdio::stderr()].into_iter().filter(is_pipe) {
+    // Give the output pipes to the new user, because a program that opens /dev/stdout again must own them. A file, a
+    // terminal or /dev/null is left alone, because it would still belong to that user after the command.
+    for stream in [rustix::stdio::stdout(), rustix::stdio::stderr()].into_iter().filter(|stream| is_pipe(*stream)) {
         match rustix::fs::fchown(stream, Some(uid), None) {
             Ok(()) | Err(Errno::PERM | Errno::ROFS) => {}
             Err(errno) => return Err(step("change the owner of its output")(errno)),
@@ -238,14 +248,18 @@ fn switch_user(uid: u32, gid: u32, groups: &[u32]) -> Result<(), FailedStep> {
     set_no_new_privs(true).map_err(step("set no_new_privs"))
 }
 
+fn is_pipe(stream: BorrowedFd<'_>) -> bool {
+    rustix::fs::fstat(stream).is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_fifo())
+}
+
 /// Closes all handles except 0, 1 and 2 when the command starts. The worker may have inherited others without the
 /// close-on-exec flag.
 fn close_at_exec() -> std::io::Result<()> {
     for entry in std::fs::read_dir("/proc/self/fd")? {
-        let number = entry?.file_name().to_str().and_then(|name| name.parse::<i32>().ok());
-        let Some(number) = number.filter(|&number| number > 2) else {
+        let Ok(number) = entry?.file_name().to_string_lossy().parse::<i32>() else { continue };
+        if number <= 2 {
             continue;
-        };
+        }
         // SAFETY: borrowed for one call that only sets a flag. The handle was open a moment ago. If it has been closed
         // since, like the one of the directory listing, the call fails with EBADF.
         let handle = unsafe { BorrowedFd::borrow_raw(number) };
@@ -261,14 +275,14 @@ fn close_at_exec() -> std::io::Result<()> {
 fn end_with_parent(parent: u32) -> Result<(), ShimError> {
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(ShimError::DeathSignal)?;
     // The worker may have ended before the call above, which would then have no effect.
-    let now = getppid().and_then(|pid| u32::try_from(pid.as_raw_nonzero().get()).ok());
-    if now == Some(parent) { Ok(()) } else { Err(ShimError::WorkerEnded) }
+    let current_parent = getppid().map(|pid| pid.as_raw_nonzero().get().unsigned_abs());
+    if current_parent == Some(parent) { Ok(()) } else { Err(ShimError::WorkerEnded) }
 }
 
 /// Creates a mount namespace in which `/run/secrets` is this task's directory and `hide` is empty.
 ///
 /// The directory is mounted instead of its files, so that a new set of files is visible at once.
-fn own_mounts(request: &Request) -> Result<(), FailedStep> {
+fn mount_secrets(request: &Request) -> Result<(), FailedStep> {
     make_directory(Path::new("/run"))
         .and_then(|()| make_directory(Path::new(MOUNTED_AT)))
         .map_err(step("create /run/secrets"))?;
@@ -278,13 +292,15 @@ fn own_mounts(request: &Request) -> Result<(), FailedStep> {
     // Propagate later mounts from the host into this namespace, but none from here to the host.
     mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)
         .map_err(step("detach the mounts"))?;
+
     mount_bind_recursive(&request.secrets_dir, MOUNTED_AT).map_err(step("bind the secrets directory"))?;
     // Repeat all flags, because a remount drops those that are missing.
     let restrictions = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    // The host's mount may already have the flag that serves as the mark. For a health check, RELATIME replaces it.
-    let reader = if request.check { MountFlags::RELATIME } else { PROGRAM_MARK };
-    mount_remount(MOUNTED_AT, MountFlags::BIND | MountFlags::RDONLY | restrictions | reader, "")
+    // A health check must not inherit the mark from the host's mount, so it sets RELATIME instead.
+    let mark = if request.check { MountFlags::RELATIME } else { PROGRAM_MARK };
+    mount_remount(MOUNTED_AT, MountFlags::BIND | MountFlags::RDONLY | restrictions | mark, "")
         .map_err(step("make the secrets read-only"))?;
+
     if let Some(hide) = &request.hide {
         mount("wardroom", hide, "tmpfs", MountFlags::RDONLY | restrictions, c"size=4k,nr_inodes=1,mode=0")
             .map_err(step("hide the other tasks' secrets"))?;
@@ -295,7 +311,7 @@ fn own_mounts(request: &Request) -> Result<(), FailedStep> {
 fn make_directory(path: &Path) -> rustix::io::Result<()> {
     match rustix::fs::mkdir(path, Mode::from_raw_mode(0o755)) {
         Err(Errno::EXIST) => Ok(()),
-        other => other,
+        result => result,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Stops and starts a systemd unit that copies a task's files at its start, as `LoadCredential=` does.
 //!
 //! systemd removes those copies when the unit stops. So the unit is stopped before a file is replaced or erased, and
-//! the receipt of an erasure holds for the copy, too.
+//! the receipt of an erasure also covers the copy.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -14,44 +14,45 @@ use super::reload::{ReloadError, host_command, systemctl};
 
 const TIMEOUT: Duration = Duration::from_millis(UNIT_TIMEOUT_MS);
 
-/// The folder whose paths `wardroom-files@.service` waits for.
-const WATCHED_FOLDER: &str = "/run/wardroom/files";
+/// The base directory of the service paths that `wardroom-files@.service` waits for. No unit is bound to any other.
+const WATCHED_DIR: &str = "/run/wardroom/files";
 
-/// Stops the units that are bound to the paths of these services in `folder`, and returns once they do not run. A
-/// service may be a pattern.
-pub(crate) async fn stop_bound_units(folder: &Path, services: &[String]) {
-    if folder != Path::new(WATCHED_FOLDER) {
+/// Stops the units that are bound to the paths of the `services` in `base_dir`, and waits until they have stopped. A
+/// service name may be a systemd pattern such as `*`.
+pub(crate) async fn stop_bound_units(base_dir: &Path, services: &[String]) {
+    if base_dir != Path::new(WATCHED_DIR) {
         return;
     }
-    let stopped = services.iter().map(async |service| {
+    let stops = services.iter().map(async |service| {
         if let Err(error) = stop(&format!("wardroom-files@{service}.service"), &Job::default()).await {
             tracing::error!(service, error = error.to_string(), "a unit may still run with its copies of secrets");
         }
     });
-    futures_util::future::join_all(stopped).await;
+    futures_util::future::join_all(stops).await;
 }
 
-/// Returns once the unit does not run.
+/// Stops the unit, and waits until it has stopped. Fails only if the unit may still be running.
 pub(super) async fn stop(unit: &str, job: &Job) -> Result<(), ReloadError> {
     match systemctl("stop", unit, job, TIMEOUT).await {
-        // A unit that does not exist cannot be stopped, but has no copies either.
-        Err(error) if runs(unit).await => Err(error),
+        // Stopping also fails for a unit that does not exist, but such a unit has no copies either.
+        Err(error) if may_be_running(unit).await => Err(error),
         _ => Ok(()),
     }
 }
 
 pub(super) async fn restart(unit: &str, job: &Job) -> Result<(), ReloadError> {
-    // Resets the count of starts, because systemd refuses the sixth within ten seconds. Fails if there is no count yet.
+    // Reset the count of starts, because systemd refuses the sixth start within ten seconds. This fails harmlessly for
+    // a unit that has never started.
     let _ = systemctl("reset-failed", unit, job, TIMEOUT).await;
     systemctl("restart", unit, job, TIMEOUT).await
 }
 
-/// False also on a machine without systemd.
-async fn runs(unit: &str) -> bool {
+/// Whether the unit is running, or systemd does not answer in time. On a machine without systemd, no unit is running.
+async fn may_be_running(unit: &str) -> bool {
     let mut show = host_command("systemctl");
     show.args(["show", "--property=ActiveState", "--value", "--", unit]).stdout(Stdio::piped());
     match tokio::time::timeout(TIMEOUT, show.output()).await {
-        Ok(Ok(shown)) => !matches!(shown.stdout.trim_ascii(), b"" | b"inactive" | b"failed"),
+        Ok(Ok(output)) => !matches!(output.stdout.trim_ascii(), b"" | b"inactive" | b"failed"),
         Ok(Err(_no_systemctl)) => false,
         Err(_elapsed) => true,
     }

@@ -34,16 +34,17 @@ pub enum UserError {
     NotRoot { user: String },
 }
 
-/// Finds the user of a task. `None` means the worker's own user.
+/// Finds the user that a task runs as, and checks that this worker can switch to it. Returns `None` if the
+/// task runs as the worker's own user.
 pub(super) fn find(user: &str, groups: &[String]) -> Result<Option<ProcessUser>, UserError> {
     if user.is_empty() && groups.is_empty() {
         return Ok(None);
     }
-    let found = look_up(user, groups)?;
-    if !geteuid().is_root() && found.uid != geteuid().as_raw() {
+    let process_user = look_up(user, groups)?;
+    if !geteuid().is_root() && process_user.uid != geteuid().as_raw() {
         return Err(UserError::NotRoot { user: user.to_owned() });
     }
-    Ok(Some(found))
+    Ok(Some(process_user))
 }
 
 /// Finds a user of this machine, written as `user`, `uid`, `user:group` or `uid:gid`.
@@ -52,46 +53,59 @@ pub fn look_up(user: &str, groups: &[String]) -> Result<ProcessUser, UserError> 
         Some((name, group)) => (name, Some(group)),
         None => (user, None),
     };
-    let known = known(name)?;
-    let gid = match (group, &known) {
+    let account = find_account(name)?;
+    let gid = match (group, &account) {
         (Some(group), _) => group_id(group)?,
-        (None, Some(known)) => known.primary_group_id(),
+        (None, Some(account)) => account.primary_group_id(),
         (None, None) => return Err(UserError::NoPrimaryGroup { user: name.to_owned() }),
     };
+    let uid = match &account {
+        Some(account) => account.uid(),
+        None => number(name).ok_or_else(|| unknown_user(name))?,
+    };
     Ok(ProcessUser {
-        uid: match &known {
-            Some(known) => known.uid(),
-            None => number(name).ok_or_else(|| unknown(name))?,
-        },
+        uid,
         gid,
         groups: groups.iter().map(|group| group_id(group)).collect::<Result<_, _>>()?,
-        name: known.as_ref().map(|known| known.name().to_owned()),
-        home: known.as_ref().map(|known| known.home_dir().into()),
+        name: account.as_ref().map(|account| account.name().to_owned()),
+        home: account.as_ref().map(|account| account.home_dir().into()),
     })
 }
 
-fn known(name: &str) -> Result<Option<uzers::User>, UserError> {
+/// Finds the account of a user name or id, or of the worker's own user if `name` is empty. An id need not have an
+/// account, but a name must.
+fn find_account(name: &str) -> Result<Option<uzers::User>, UserError> {
     if name.is_empty() {
         return Ok(uzers::get_user_by_uid(geteuid().as_raw()));
     }
     // As in Docker, a name that consists of digits is a user id.
-    match number(name) {
-        Some(uid) => Ok(uzers::get_user_by_uid(uid)),
-        None => uzers::get_user_by_name(name).map(Some).ok_or_else(|| unknown(name)),
+    if let Some(uid) = number(name) {
+        return Ok(uzers::get_user_by_uid(uid));
     }
+    let account = uzers::get_user_by_name(name).ok_or_else(|| unknown_user(name))?;
+    Ok(Some(account))
 }
 
 fn group_id(group: &str) -> Result<u32, UserError> {
-    let id = number(group).or_else(|| uzers::get_group_by_name(group).map(|known| known.gid()));
-    id.ok_or_else(|| UserError::UnknownGroup { group: group.to_owned() })
+    if let Some(gid) = number(group) {
+        return Ok(gid);
+    }
+    match uzers::get_group_by_name(group) {
+        Some(entry) => Ok(entry.gid()),
+        None => Err(UserError::UnknownGroup { group: group.to_owned() }),
+    }
 }
 
-/// Parses an id. Refuses the id with all bits set, which the kernel treats as "do not change".
+/// Parses a user or group id. Refuses the id with all bits set, which the kernel treats as "do not change".
+// RENAME: parse_id
 pub fn number(text: &str) -> Option<u32> {
-    text.parse().ok().filter(|&id| id != u32::MAX)
+    match text.parse() {
+        Ok(u32::MAX) | Err(_) => None,
+        Ok(id) => Some(id),
+    }
 }
 
-fn unknown(name: &str) -> UserError {
+fn unknown_user(name: &str) -> UserError {
     UserError::UnknownUser { user: name.to_owned() }
 }
 

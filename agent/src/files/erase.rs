@@ -14,13 +14,13 @@ static ZEROS: [u8; 16 * 1024] = [0; 16 * 1024];
 /// Erases one regular file below `directory`. A missing file counts as erased.
 pub(super) fn file(directory: impl AsFd, name: &str) -> Result<()> {
     let directory = directory.as_fd();
-    let opened = match open(directory, name) {
+    let handle = match open_for_writing(directory, name) {
         Err(Errno::NOENT) => return Ok(()),
-        // A link contains no secret bytes, so removing it is enough.
+        // The file is a link, which contains no secret bytes, so removing it is enough.
         Err(Errno::LOOP) => return unlinkat(directory, name, AtFlags::empty()),
-        other => other?,
+        result => result?,
     };
-    blank(&opened)?;
+    zero_and_truncate(&handle)?;
     unlinkat(directory, name, AtFlags::empty())
 }
 
@@ -29,15 +29,17 @@ pub(super) fn contents(directory: impl AsFd) -> Result<()> {
     contents_except(directory, &|_| false)
 }
 
-/// Does the same, but leaves the entries of `directory` whose names are kept.
-pub(super) fn contents_except(directory: impl AsFd, is_kept: &dyn Fn(&str) -> bool) -> Result<()> {
+/// Erases everything below `directory`, except for the entries for whose names `is_spared` returns `true`.
+pub(super) fn contents_except(directory: impl AsFd, is_spared: &dyn Fn(&str) -> bool) -> Result<()> {
     let directory = directory.as_fd();
-    for (name, kind) in open_beneath::entries(directory)?.into_iter().filter(|(name, _)| !is_kept(name)) {
-        let kind = match kind {
-            // Some file systems do not list the types of entries.
-            FileType::Unknown => FileType::from_raw_mode(statat(directory, &*name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode),
-            known => known,
-        };
+    for (name, mut kind) in open_beneath::entries(directory)? {
+        if is_spared(&name) {
+            continue;
+        }
+        // Some file systems do not list the types of entries.
+        if kind == FileType::Unknown {
+            kind = FileType::from_raw_mode(statat(directory, &*name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode);
+        }
         match kind {
             FileType::RegularFile => file(directory, &name)?,
             FileType::Directory => {
@@ -52,34 +54,33 @@ pub(super) fn contents_except(directory: impl AsFd, is_kept: &dyn Fn(&str) -> bo
 
 /// Erases the directory `name` and everything below it. A missing directory counts as erased.
 pub(super) fn tree(below: impl AsFd, name: &str) -> Result<()> {
-    match open_beneath::directory(below.as_fd(), name) {
-        Err(Errno::NOENT) => Ok(()),
-        opened => {
-            contents(opened?)?;
-            unlinkat(below, name, AtFlags::REMOVEDIR)
-        }
-    }
+    let directory = match open_beneath::directory(below.as_fd(), name) {
+        Err(Errno::NOENT) => return Ok(()),
+        result => result?,
+    };
+    contents(directory)?;
+    unlinkat(below, name, AtFlags::REMOVEDIR)
 }
 
-/// Without root, a file of mode 0444 cannot be opened for writing, so its mode is changed first.
-pub(super) fn open(directory: impl AsFd, name: &str) -> Result<OwnedFd> {
+/// Opens a file for writing. Without root, a read-only file is first made writable.
+pub(super) fn open_for_writing(directory: impl AsFd, name: &str) -> Result<OwnedFd> {
     match open_beneath::overwrite(directory.as_fd(), name) {
         Err(Errno::ACCESS) => {
             chmodat(directory.as_fd(), name, Mode::RUSR | Mode::WUSR, AtFlags::empty())?;
             open_beneath::overwrite(directory, name)
         }
-        other => other,
+        result => result,
     }
 }
 
-fn blank(file: &OwnedFd) -> Result<()> {
+fn zero_and_truncate(file: &OwnedFd) -> Result<()> {
     let size = u64::try_from(fstat(file)?.st_size).unwrap_or(0);
-    let mut at = 0;
-    while at < size {
-        let chunk = usize::try_from(size - at).unwrap_or(ZEROS.len()).min(ZEROS.len());
-        match pwrite(file, &ZEROS[..chunk], at) {
+    let mut offset = 0;
+    while offset < size {
+        let chunk_length = usize::try_from(size - offset).unwrap_or(ZEROS.len()).min(ZEROS.len());
+        match pwrite(file, &ZEROS[..chunk_length], offset) {
             Ok(0) => return Err(Errno::IO),
-            Ok(written) => at += written as u64,
+            Ok(length) => offset += length as u64,
             Err(Errno::INTR) => {}
             Err(error) => return Err(error),
         }

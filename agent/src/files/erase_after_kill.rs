@@ -1,7 +1,8 @@
-//! Erases a worker's files after its process was killed. A worker inside `wardroom run` has no next start that would.
+//! Erases a worker's files after its process was killed. A daemon would do that at its next start, but a worker inside
+//! `wardroom run` never starts again.
 //!
-//! A helper process waits at a pipe, whose other end closes with the worker's process, however that ends. It has no
-//! environment, no output and a process group of its own, so that nobody ends it together with the worker.
+//! A helper process reads from a pipe, which closes when the worker's process ends in any way. The helper has no
+//! environment, no output and a process group of its own, so that it is not killed together with the worker.
 
 use std::ffi::OsString;
 use std::io::{self, Read};
@@ -17,21 +18,22 @@ use super::{RootError, erase_node_files};
 /// The hidden command that makes this program the helper process.
 const COMMAND: &str = "internal-erase";
 /// The variable that decides where a worker without root keeps its files.
-const RUNTIME: &str = "XDG_RUNTIME_DIR";
-/// A killed process closes the pipe shortly before it gives up the lock of its files.
+const RUNTIME_DIR_VARIABLE: &str = "XDG_RUNTIME_DIR";
+/// The erasure is retried, because a killed process closes the pipe shortly before it releases the lock on its files.
 const TRIES: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// The helper process that erases the files of one worker.
 pub struct Eraser(Child);
 
 impl Eraser {
-    /// Starts the helper process, before the worker has any files.
+    /// Starts the helper process. Call this before the worker has any files.
     pub fn start(node: &str) -> io::Result<Self> {
         let mut command = Command::new("/proc/self/exe");
         command.args([COMMAND, node]).env_clear().current_dir("/").process_group(0);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        if let Some(runtime) = std::env::var_os(RUNTIME) {
-            command.env(RUNTIME, runtime);
+        if let Some(runtime_dir) = std::env::var_os(RUNTIME_DIR_VARIABLE) {
+            command.env(RUNTIME_DIR_VARIABLE, runtime_dir);
         }
         command.spawn().map(Self)
     }
@@ -46,13 +48,19 @@ impl Eraser {
 /// Runs the helper process if `args` request it. `args` are the arguments of the process, beginning with its own name.
 pub fn run_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let mut args = args.into_iter().skip(1);
-    (args.next()? == COMMAND).then(|| run(&args.next().unwrap_or_default().to_string_lossy()))
+    if args.next()? != COMMAND {
+        return None;
+    }
+    let node = args.next().unwrap_or_default();
+    Some(erase_after_worker_ends(&node.to_string_lossy()))
 }
 
-fn run(node: &str) -> ExitCode {
-    // Who ends a job first asks all its processes to end, and then kills those that did not.
+fn erase_after_worker_ends(node: &str) -> ExitCode {
+    // A CI system that cancels a job sends a signal to all its processes. This one must survive that.
     let _ = SigSet::all().thread_block();
+    // The input ends when the worker's process does.
     let _ = io::stdin().read_to_end(&mut Vec::new());
+
     for _ in 0..TRIES {
         match erase_node_files(node) {
             Ok(()) => return ExitCode::SUCCESS,

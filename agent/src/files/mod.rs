@@ -1,5 +1,4 @@
-//! Keeps the plaintext files of tasks in memory, in complete sets that replace each other atomically. Files are never
-//! written to a disk.
+//! Keeps the plaintext files of tasks in memory, in complete sets that replace each other atomically.
 //!
 //! ```text
 //! <root>/<task>/secrets/..set-7/tls/pay.pem     the bytes, in a directory of their own
@@ -7,14 +6,34 @@
 //!                       ..data -> ..set-8       one rename switches all targets at once
 //!                       tls    -> ..data/tls    what a task sees
 //!                       ..absolute -> ..data/..absolute    the target of links inside a container
-//! <root>/<task>/record       what the next run of the worker needs to adopt the task; no value
-//!               owner        a link to the state directory of the daemon that will do so
+//! <root>/<task>/record       what the next run of the worker needs to adopt the task; no secret value
+//!               owner        a link to the state directory of the daemon that will adopt it
 //! ```
 //!
-//! **A file is identified by its inode.** The file is written once, for one version of a secret at one target of one
-//! task, and is not written again until it is erased. A new version, owner or mode gets a new inode. Otherwise the
-//! inode and its times stay the same, even if other files of the set change. So a program that watches an inode watches
-//! exactly one version.
+//! # Guarantees
+//!
+//! - **No value is written to a disk** (I3), where it could not be erased reliably. A [`Root`] exists only after the
+//!   kernel has confirmed that its directory is on tmpfs or ramfs.
+//! - **A set becomes visible completely or not at all** (I7), so a program never finds a half-written file, or a new
+//!   key next to an old certificate. If publishing fails, the previous set stays visible.
+//! - **A value never has a wrong owner or too wide a mode.** Both are set before the first byte is written.
+//! - **An inode holds exactly one version** at one target of one task. A new version, owner or mode gets a new inode.
+//!   Otherwise the inode and its times stay the same, even if other files of the set change. Programs that watch a
+//!   file, and the tracking of reads, depend on this.
+//! - **An erasure that succeeds leaves no byte of the value** (I6). The file is overwritten before it is unlinked, so
+//!   even a process that still has it open can no longer read the value. Erasing needs no free memory, so that a full
+//!   tmpfs cannot block a revocation.
+//! - **No task id or target leads out of the root.** The worker usually runs as root, so it checks both even though the
+//!   managers have done so, and it opens files only through `open_beneath`.
+//!
+//! # Assumptions
+//!
+//! - The caller decides *when* to erase. Replaced sets stay until `crate::task` erases them, and that module also knows
+//!   which earlier sets still contain the bytes of visible files.
+//! - The calls for one task do not overlap. A lock on the root keeps other agents of the same node out.
+//! - The machine's root user and the worker's own user are trusted, because they can read the files anyway.
+//! - The kernel may write a tmpfs to swap, unless it is mounted with `noswap`. [`Root::is_swap_free`] tells which.
+//! - The kernel has `openat2` (Linux 5.6). Without it, files are refused instead of being opened less strictly.
 
 mod erase;
 pub mod erase_after_kill;
@@ -46,6 +65,7 @@ pub use tmpfs::TmpfsFiles;
 use crate::ids::TaskId;
 use crate::sandbox;
 
+/// A file of a set that is about to be published.
 #[derive(Clone, Copy)]
 pub struct NewFile<'a> {
     pub target: &'a Target,
@@ -56,20 +76,22 @@ pub struct NewFile<'a> {
     pub mode: u32,
     pub value: &'a SecretBytes,
     /// An earlier set that contains this file unchanged. The file is not written again, and the new set links to it.
+    // RENAME: unchanged_in
     pub kept_in: Option<&'a SetName>,
 }
 
 /// Which users, besides root and the worker's own, may enter a task's directory on the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// None, because the task sees its files through its own mount.
+    /// No other user, because the task sees its files through its own mount.
     Task,
-    /// None, because the files are mounted into a container. Only containers can have files at absolute paths.
+    /// No other user, because the files are mounted into a container. Only containers can have files at absolute paths.
     Container,
-    /// The users for whom the files have an owner or a group.
+    /// The users who own the files or belong to their group, because they read the files by their path on the host.
     Host,
 }
 
+/// The name of the directory of one set of files, such as `..set-7`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SetName(pub String);
 
@@ -84,14 +106,15 @@ pub struct FileState {
 /// A complete file that is not visible yet.
 pub struct Written<'a> {
     /// The index of the file among those to be published.
-    pub place: usize,
+    pub index: usize,
+    /// The bytes that were read from the file after it was written.
     pub read_back: SecretBytes,
     pub state: FileState,
     /// An open handle to the file, unless the files are simulated.
     pub handle: Option<BorrowedFd<'a>>,
 }
 
-/// What an earlier run of the worker has left of a task with a record.
+/// The record and the files of one task, as an earlier run of the worker has left them.
 #[derive(Debug, Default)]
 pub struct Leftover {
     pub task: TaskId,
@@ -109,23 +132,25 @@ pub trait Files: Send + Sync {
     /// The path on the host that contains the files of all tasks, if there is one. Tasks must not see it.
     fn hidden(&self) -> Option<PathBuf>;
 
-    /// Writes a complete set and then makes it visible in one step. The previous set stays until it is erased. After an
-    /// error, the previous set is still visible, and nothing of the new one is left unless the error is
-    /// [`FilesError::Abandoned`]. Calls `each` for each newly written file when the file is complete, before the set is
-    /// visible.
+    /// Writes a complete set and then makes it visible in one step. Calls `on_written` for each newly written file,
+    /// before the set is visible. The previous set stays until it is erased.
+    ///
+    /// After an error, the previous set is still visible. Nothing of the new set is left, unless the error is
+    /// [`FilesError::Abandoned`].
     fn publish_and(
         &self,
         task: &TaskId,
         reach: Reach,
         files: &[NewFile<'_>],
-        each: &mut dyn FnMut(Written<'_>),
+        on_written: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError>;
 
     fn publish(&self, task: &TaskId, reach: Reach, files: &[NewFile<'_>]) -> Result<SetName, FilesError> {
         self.publish_and(task, reach, files, &mut |_| ())
     }
 
-    /// Does not open the file that a task finds at `target`, because that would count as a read.
+    /// Returns the state of the file that the task sees at `target`. The file is not opened, because that would count
+    /// as a read.
     fn find(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError>;
 
     /// Fails if a task does not find the file with this state at `target`.
@@ -133,8 +158,8 @@ pub trait Files: Send + Sync {
         if self.find(task, target)? == state {
             return Ok(());
         }
-        let doing = format!("find the file that was written as {target} of task {task}");
-        Err(FilesError::io(doing)(Errno::STALE))
+        let action = format!("find the file that was written as {target} of task {task}");
+        Err(FilesError::io(action)(Errno::STALE))
     }
 
     /// Whether another process has this file of a set open or mapped into memory.
@@ -146,6 +171,7 @@ pub trait Files: Send + Sync {
     /// Overwrites and removes a whole set, including files that other sets link to.
     fn erase_set(&self, task: &TaskId, set: &SetName) -> Result<(), FilesError>;
 
+    /// Overwrites and removes all sets of a task, and its record.
     fn erase_task(&self, task: &TaskId) -> Result<(), FilesError>;
 
     /// Whether a later run of the worker may adopt tasks. Without that, no record is written.
@@ -154,10 +180,10 @@ pub trait Files: Send + Sync {
     /// Replaces the record of a task in one step.
     fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError>;
 
-    /// A missing record counts as removed. Needs no free memory.
+    /// Removes the record of a task. This succeeds if there is no record, and needs no free memory.
     fn remove_record(&self, task: &TaskId) -> Result<(), FilesError>;
 
-    /// The tasks that have a record. What cannot be read of one is empty.
+    /// Lists the tasks that have a record. A record or a list of sets that cannot be read is returned as empty.
     fn leftovers(&self) -> Vec<Leftover>;
 
     /// A handle by which the file at `target` can be watched. Simulated files have none.
@@ -165,8 +191,8 @@ pub trait Files: Send + Sync {
         None
     }
 
-    /// Overwrites and removes the files of all other tasks, such as those of an earlier run that was killed.
-    fn wipe_except(&self, kept: &BTreeSet<TaskId>) -> Result<(), FilesError>;
+    /// Overwrites and removes the files of all tasks except the `spared` ones.
+    fn wipe_except(&self, spared: &BTreeSet<TaskId>) -> Result<(), FilesError>;
 
     fn wipe(&self) -> Result<(), FilesError> {
         self.wipe_except(&BTreeSet::new())
@@ -184,10 +210,10 @@ pub enum FilesError {
     TaskName(String),
     #[error("no space left in the secrets directory; increase its size or run fewer tasks on this node")]
     Full,
-    #[error("cannot {doing} in the secrets directory: {errno}{}", advice(*errno))]
+    #[error("cannot {action} in the secrets directory: {errno}{}", advice(*errno))]
     Io {
-        /// The failed action and its object, but never a value.
-        doing: String,
+        /// What has failed, such as `write db_password`. It never contains a secret value.
+        action: String,
         errno: Errno,
     },
     /// A set could be neither completed nor erased. It may contain any of its values.
@@ -195,7 +221,7 @@ pub enum FilesError {
     Abandoned { set: SetName, cause: Box<FilesError> },
 }
 
-/// What to change if the kernel or the worker's unit forbids an action, beginning with its separator.
+/// The suffix of an error message that says what to change if the kernel or the worker's unit forbids an action.
 fn advice(errno: Errno) -> String {
     match errno {
         Errno::NOSYS => format!("; {}", sandbox::ALLOW_OPENAT2),
@@ -206,13 +232,19 @@ fn advice(errno: Errno) -> String {
 }
 
 impl FilesError {
-    pub fn io(doing: impl Into<String>) -> impl FnOnce(Errno) -> Self {
-        let doing = doing.into();
+    /// Returns a function for `map_err` that describes an error as a failure of `action`.
+    pub fn io(action: impl Into<String>) -> impl FnOnce(Errno) -> Self {
+        let action = action.into();
         move |errno| match errno {
             Errno::NOSPC | Errno::DQUOT => Self::Full,
-            errno => Self::Io { doing, errno },
+            errno => Self::Io { action, errno },
         }
     }
+}
+
+/// Converts an error of the standard library for code that otherwise uses `rustix`.
+fn to_errno(error: &std::io::Error) -> Errno {
+    Errno::from_io_error(error).unwrap_or(Errno::IO)
 }
 
 #[cfg(test)]

@@ -40,24 +40,28 @@ pub(super) fn read(below: impl AsFd, path: &str) -> Result<OwnedFd> {
 /// reading, so that programs that watch it are not notified.
 pub(super) fn find(below: impl AsFd, path: &str) -> Result<OwnedFd> {
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV;
-    let open = || openat2(below.as_fd(), path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve);
-    // `AGAIN` means that a rename on this host happened while the kernel followed a "..", and that the kernel cannot
-    // tell whether it affected this path.
-    let mut tries = std::iter::repeat_with(open).take(TRIES);
-    tries.find(|opened| !matches!(opened, Err(Errno::AGAIN))).unwrap_or(Err(Errno::AGAIN))
-}
-
-/// Returns the names of a directory's entries, without `.` and `..`.
-pub(super) fn entries(directory: impl AsFd) -> Result<Vec<(String, FileType)>> {
-    let mut found = Vec::new();
-    for entry in Dir::read_from(directory)? {
-        let entry = entry?;
-        // This worker writes only UTF-8 names. A file with another name is foreign and cannot be erased by name.
-        let name = entry.file_name().to_str().map_err(|_| Errno::ILSEQ)?;
-        if name != "." && name != ".." {
-            found.push((name.to_owned(), entry.file_type()));
+    for _ in 0..TRIES {
+        match openat2(below.as_fd(), path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve) {
+            // Something on this host was renamed while the kernel followed a "..", and the kernel cannot tell whether
+            // that has affected this path.
+            Err(Errno::AGAIN) => {}
+            result => return result,
         }
     }
-    found.sort_by(|a, b| a.0.cmp(&b.0));
-    Ok(found)
+    Err(Errno::AGAIN)
+}
+
+/// Returns the names and types of a directory's entries, sorted by name and without `.` and `..`.
+pub(super) fn entries(directory: impl AsFd) -> Result<Vec<(String, FileType)>> {
+    let mut entries = Vec::new();
+    for entry in Dir::read_from(directory)? {
+        let entry = entry?;
+        // This worker writes only UTF-8 names. Any other name is an error, because that file could not be erased.
+        let name = entry.file_name().to_str().map_err(|_| Errno::ILSEQ)?;
+        if name != "." && name != ".." {
+            entries.push((name.to_owned(), entry.file_type()));
+        }
+    }
+    entries.sort_by(|(name, _), (other_name, _)| name.cmp(other_name));
+    Ok(entries)
 }

@@ -10,74 +10,84 @@ use rustix::fd::{AsFd, OwnedFd};
 use rustix::fs::{FileType, Mode, fchmod, readlinkat, renameat, symlinkat};
 use rustix::io::{Errno, Result};
 
-use super::{SetName, erase, open_beneath};
+use super::{SetName, erase, open_beneath, to_errno};
 
 const RECORD: &str = "record";
 const NEXT_RECORD: &str = "record.next";
 const OWNER: &str = "owner";
-/// More than the record of a task with all possible files needs.
+/// The most that is read of a record. Even a task with the maximum number of files has a smaller one.
 const RECORD_BYTES_MAX: u64 = 32 << 20;
 
-pub(super) fn write(task: &OwnedFd, owner: &Path, record: &[u8]) -> Result<()> {
-    match symlinkat(owner, task, OWNER) {
+/// Replaces the record in one step, and links the task to `owner`, the state directory of its daemon.
+pub(super) fn write(task_dir: &OwnedFd, owner: &Path, record: &[u8]) -> Result<()> {
+    match symlinkat(owner, task_dir, OWNER) {
         Ok(()) | Err(Errno::EXIST) => {}
         Err(error) => return Err(error),
     }
-    erase::file(task, NEXT_RECORD)?;
-    let next = open_beneath::create(task, NEXT_RECORD)?;
-    fchmod(&next, Mode::RUSR | Mode::WUSR)?;
-    File::from(next).write_all(record).map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
-    renameat(task, NEXT_RECORD, task, RECORD)
+    erase::file(task_dir, NEXT_RECORD)?;
+    let next_record = open_beneath::create(task_dir, NEXT_RECORD)?;
+    fchmod(&next_record, Mode::RUSR | Mode::WUSR)?;
+    File::from(next_record).write_all(record).map_err(|error| to_errno(&error))?;
+    renameat(task_dir, NEXT_RECORD, task_dir, RECORD)
 }
 
-pub(super) fn remove(task: &OwnedFd) -> Result<()> {
-    erase::file(task, RECORD)?;
-    erase::file(task, NEXT_RECORD)
+pub(super) fn remove(task_dir: &OwnedFd) -> Result<()> {
+    erase::file(task_dir, RECORD)?;
+    erase::file(task_dir, NEXT_RECORD)
 }
 
-/// `None` if the task has no record. One that cannot be read is empty.
-pub(super) fn read(task: &OwnedFd) -> Option<Vec<u8>> {
-    let mut record = Vec::new();
-    match open_beneath::read(task, RECORD) {
+/// Returns `None` if the task has no record. A record that cannot be read is returned empty or incomplete, so that it
+/// is refused as damaged.
+pub(super) fn read(task_dir: &OwnedFd) -> Option<Vec<u8>> {
+    let file = match open_beneath::read(task_dir, RECORD) {
+        Ok(file) => File::from(file),
         Err(Errno::NOENT) => return None,
-        Err(_) => {}
-        Ok(file) => _ = File::from(file).take(RECORD_BYTES_MAX).read_to_end(&mut record),
-    }
+        Err(_) => return Some(Vec::new()),
+    };
+    let mut record = Vec::new();
+    let _ = file.take(RECORD_BYTES_MAX).read_to_end(&mut record);
     Some(record)
 }
 
-/// Whether a daemon will adopt tasks of this root when it starts again. One whose state directory is gone never does.
+/// Whether a daemon will adopt tasks in `root` when it starts again. That needs a task with a record whose link to the
+/// daemon's state directory still leads somewhere.
 pub(super) fn has_owner(root: &Path) -> bool {
-    let mut tasks = fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
-    tasks.any(|task| task.join(RECORD).exists() && task.join(OWNER).exists())
+    let Ok(entries) = fs::read_dir(root) else { return false };
+    let mut task_dirs = entries.flatten().map(|entry| entry.path());
+    task_dirs.any(|task_dir| task_dir.join(RECORD).exists() && task_dir.join(OWNER).exists())
 }
 
-/// The set to which `link` leads.
+/// The set to which `link` points.
 pub(super) fn visible_set(secrets: &OwnedFd, link: &str) -> Option<SetName> {
-    readlinkat(secrets, link, Vec::new()).ok()?.into_string().ok().map(SetName)
+    let link_target = readlinkat(secrets, link, Vec::new()).ok()?;
+    link_target.into_string().ok().map(SetName)
 }
 
-/// Every set, with the paths of its files. Fails for a file outside of all sets.
-pub(super) fn sets(secrets: &OwnedFd) -> Result<BTreeMap<SetName, BTreeSet<String>>> {
+/// Lists every set, with the paths of its files. Fails if there is a file outside of all sets.
+pub(super) fn list_sets(secrets: &OwnedFd) -> Result<BTreeMap<SetName, BTreeSet<String>>> {
     let mut sets = BTreeMap::new();
     for (name, kind) in open_beneath::entries(secrets)? {
         if kind != FileType::Symlink {
-            let mut files = BTreeSet::new();
-            add_files(open_beneath::directory(secrets, &name)?, "", &mut files)?;
-            sets.insert(SetName(name), files);
+            let mut paths = BTreeSet::new();
+            collect_file_paths(open_beneath::directory(secrets, &name)?, "", &mut paths)?;
+            sets.insert(SetName(name), paths);
         }
     }
     Ok(sets)
 }
 
-fn add_files(directory: impl AsFd, prefix: &str, files: &mut BTreeSet<String>) -> Result<()> {
+/// Adds the path of each file below `directory` to `paths`, with `prefix` before it. Links are skipped.
+fn collect_file_paths(directory: impl AsFd, prefix: &str, paths: &mut BTreeSet<String>) -> Result<()> {
     for (name, kind) in open_beneath::entries(&directory)? {
         match kind {
             FileType::Symlink => {}
             FileType::Directory => {
-                add_files(open_beneath::directory(&directory, &name)?, &format!("{prefix}{name}/"), files)?;
+                let subdirectory = open_beneath::directory(&directory, &name)?;
+                collect_file_paths(subdirectory, &format!("{prefix}{name}/"), paths)?;
             }
-            _ => _ = files.insert(format!("{prefix}{name}")),
+            _ => {
+                paths.insert(format!("{prefix}{name}"));
+            }
         }
     }
     Ok(())

@@ -18,7 +18,7 @@ const RAMFS_MAGIC: u64 = 0x8584_58f6;
 /// A directory in memory that belongs to this worker only. It stays locked until this is dropped.
 pub struct Root {
     path: PathBuf,
-    /// Also holds the lock, which the kernel releases however the process ends.
+    /// The open directory. It also holds the lock, which the kernel releases however the process ends.
     handle: OwnedFd,
 }
 
@@ -30,6 +30,7 @@ pub enum RootError {
     )]
     NotMemory { path: PathBuf, kind: u64 },
     #[error("no memory-backed directory is available ({tried}); mount a tmpfs at /dev/shm")]
+    // RENAME: NoLocation
     Nothing { tried: String },
     #[error("{path} is in use by another agent of this node; stop that agent first")]
     Busy { path: PathBuf },
@@ -37,9 +38,9 @@ pub enum RootError {
     Foreign { path: PathBuf },
     #[error("'{0}' is not a valid node id; ids consist of letters, digits, '-' and '_'")]
     NodeName(String),
-    #[error("cannot {doing} {path}; check that this user may write there")]
+    #[error("cannot {action} {path}; check that this user may write there")]
     Io {
-        doing: &'static str,
+        action: &'static str,
         path: PathBuf,
         #[source]
         source: Errno,
@@ -47,9 +48,10 @@ pub enum RootError {
 }
 
 impl RootError {
-    pub(super) fn io(doing: &'static str, path: &Path) -> impl FnOnce(Errno) -> Self {
+    /// Returns a function for `map_err` that describes an error as a failure of `action` on `path`.
+    pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(Errno) -> Self {
         let path = path.to_owned();
-        move |source| Self::Io { doing, path, source }
+        move |source| Self::Io { action, path, source }
     }
 }
 
@@ -63,23 +65,25 @@ impl Root {
         }
     }
 
-    /// Locks an existing directory. It must be in memory, belong to this user and be writable by no other.
-    pub(super) fn take(path: &Path) -> Result<Self, RootError> {
+    /// Locks an existing directory, and closes it to other users. It must be in memory and belong to this user.
+    pub(super) fn lock(path: &Path) -> Result<Self, RootError> {
         Self::check_in_memory(path)?;
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let handle = openat(CWD, path, flags, Mode::empty()).map_err(|errno| match errno {
             Errno::LOOP | Errno::NOTDIR => RootError::Foreign { path: path.to_owned() },
-            errno => RootError::Io { doing: "open", path: path.to_owned(), source: errno },
+            errno => RootError::io("open", path)(errno),
         })?;
-        if fstat(&handle).map_err(RootError::io("inspect", path))?.st_uid != geteuid().as_raw() {
+        let owner = fstat(&handle).map_err(RootError::io("inspect", path))?.st_uid;
+        if owner != geteuid().as_raw() {
             return Err(RootError::Foreign { path: path.to_owned() });
         }
+
         flock(&handle, FlockOperation::NonBlockingLockExclusive).map_err(|errno| match errno {
             Errno::WOULDBLOCK => RootError::Busy { path: path.to_owned() },
-            errno => RootError::Io { doing: "lock", path: path.to_owned(), source: errno },
+            errno => RootError::io("lock", path)(errno),
         })?;
-        // Tasks of root's worker may run as other users, who need to enter the paths they are given. They cannot list
-        // the tasks of the node.
+        // If the worker is root, its tasks may run as other users. These must be able to pass through the directory,
+        // but not to list the tasks in it.
         let mode = if geteuid().is_root() { 0o711 } else { 0o700 };
         fchmod(&handle, Mode::from_raw_mode(mode)).map_err(RootError::io("set the mode of", path))?;
         Ok(Self { path: path.to_owned(), handle })
@@ -112,19 +116,19 @@ impl Root {
         }
         match rustix::fs::rmdir(&self.path) {
             Err(Errno::NOENT) => Ok(()),
-            other => other,
+            result => result,
         }
     }
 }
 
 /// Whether another file system is mounted at `path`.
 pub(super) fn is_mount_point(path: &Path) -> bool {
-    let device = |path: &Path| {
-        let handle = open(path, OFlags::DIRECTORY | OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
-        fstat(handle).ok().map(|stat| stat.st_dev)
-    };
-    match path.parent() {
-        Some(parent) => device(path).is_some() && device(path) != device(parent),
-        None => true,
-    }
+    let Some(parent) = path.parent() else { return true };
+    let Some(device) = device_of(path) else { return false };
+    Some(device) != device_of(parent)
+}
+
+fn device_of(directory: &Path) -> Option<u64> {
+    let handle = open(directory, OFlags::DIRECTORY | OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
+    Some(fstat(handle).ok()?.st_dev)
 }

@@ -18,14 +18,17 @@ use rustix::process::geteuid;
 use super::root::{Root, RootError, is_mount_point};
 use super::{erase, record_file};
 
-/// Large enough for two sets of files per task, because a value is smaller than 500 KiB.
+/// The mount options for a worker's own tmpfs. It has space for many sets of files, because each value is at most
+/// 500 KiB.
 const OPTIONS: &CStr = c"size=64m,nr_inodes=16k,mode=0711";
 /// `noswap` keeps the files out of swap. It needs Linux 6.4; older kernels reject the option.
 const OPTIONS_WITHOUT_SWAP: &CStr = c"noswap,size=64m,nr_inodes=16k,mode=0711";
 
-/// After this time, an empty directory belongs to no worker that is about to lock it.
+/// The longest time between the creation of a root and its locking. An empty directory that is older is abandoned.
 const LOCKED_WITHIN: Duration = Duration::from_secs(60);
 
+/// Makes the workers in one process take turns, so that the cleanup of one does not remove the root that another has
+/// just created.
 static ROOT_LOCK: Mutex<()> = Mutex::new(());
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,22 +40,20 @@ struct RootLocation {
 
 /// Creates and locks the directory for the secrets of `node`, in the best available location.
 pub fn choose_root(node: &str) -> Result<Root, RootError> {
-    check(node)?;
-    // Workers in one process choose one after another, so that the cleanup of one does not remove the root that another
-    // has just created.
+    check_node_id(node)?;
     let _one_at_a_time = ROOT_LOCK.lock();
-    first_of(&locations(node), node)
+    sweep_and_lock(&locations(node), node)
 }
 
-/// Like [`choose_root`], but leaves the files of killed workers, whose containers may not be removed yet.
-pub(crate) fn lock_root(name: &str) -> Result<Root, RootError> {
-    check(name)?;
+/// Like [`choose_root`], but does not erase the files of killed workers, because their containers may still be running.
+pub(crate) fn lock_root(node: &str) -> Result<Root, RootError> {
+    check_node_id(node)?;
     let _one_at_a_time = ROOT_LOCK.lock();
-    first_usable(&locations(name))
+    lock_first_usable(&locations(node))
 }
 
-/// Does the cleanup that [`lock_root`] has left out for `root`. What `node` has at another location is erased in any
-/// case, because its agent will not know of it.
+/// Erases the files of killed workers, which [`lock_root`] has skipped. Files that `node` has outside of `root` are
+/// erased even if they have records, because its agent would never find them.
 pub(crate) fn wipe_other_roots(node: &str, root: &Root) -> Result<(), RootError> {
     let _one_at_a_time = ROOT_LOCK.lock();
     for location in locations(node) {
@@ -67,14 +68,15 @@ pub(crate) fn wipe_other_roots(node: &str, root: &Root) -> Result<(), RootError>
 /// Erases and removes all files that an agent of `node` has left in any possible location. Call this for a node that
 /// will not start again. Fails while an agent of the node is running.
 pub fn erase_node_files(node: &str) -> Result<(), RootError> {
-    check(node)?;
+    check_node_id(node)?;
     let _one_at_a_time = ROOT_LOCK.lock();
-    // An error at one location does not prevent the erasure of the others.
-    locations(node).iter().map(|location| erase_location(&location.path)).fold(Ok(()), Result::and)
+    // An error at one location does not prevent the erasure of the others. The first error is returned.
+    let results: Vec<_> = locations(node).iter().map(|location| erase_location(&location.path)).collect();
+    results.into_iter().collect()
 }
 
 fn erase_location(path: &Path) -> Result<(), RootError> {
-    let root = match Root::take(path) {
+    let root = match Root::lock(path) {
         Ok(root) => root,
         // This user's agent could not have used this location, so there is nothing to erase.
         Err(
@@ -84,53 +86,64 @@ fn erase_location(path: &Path) -> Result<(), RootError> {
         ) => return Ok(()),
         Err(error) => return Err(error),
     };
-    erase::contents(root.handle()).and_then(|()| root.release()).map_err(RootError::io("erase", path))
+    erase_and_release(&root).map_err(RootError::io("erase", path))
 }
 
-/// Returns the first usable location. All locations are cleaned up first, because an earlier worker may have used
+fn erase_and_release(root: &Root) -> Result<(), Errno> {
+    erase::contents(root.handle())?;
+    root.release()
+}
+
+/// Locks the first usable location. All locations are cleaned up first, because an earlier worker may have used
 /// another one.
-fn first_of(locations: &[RootLocation], node: &str) -> Result<Root, RootError> {
+fn sweep_and_lock(locations: &[RootLocation], node: &str) -> Result<Root, RootError> {
     for location in locations {
         sweep(&location.path, node, location.is_mount);
     }
-    first_usable(locations)
+    lock_first_usable(locations)
 }
 
-fn first_usable(locations: &[RootLocation]) -> Result<Root, RootError> {
-    let mut tried = Vec::new();
+fn lock_first_usable(locations: &[RootLocation]) -> Result<Root, RootError> {
+    let mut failures = Vec::new();
     for RootLocation { path, is_mount } in locations {
-        // If the daemon runs in its own mount namespace, a tmpfs is mounted above outside of it, so that host programs
-        // and the container engine see the files.
-        let is_in_memory = !is_mount || path.parent().is_some_and(is_mount_point);
-        let taken = if is_in_memory { root_at(path) } else { mounted(path) };
-        match taken {
+        // A daemon with its own mount namespace must not mount the tmpfs itself, because host programs and the
+        // container engine would not see it. Its unit therefore mounts one at the parent directory beforehand.
+        let needs_mount = *is_mount && !path.parent().is_some_and(is_mount_point);
+        let result = if needs_mount { mount_root_at(path) } else { root_at(path) };
+        match result {
+            Ok(root) => return Ok(root),
             // Do not try other locations, because a node must not have two agents.
             Err(RootError::Busy { path }) => return Err(RootError::Busy { path }),
-            Err(error) => tried.push(format!("{}: {}", path.display(), reason(&error))),
-            Ok(root) => return Ok(root),
+            Err(error) => failures.push(format!("{}: {}", path.display(), short_reason(&error))),
         }
     }
-    Err(RootError::Nothing { tried: tried.join("; ") })
+    Err(RootError::Nothing { tried: failures.join("; ") })
 }
 
 /// The possible locations for `node`, in order of preference.
 fn locations(node: &str) -> Vec<RootLocation> {
-    let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
-    locations_of(geteuid().as_raw(), runtime.as_deref(), node)
+    let runtime_dir = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+    locations_of(geteuid().as_raw(), runtime_dir.as_deref(), node)
 }
 
-fn locations_of(user: u32, runtime: Option<&Path>, node: &str) -> Vec<RootLocation> {
-    let own_mount = (user == 0).then(|| Path::new("/run/wardroom/secrets").join(node));
-    let runtime = runtime.filter(|runtime| runtime.is_absolute()).map(|runtime| runtime.join("wardroom").join(node));
-    let shared = PathBuf::from(format!("/dev/shm/wardroom-{user}-{node}"));
-    let directories = runtime.into_iter().chain([shared]).map(|path| RootLocation { path, is_mount: false });
-    own_mount.map(|path| RootLocation { path, is_mount: true }).into_iter().chain(directories).collect()
+fn locations_of(uid: u32, runtime_dir: Option<&Path>, node: &str) -> Vec<RootLocation> {
+    let mut locations = Vec::new();
+    if uid == 0 {
+        locations.push(RootLocation { path: Path::new("/run/wardroom/secrets").join(node), is_mount: true });
+    }
+    if let Some(runtime_dir) = runtime_dir
+        && runtime_dir.is_absolute()
+    {
+        locations.push(RootLocation { path: runtime_dir.join("wardroom").join(node), is_mount: false });
+    }
+    locations.push(RootLocation { path: format!("/dev/shm/wardroom-{uid}-{node}").into(), is_mount: false });
+    locations
 }
 
-/// Checks the node id, because it becomes the name of a directory.
-fn check(node: &str) -> Result<(), RootError> {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    if node.is_empty() || !node.bytes().all(plain) {
+/// Checks that the node id is safe as the name of a directory.
+fn check_node_id(node: &str) -> Result<(), RootError> {
+    let is_plain = node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if node.is_empty() || !is_plain {
         return Err(RootError::NodeName(node.escape_default().to_string()));
     }
     Ok(())
@@ -139,50 +152,57 @@ fn check(node: &str) -> Result<(), RootError> {
 /// Creates a directory for the secrets of one worker, and locks it. Fails if it would not be in memory.
 pub fn root_at(path: &Path) -> Result<Root, RootError> {
     if let Some(parent) = path.parent() {
-        make(parent)?;
+        create_directory(parent)?;
         Root::check_in_memory(parent)?;
     }
-    make(path)?;
-    let root = Root::take(path)?;
+    create_directory(path)?;
+    let root = Root::lock(path)?;
     if !root.is_removed() {
         return Ok(root);
     }
     // The cleanup of another starting worker removed the directory just before it was locked here. Create it again.
-    make(path)?;
-    Root::take(path)
+    create_directory(path)?;
+    Root::lock(path)
 }
 
-fn mounted(path: &Path) -> Result<Root, RootError> {
+/// Mounts a tmpfs at `path` for the secrets of one worker, and locks it.
+fn mount_root_at(path: &Path) -> Result<Root, RootError> {
     for directory in path.ancestors().collect::<Vec<_>>().into_iter().rev() {
-        make(directory)?;
+        create_directory(directory)?;
     }
-    // Use the mount of an earlier run that was killed. Its files are wiped before anything else happens.
+    // An earlier run may have left its mount. The starting worker adopts or erases the files in it.
     if is_mount_point(path) {
-        return Root::take(path);
+        return Root::lock(path);
     }
-    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    let try_with = |options| mount("wardroom", path, "tmpfs", flags, options);
-    let made = match try_with(OPTIONS_WITHOUT_SWAP) {
-        Err(Errno::INVAL | Errno::PERM) => try_with(OPTIONS),
-        made => made,
-    };
-    if let Err(error) = made {
+    if let Err(error) = mount_tmpfs(path) {
         // Without the right to mount, as in most containers, another location is used.
         let _ = rmdir(path);
         return Err(RootError::io("mount a tmpfs at", path)(error));
     }
+
     // Make the mount private, so that it does not propagate into other mount namespaces of this host.
-    let taken = mount_change(path, MountPropagationFlags::PRIVATE)
-        .map_err(RootError::io("make private", path))
-        .and_then(|()| Root::take(path));
-    if taken.is_err() {
+    let result = match mount_change(path, MountPropagationFlags::PRIVATE) {
+        Ok(()) => Root::lock(path),
+        Err(error) => Err(RootError::io("make private", path)(error)),
+    };
+    if result.is_err() {
         // Ignore the error, because another one is already reported. The next start uses a remaining mount again.
         let _ = unmount(path, UnmountFlags::DETACH);
     }
-    taken
+    result
 }
 
-fn make(path: &Path) -> Result<(), RootError> {
+/// Mounts a tmpfs that is never swapped, or an ordinary one if the kernel does not allow that.
+fn mount_tmpfs(path: &Path) -> Result<(), Errno> {
+    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+    match mount("wardroom", path, "tmpfs", flags, OPTIONS_WITHOUT_SWAP) {
+        Err(Errno::INVAL | Errno::PERM) => mount("wardroom", path, "tmpfs", flags, OPTIONS),
+        result => result,
+    }
+}
+
+/// Creates a directory that other users cannot list, unless it exists already.
+fn create_directory(path: &Path) -> Result<(), RootError> {
     let mode = if geteuid().is_root() { 0o711 } else { 0o700 };
     match mkdir(path, Mode::from_raw_mode(mode)) {
         Ok(()) | Err(Errno::EXIST) => Ok(()),
@@ -191,21 +211,21 @@ fn make(path: &Path) -> Result<(), RootError> {
     }
 }
 
-fn reason(error: &RootError) -> String {
+/// Says in a few words why a location cannot be used, for a message that already shows its path.
+fn short_reason(error: &RootError) -> String {
     match error {
-        RootError::Io { doing, source, .. } => format!("cannot {doing} it: {source}"),
+        RootError::Io { action, source, .. } => format!("cannot {action} it: {source}"),
         RootError::NotMemory { .. } => "not in memory".to_owned(),
         RootError::Foreign { .. } => "belongs to another user".to_owned(),
         other => other.to_string(),
     }
 }
 
-/// Wipes the files of killed workers, including those of `node`, at `path` and beside it. `path` is a possible location
-/// for `node`. `is_mount`: each worker there mounts a file system of its own.
+/// Erases the roots that killed workers have left at and next to `path`, which is a possible location for `node`.
+/// `is_mount` says whether each worker there mounts a tmpfs of its own.
 fn sweep(path: &Path, node: &str, is_mount: bool) {
-    let (Some(parent), Some(name)) = (path.parent(), path.file_name().and_then(|name| name.to_str())) else {
-        return;
-    };
+    let Some(parent) = path.parent() else { return };
+    let Some(name) = path.file_name().and_then(|name| name.to_str()) else { return };
     // All users share `/dev/shm`. There, the directories of this user's workers have the same prefix as this one.
     let prefix = name.strip_suffix(node).unwrap_or(name);
     // A directory that is empty here can be the mount point of a worker that runs in another mount namespace. The
@@ -213,31 +233,44 @@ fn sweep(path: &Path, node: &str, is_mount: bool) {
     let may_hide_mounts = is_mount && !is_mount_point(parent);
     for entry in entries(parent).filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)) {
         let path = entry.path();
-        wipe(&path, !may_hide_mounts || is_mount_point(&path));
+        let may_remove_if_empty = !may_hide_mounts || is_mount_point(&path);
+        wipe_if_abandoned(&path, may_remove_if_empty);
     }
 }
 
-/// Whether a worker that no longer runs has left its files here, and will not adopt them.
+/// Whether a worker that no longer runs has left its files in `root`, and will not adopt them.
 pub(crate) fn is_abandoned(root: &Path) -> bool {
     // An empty directory may belong to a worker that is about to lock it.
-    entries(root).next().is_some() && !record_file::has_owner(root) && Root::take(root).is_ok()
+    !is_empty(root) && !record_file::has_owner(root) && Root::lock(root).is_ok()
 }
 
-/// Removes an empty directory only with `even_empty`, and only if it is old.
-fn wipe(path: &Path, even_empty: bool) {
-    // The time of the last change cannot be read, or is in the future, if a clock was wrong. Then the directory stays.
-    let changed = path.metadata().and_then(|found| found.modified()).ok();
-    let is_old = changed.and_then(|at| at.elapsed().ok()).is_some_and(|age| age > LOCKED_WITHIN);
-    if entries(path).next().is_none() && !(even_empty && is_old) || record_file::has_owner(path) {
+/// Erases and removes a root, unless a worker has locked it or will adopt its tasks. An empty root is removed only with
+/// `may_remove_if_empty`, and only once it is too old for a worker to be about to lock it.
+fn wipe_if_abandoned(path: &Path, may_remove_if_empty: bool) {
+    let is_old = age(path).is_some_and(|age| age > LOCKED_WITHIN);
+    if is_empty(path) && !(may_remove_if_empty && is_old) {
         return;
     }
-    if let Ok(root) = Root::take(path) {
-        let wiped = erase::contents(root.handle()).and_then(|()| root.release());
-        tracing::info!(path = %path.display(), ok = wiped.is_ok(), "removed the directory of a worker that was killed");
+    if record_file::has_owner(path) {
+        return;
+    }
+    if let Ok(root) = Root::lock(path) {
+        let ok = erase_and_release(&root).is_ok();
+        tracing::info!(path = %path.display(), ok, "removed the directory of a worker that was killed");
     }
 }
 
-/// Lists a directory. If that fails, it belongs to another user and counts as empty.
+/// The time since the last change of `path`. `None` if that time cannot be read or is in the future.
+fn age(path: &Path) -> Option<Duration> {
+    let modified = path.metadata().ok()?.modified().ok()?;
+    modified.elapsed().ok()
+}
+
+fn is_empty(directory: &Path) -> bool {
+    entries(directory).next().is_none()
+}
+
+/// Lists a directory. One that cannot be read, usually because it belongs to another user, counts as empty.
 fn entries(directory: &Path) -> impl Iterator<Item = DirEntry> {
     read_dir(directory).into_iter().flatten().flatten()
 }
@@ -252,15 +285,15 @@ mod tests {
 
     #[test]
     fn root_prefers_its_own_mount_and_other_users_their_runtime_directory() {
-        let found = |user, runtime| -> Vec<(String, bool)> {
+        let locations_for = |user, runtime| -> Vec<(String, bool)> {
             let locations = locations_of(user, runtime, "n1").into_iter();
             locations.map(|location| (location.path.display().to_string(), location.is_mount)).collect()
         };
         let expected = [("/run/wardroom/secrets/n1".to_owned(), true), ("/dev/shm/wardroom-0-n1".to_owned(), false)];
-        assert_eq!(found(0, None), expected);
+        assert_eq!(locations_for(0, None), expected);
         let expected = ["/run/user/1000/wardroom/n1", "/dev/shm/wardroom-1000-n1"].map(|path| (path.to_owned(), false));
-        assert_eq!(found(1000, Some(Path::new("/run/user/1000"))), expected);
-        assert_eq!(found(1000, Some(Path::new("relative"))).len(), 1);
+        assert_eq!(locations_for(1000, Some(Path::new("/run/user/1000"))), expected);
+        assert_eq!(locations_for(1000, Some(Path::new("relative"))).len(), 1);
     }
 
     #[test]
@@ -302,25 +335,25 @@ mod tests {
         let path = home.path().join("n1");
         erase_location(&path).unwrap();
         leave_behind(&path);
-        let kept = std::fs::File::open(path.join("task1/secrets/db")).unwrap();
-        let living = Root::take(&path).unwrap();
+        let open_file = std::fs::File::open(path.join("task1/secrets/db")).unwrap();
+        let living = Root::lock(&path).unwrap();
         assert!(matches!(erase_location(&path), Err(RootError::Busy { .. })));
         drop(living);
         erase_location(&path).unwrap();
         assert!(!path.exists());
-        assert_eq!(kept.metadata().unwrap().len(), 0, "who holds it open has nothing");
+        assert_eq!(open_file.metadata().unwrap().len(), 0, "who holds it open has nothing");
         assert!(matches!(erase_node_files("../x"), Err(RootError::NodeName(_))));
     }
 
     #[test]
     fn every_location_is_cleaned_up_even_if_the_first_is_used() {
         let home = tempfile::tempdir_in("/dev/shm").unwrap();
-        let at = |place: &str, node: &str| home.path().join(place).join(format!("wardroom-0-{node}"));
-        for (place, node) in [("first", "dead"), ("second", "dead"), ("second", "me")] {
-            leave_behind(&at(place, node));
+        let at = |parent: &str, node: &str| home.path().join(parent).join(format!("wardroom-0-{node}"));
+        for (parent, node) in [("first", "dead"), ("second", "dead"), ("second", "me")] {
+            leave_behind(&at(parent, node));
         }
-        let places = ["first", "second"].map(|place| RootLocation { path: at(place, "me"), is_mount: false });
-        let root = first_of(&places, "me").unwrap();
+        let locations = ["first", "second"].map(|parent| RootLocation { path: at(parent, "me"), is_mount: false });
+        let root = sweep_and_lock(&locations, "me").unwrap();
         assert_eq!(root.path(), at("first", "me"));
         assert!(!at("first", "dead").exists());
         assert!(!at("second", "dead").exists());
@@ -348,7 +381,7 @@ mod tests {
         for directory in [shared("dead"), shared("living"), home.path().join("somebody-elses")] {
             std::fs::write(directory.join("file"), "c4n4ry").unwrap();
         }
-        let living = Root::take(&shared("living")).unwrap();
+        let living = Root::lock(&shared("living")).unwrap();
         sweep(&shared("new"), "new", true);
         assert!(shared("old").exists(), "a worker may have mounted its files there in another namespace");
         sweep(&shared("new"), "new", false);

@@ -1,13 +1,13 @@
-//! Gives the files of a service a path that stays the same with every task: `<folder>/SERVICE/TARGET`.
+//! Gives the files of a service a path that stays the same with every task: `<base>/SERVICE/TARGET`.
 //!
 //! ```text
-//! <folder>/web -> ..services/web/task
-//!          ..services/web/              closed to other users, unless the modes of all files keep them out
-//!                         task -> <root>/<task>/secrets
+//! <base>/web -> ..services/web/task
+//!        ..services/web/              the gate: closed to other users, unless the modes of all files keep them out
+//!                       task -> <root>/<task>/secrets
 //! ```
 //!
-//! Only links are kept here, so a value still exists once, and is erased with its task. Without the closed
-//! directory, every user could read a file of the default mode.
+//! Only links are kept here, so a value still exists only once, and is erased with its task. Without the gate, every
+//! user could read a file that has the default mode.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -24,6 +24,7 @@ use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 const SERVICES: &str = "..services";
 const TASK: &str = "task";
 const NEXT_TASK: &str = "task.next";
+/// The modes of a directory that other users may, or may not, pass through.
 const OPEN: u32 = 0o711;
 const CLOSED: u32 = 0o700;
 /// The hidden command with which `wardroom-files@.service` waits for the path of a service.
@@ -37,7 +38,7 @@ pub enum ServicePathError {
     Update { path: PathBuf, source: io::Error },
 }
 
-/// The folder with the paths of all services of one worker.
+/// The directory with the paths of all services of one worker.
 #[derive(Debug)]
 pub struct ServicePaths {
     base_dir: PathBuf,
@@ -45,7 +46,7 @@ pub struct ServicePaths {
     tasks: Mutex<BTreeMap<String, Vec<PathBuf>>>,
 }
 
-/// One task's share in the path of its service. When it is dropped, the path leads to another task or is removed.
+/// Registers one task for the path of its service. When it is dropped, the path is pointed at another task or removed.
 pub(crate) struct ServicePath {
     paths: Arc<ServicePaths>,
     service: String,
@@ -57,21 +58,26 @@ impl ServicePaths {
         Self { base_dir, tasks: Mutex::default() }
     }
 
-    /// The services whose paths an earlier run has left, except those that lead to one of the `kept` directories.
-    pub(crate) fn stale_services(&self, kept: &[PathBuf]) -> Vec<String> {
-        let entries = fs::read_dir(self.base_dir.join(SERVICES)).into_iter().flatten().flatten();
-        let services = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    /// The services whose paths an earlier run has left, except those that point to one of the `adopted` directories.
+    pub(crate) fn stale_services(&self, adopted: &[PathBuf]) -> Vec<String> {
+        let Ok(entries) = fs::read_dir(self.base_dir.join(SERVICES)) else { return Vec::new() };
+        let mut services = Vec::new();
+        for entry in entries.flatten() {
+            let service = entry.file_name().to_string_lossy().into_owned();
+            let is_adopted = self.current_target(&service).is_some_and(|directory| adopted.contains(&directory));
+            if !is_adopted {
+                services.push(service);
+            }
+        }
         services
-            .filter(|service| self.current_target(service).is_none_or(|directory| !kept.contains(&directory)))
-            .collect()
     }
 
-    /// The directory of the task to which the path of `service` leads.
+    /// The directory of the task to which the path of `service` points.
     pub(crate) fn current_target(&self, service: &str) -> Option<PathBuf> {
         fs::read_link(self.base_dir.join(link_target(service))).ok()
     }
 
-    /// Like [`Self::add`], for a task of an earlier run. A path that leads to another task stays as it is.
+    /// Registers an adopted task. Unlike with [`Self::add`], a path that points to another task stays as it is.
     pub(crate) fn adopt(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, ServicePathError> {
         if self.current_target(service).is_none_or(|current| current == directory) {
             return self.add(service, directory);
@@ -84,7 +90,7 @@ impl ServicePaths {
         &self.base_dir
     }
 
-    /// Makes the path of `service` lead to `directory`, whose files must be complete.
+    /// Points the path of `service` at `directory`, whose files must be complete.
     pub(crate) fn add(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, ServicePathError> {
         let mut tasks = self.tasks.lock();
         self.link(service, directory)
@@ -93,15 +99,19 @@ impl ServicePaths {
         Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
     }
 
+    /// Creates or updates the links from the path of `service` to `directory`, and sets the mode of the gate.
     fn link(&self, service: &str, directory: &Path) -> io::Result<()> {
-        let is_one_name = matches!(Path::new(service).components().collect::<Vec<_>>()[..], [Component::Normal(_)]);
-        if !is_one_name || service.starts_with('.') {
+        let components: Vec<_> = Path::new(service).components().collect();
+        let is_single_name = matches!(components[..], [Component::Normal(_)]);
+        if !is_single_name || service.starts_with('.') {
             return Err(io::Error::other("the service name is not a valid file name"));
         }
         let gate = self.base_dir.join(SERVICES).join(service);
         create_directory(&self.base_dir, 0o755)?;
         create_directory(&self.base_dir.join(SERVICES), OPEN)?;
         create_directory(&gate, CLOSED)?;
+
+        // The gate closes before the link changes and opens after it, so that neither task's files are exposed.
         let mode = gate_mode(directory);
         if mode == CLOSED {
             fs::set_permissions(&gate, Permissions::from_mode(CLOSED))?;
@@ -111,18 +121,18 @@ impl ServicePaths {
         fs::set_permissions(&gate, Permissions::from_mode(mode))?;
 
         let path = self.base_dir.join(service);
-        if fs::read_link(&path).is_ok_and(|target| target == link_target(service)) {
+        if is_service_link(&path, service) {
             return Ok(());
         }
         remove_empty_directories(&path)?;
         symlink(link_target(service), path)
     }
 
-    /// Removes the links of a service, and nothing else. Errors are ignored, because a link that stays leads nowhere
+    /// Removes the links of a service, and nothing else. Errors are ignored, because a remaining link points nowhere
     /// once its task's files are erased.
     pub(crate) fn unlink(&self, service: &str) {
         let path = self.base_dir.join(service);
-        if fs::read_link(&path).is_ok_and(|target| target == link_target(service)) {
+        if is_service_link(&path, service) {
             let _ = fs::remove_file(path);
         }
         let _ = fs::remove_dir_all(self.base_dir.join(SERVICES).join(service));
@@ -135,12 +145,12 @@ impl ServicePath {
         std::mem::forget(self);
     }
 
-    /// Whether the service's path leads to this task.
+    /// Whether the service's path points to this task.
     pub(crate) fn is_current(&self) -> bool {
         self.paths.tasks.lock().get(&self.service).and_then(|tasks| tasks.last()) == Some(&self.directory)
     }
 
-    /// The directory of the task to which the path leads after this one.
+    /// The directory of the task to which the path will point once this task is gone.
     pub(crate) fn successor(&self) -> Option<PathBuf> {
         let tasks = self.paths.tasks.lock();
         tasks.get(&self.service)?.iter().rfind(|directory| **directory != self.directory).cloned()
@@ -150,8 +160,9 @@ impl ServicePath {
     pub(crate) fn update(&self) -> Result<(), ServicePathError> {
         let tasks = self.paths.tasks.lock();
         let current = tasks.get(&self.service).and_then(|tasks| tasks.last()).unwrap_or(&self.directory);
-        let linked = self.paths.link(&self.service, current);
-        linked.map_err(|source| ServicePathError::Update { path: self.paths.base_dir.join(&self.service), source })
+        self.paths
+            .link(&self.service, current)
+            .map_err(|source| ServicePathError::Update { path: self.paths.base_dir.join(&self.service), source })
     }
 }
 
@@ -171,11 +182,17 @@ impl Drop for ServicePath {
     }
 }
 
+/// Whether `path` is the link that a worker has created for `service`.
+fn is_service_link(path: &Path, service: &str) -> bool {
+    fs::read_link(path).is_ok_and(|target| target == link_target(service))
+}
+
+/// What the path of `service` links to, relative to the base directory.
 fn link_target(service: &str) -> PathBuf {
     Path::new(SERVICES).join(service).join(TASK)
 }
 
-/// An existing directory keeps its mode. A new one gets exactly `mode`, whatever the umask.
+/// Creates a directory with exactly `mode`, whatever the umask. An existing directory keeps its mode.
 fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
     match fs::create_dir(path) {
         Ok(()) => fs::set_permissions(path, Permissions::from_mode(mode)),
@@ -184,11 +201,11 @@ fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
     }
 }
 
-/// A container engine creates empty directories for a mount whose source is missing, as it is after a reboot. Fails if
-/// anything else is at `path`.
+/// Removes a tree of empty directories at `path`, and fails if anything else is there. A container engine creates such
+/// directories for a mount whose source is missing, as it is after a reboot.
 fn remove_empty_directories(path: &Path) -> io::Result<()> {
     match fs::symlink_metadata(path) {
-        Ok(found) if found.is_dir() => {}
+        Ok(metadata) if metadata.is_dir() => {}
         Ok(_) => return Err(io::Error::other(format!("{} is in the way; remove it", path.display()))),
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
@@ -199,7 +216,7 @@ fn remove_empty_directories(path: &Path) -> io::Result<()> {
     fs::remove_dir(path)
 }
 
-/// Open only if there are files, and none of them may be read by all users.
+/// The mode of the gate to `directory`. It is open only if there are files, and all of them keep other users out.
 fn gate_mode(directory: &Path) -> u32 {
     match file_modes(directory) {
         Ok(modes) if !modes.is_empty() && modes.iter().all(|mode| mode & 0o006 == 0) => OPEN,
@@ -215,11 +232,11 @@ fn file_modes(directory: &Path) -> io::Result<Vec<u32>> {
         if entry.file_name().as_encoded_bytes().starts_with(b"..") {
             continue;
         }
-        let found = fs::metadata(entry.path())?;
-        if found.is_dir() {
+        let metadata = fs::metadata(entry.path())?;
+        if metadata.is_dir() {
             modes.extend(file_modes(&entry.path())?);
         } else {
-            modes.push(found.permissions().mode());
+            modes.push(metadata.permissions().mode());
         }
     }
     Ok(modes)
@@ -227,28 +244,27 @@ fn file_modes(directory: &Path) -> io::Result<Vec<u32>> {
 
 /// Waits for the path of a service if `args` request it. `args` are the arguments of the process, beginning with its
 /// own name.
+#[expect(clippy::print_stderr, reason = "systemd writes it to the journal")]
 pub fn wait_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let mut args = args.into_iter().skip(1);
-    (args.next()? == WAIT_COMMAND).then(|| {
-        let path = PathBuf::from(args.next().unwrap_or_default());
-        #[expect(clippy::print_stderr, reason = "systemd writes it to the journal")]
-        wait_for(&path).map_or_else(
-            |error| {
-                eprintln!("cannot wait for {}: {error}; see `systemctl status wardroom`", path.display());
-                ExitCode::FAILURE
-            },
-            |()| ExitCode::SUCCESS,
-        )
-    })
+    if args.next()? != WAIT_COMMAND {
+        return None;
+    }
+    let path = PathBuf::from(args.next().unwrap_or_default());
+    if let Err(error) = wait_for(&path) {
+        eprintln!("cannot wait for {}: {error}; see `systemctl status wardroom`", path.display());
+        return Some(ExitCode::FAILURE);
+    }
+    Some(ExitCode::SUCCESS)
 }
 
-/// Returns once `path` is a link that leads to a task.
+/// Waits until `path` is a link that points to an existing directory.
 fn wait_for(path: &Path) -> io::Result<()> {
     let events = inotify::init(CreateFlags::CLOEXEC)?;
     inotify::add_watch(&events, path.parent().unwrap_or(path), WatchFlags::CREATE)?;
     let mut events = fs::File::from(events);
     while !(path.is_symlink() && path.exists()) {
-        // Any event is a reason to look again.
+        // The events are not parsed, because the path is checked again after any of them.
         let _length = events.read(&mut [0; 4096])?;
     }
     Ok(())

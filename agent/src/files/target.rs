@@ -1,6 +1,5 @@
-//! Checks the target paths of grants: relative to the task's directory, or absolute in a container. Managers accept
-//! only valid targets, and explain what is wrong with others. This worker trusts no path, because it creates files as
-//! root.
+//! Checks the target paths of grants, which are relative to the task's directory, or absolute in a container. The
+//! managers already refuse invalid targets. This worker checks them again, because it creates the files as root.
 //!
 //! Names that begin with `..` are reserved for the links and directories of the sets, as in Kubernetes' atomic writer.
 //!
@@ -36,13 +35,16 @@ impl TargetError {
 impl Target {
     /// Accepts paths that can be created below a directory and never lead out of it.
     pub fn parse(text: &str) -> Result<Self, TargetError> {
-        let below = text.strip_prefix(CONTAINER_SECRETS_DIR).and_then(|below| below.strip_prefix('/')).unwrap_or(text);
-        let is_plain = |name: &str| !name.is_empty() && name != "." && !name.starts_with("..");
-        let names = below.strip_prefix('/').unwrap_or(below);
-        if text == CONTAINER_SECRETS_DIR || text.chars().any(char::is_control) || !names.split('/').all(is_plain) {
+        let path = match text.strip_prefix(CONTAINER_SECRETS_DIR) {
+            Some(suffix) if suffix.starts_with('/') => &suffix[1..],
+            _ => text,
+        };
+        let mut components = path.strip_prefix('/').unwrap_or(path).split('/');
+        if text == CONTAINER_SECRETS_DIR || text.chars().any(char::is_control) || !components.all(is_plain_name) {
             return Err(TargetError::new(text));
         }
-        Ok(Self(if names == below { below.to_owned() } else { format!("{ABSOLUTE_DIR}{below}") }))
+        let is_absolute = path.starts_with('/');
+        Ok(Self(if is_absolute { format!("{ABSOLUTE_DIR}{path}") } else { path.to_owned() }))
     }
 
     /// Refuses absolute targets for tasks other than containers.
@@ -63,14 +65,19 @@ impl Target {
     }
 
     /// The name that is visible in the task's directory: the file, or the outermost directory of a nested target.
-    pub fn first(&self) -> &str {
+    pub fn first_component(&self) -> &str {
         self.0.split('/').next().unwrap_or(&self.0)
     }
 
     /// The directories above the file, outermost first: `a`, `a/b` for `a/b/c`.
     pub fn directories(&self) -> impl Iterator<Item = &str> {
-        self.0.match_indices('/').map(|(at, _)| &self.0[..at])
+        self.0.match_indices('/').map(|(index, _)| &self.0[..index])
     }
+}
+
+/// Whether `name` can be a component of a target. Names that begin with `..` are reserved.
+fn is_plain_name(name: &str) -> bool {
+    !name.is_empty() && name != "." && !name.starts_with("..")
 }
 
 impl fmt::Display for Target {
@@ -93,7 +100,7 @@ mod tests {
             assert!(Target::parse(text).is_ok(), "{text}");
         }
         let nested = Target::parse("a/b/c").unwrap();
-        assert_eq!(nested.first(), "a");
+        assert_eq!(nested.first_component(), "a");
         assert_eq!(nested.directories().collect::<Vec<_>>(), ["a", "a/b"]);
     }
 

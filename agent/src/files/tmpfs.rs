@@ -21,22 +21,23 @@ use wardroom_keys::SecretBytes;
 
 use super::{
     ABSOLUTE_DIR, FileState, Files, FilesError, Leftover, NewFile, Reach, Root, SetName, Target, Written, erase,
-    open_beneath, open_files, record_file,
+    open_beneath, open_files, record_file, to_errno,
 };
 use crate::ids::TaskId;
 
-const CURRENT: &str = "..data";
-const NEXT: &str = "..data_tmp";
+/// The link to the visible set, and the temporary link that replaces it.
+const CURRENT_LINK: &str = "..data";
+const NEXT_LINK: &str = "..data_tmp";
 /// The directory with a task's files, inside the task's own directory.
 const SECRETS: &str = "secrets";
-const SET: &str = "..set-";
-/// Larger than any value. Limits how much is read back from a file that was enlarged by another program.
+const SET_PREFIX: &str = "..set-";
+/// The most that is read back from a file, in case another program has enlarged it. No value is this large.
 const VALUE_BYTES_MAX: u64 = 1 << 20;
 
-/// Files on tmpfs or ramfs, below a root that was checked.
+/// The files of all tasks of one worker, on tmpfs or ramfs.
 pub struct TmpfsFiles {
     root: Root,
-    sequence: AtomicU64,
+    next_set_number: AtomicU64,
     /// The state directory of the daemon whose next run adopts the tasks.
     owner: Option<PathBuf>,
 }
@@ -44,10 +45,11 @@ pub struct TmpfsFiles {
 impl TmpfsFiles {
     /// Does not change existing files. [`Files::wipe`] removes those of an earlier run.
     pub fn new(root: Root) -> Self {
-        Self { root, sequence: AtomicU64::new(1), owner: None }
+        Self { root, next_set_number: AtomicU64::new(1), owner: None }
     }
 
-    /// With the state directory of a daemon, tasks get records, and other workers leave their files alone.
+    /// Sets the state directory of the daemon that owns the files. Only then do tasks get records, and other workers
+    /// leave their files alone while the daemon is down.
     #[must_use]
     pub fn owned_by(self, state_dir: Option<PathBuf>) -> Self {
         Self { owner: state_dir, ..self }
@@ -57,81 +59,85 @@ impl TmpfsFiles {
         &self.root
     }
 
-    fn own_directory(&self, task: &TaskId) -> Result<OwnedFd, FilesError> {
-        open_beneath::directory(self.root.handle(), name(task)?)
+    /// Opens the directory that contains the task's record and its secrets directory.
+    fn open_task_dir(&self, task: &TaskId) -> Result<OwnedFd, FilesError> {
+        open_beneath::directory(self.root.handle(), directory_name(task)?)
             .map_err(FilesError::io(format!("open the directory of task {task}")))
     }
 
-    /// An adopted task has sets that an earlier run has numbered.
+    fn open_secrets_dir(&self, task: &TaskId) -> Result<OwnedFd, FilesError> {
+        open_beneath::directory(self.root.handle(), &format!("{}/{SECRETS}", directory_name(task)?))
+            .map_err(FilesError::io(format!("open the directory of task {task}")))
+    }
+
+    /// Opens the task's directory, or creates it. If the new files need stricter `access`, that is applied now. Access
+    /// for everybody must wait until they have replaced the old files, which may have wider modes.
+    fn prepare_task_dir(&self, name: &str, access: DirectoryAccess) -> rustix::io::Result<OwnedFd> {
+        let Ok(task_dir) = open_beneath::directory(self.root.handle(), name) else {
+            return make_directory(self.root.handle(), name, 0o700);
+        };
+        if access != DirectoryAccess::Everybody {
+            access.apply(&task_dir)?;
+        }
+        Ok(task_dir)
+    }
+
+    /// Returns the name for a new set. Names that exist are skipped, because an adopted task has sets that an earlier
+    /// run has numbered.
     fn unused_set_name(&self, secrets: &OwnedFd) -> SetName {
         loop {
-            let name = format!("{SET}{}", self.sequence.fetch_add(1, Ordering::Relaxed));
+            let name = format!("{SET_PREFIX}{}", self.next_set_number.fetch_add(1, Ordering::Relaxed));
             if open_beneath::directory(secrets, &name).is_err() {
                 return SetName(name);
             }
         }
     }
 
-    fn leftover(&self, task: TaskId) -> Option<Leftover> {
-        let record = record_file::read(&self.own_directory(&task).ok()?)?;
-        let secrets = self.secrets(&task).ok();
-        Some(Leftover {
-            visible_set: secrets.as_ref().and_then(|secrets| record_file::visible_set(secrets, CURRENT)),
-            sets: secrets.and_then(|secrets| record_file::sets(&secrets).ok()).unwrap_or_default(),
-            task,
-            record,
-        })
-    }
-
-    fn secrets(&self, task: &TaskId) -> Result<OwnedFd, FilesError> {
-        open_beneath::directory(self.root.handle(), &format!("{}/{SECRETS}", name(task)?))
-            .map_err(FilesError::io(format!("open the directory of task {task}")))
-    }
-
-    /// Returns the task's own directory, and that of its files. The first is closed before new files need that, and
-    /// opened only after they have replaced the old ones.
-    fn make_secrets(&self, task: &TaskId, passage: Passage) -> Result<(OwnedFd, OwnedFd), FilesError> {
-        let name = name(task)?;
-        let made = || {
-            let own = match open_beneath::directory(self.root.handle(), name) {
-                Ok(own) if passage == Passage::Everybody => own,
-                Ok(own) => passage.set(&own).map(|()| own)?,
-                Err(_) => make_directory(self.root.handle(), name, 0o700)?,
-            };
-            make_directory(&own, SECRETS, 0o755).map(|secrets| (own, secrets))
-        };
-        made().map_err(FilesError::io(format!("create the directory of task {task}")))
+    /// Reads the record of a task, and lists its sets. Returns `None` if the task has no record.
+    fn read_leftover(&self, task: TaskId) -> Option<Leftover> {
+        let record = record_file::read(&self.open_task_dir(&task).ok()?)?;
+        let mut leftover = Leftover { task, record, ..Leftover::default() };
+        if let Ok(secrets) = self.open_secrets_dir(&leftover.task) {
+            leftover.visible_set = record_file::visible_set(&secrets, CURRENT_LINK);
+            leftover.sets = record_file::list_sets(&secrets).unwrap_or_default();
+        }
+        Some(leftover)
     }
 }
 
-/// Who besides the worker's user may enter the directory of a task. Every viewer knows its path.
+/// Who besides the worker's user may enter the directory of a task. Its path is no protection, because everyone who can
+/// view the cluster knows it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Passage {
+enum DirectoryAccess {
     Nobody,
-    /// The group of all files.
+    /// The members of the group that all files have.
     Group(u32),
-    /// The modes of the files keep other users out.
+    /// Every user, because the modes of the files themselves keep other users out.
     Everybody,
 }
 
-impl Passage {
-    fn of(reach: Reach, files: &[NewFile<'_>]) -> Self {
-        let gid = files.first().map_or(0, |file| file.gid);
+impl DirectoryAccess {
+    /// Chooses the access that lets the readers of the `files` in, but exposes no world-readable file to other users.
+    fn for_files(reach: Reach, files: &[NewFile<'_>]) -> Self {
         if reach != Reach::Host {
-            Self::Nobody
-        } else if files.iter().all(|file| file.mode & 0o006 == 0) {
-            Self::Everybody
-        } else if geteuid().is_root() && ![0, u32::MAX].contains(&gid) && files.iter().all(|file| file.gid == gid) {
-            Self::Group(gid)
-        } else {
-            Self::Nobody
+            return Self::Nobody;
         }
+        let files_deny_others = files.iter().all(|file| file.mode & 0o006 == 0);
+        if files_deny_others {
+            return Self::Everybody;
+        }
+        let gid = files[0].gid;
+        let share_ordinary_group = gid != 0 && gid != u32::MAX && files.iter().all(|file| file.gid == gid);
+        if geteuid().is_root() && share_ordinary_group { Self::Group(gid) } else { Self::Nobody }
     }
 
-    fn set(self, directory: &OwnedFd) -> rustix::io::Result<()> {
+    fn apply(self, directory: &OwnedFd) -> rustix::io::Result<()> {
         let mode = match self {
             Self::Nobody => 0o700,
-            Self::Group(gid) => fchown(directory, None, Some(Gid::from_raw(gid))).map(|()| 0o710)?,
+            Self::Group(gid) => {
+                fchown(directory, None, Some(Gid::from_raw(gid)))?;
+                0o710
+            }
             Self::Everybody => 0o711,
         };
         fchmod(directory, Mode::from_raw_mode(mode))
@@ -152,64 +158,70 @@ impl Files for TmpfsFiles {
         task: &TaskId,
         reach: Reach,
         files: &[NewFile<'_>],
-        each: &mut dyn FnMut(Written<'_>),
+        on_written: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError> {
-        let passage = Passage::of(reach, files);
-        let (own, secrets) = self.make_secrets(task, passage)?;
+        let access = DirectoryAccess::for_files(reach, files);
+        let action = format!("create the directory of task {task}");
+        let task_dir = self.prepare_task_dir(directory_name(task)?, access).map_err(FilesError::io(&action))?;
+        let secrets = make_directory(&task_dir, SECRETS, 0o755).map_err(FilesError::io(action))?;
         let set = self.unused_set_name(&secrets);
-        let directory = make_directory(&secrets, &set.0, 0o755).map_err(FilesError::io("create a set"))?;
-        let written = write_all(&directory, files, each).and_then(|()| switch(&secrets, &set, files));
-        if let Err(error) = written {
+        let set_dir = make_directory(&secrets, &set.0, 0o755).map_err(FilesError::io("create a set"))?;
+
+        let result = write_files(&set_dir, files, on_written).and_then(|()| make_visible(&secrets, &set, files));
+        if let Err(error) = result {
             let is_erased = erase::tree(&secrets, &set.0).is_ok();
-            let _ = drop_stale_links(&secrets);
+            let _ = remove_stale_links(&secrets);
             return Err(if is_erased { error } else { FilesError::Abandoned { set, cause: Box::new(error) } });
         }
-        // The new set is visible already. A link that points nowhere is harmless.
-        let _ = drop_stale_links(&secrets);
-        if let Err(error) = passage.set(&own) {
+
+        // The new set is visible, so later errors must not fail the call. A link that points nowhere is harmless.
+        let _ = remove_stale_links(&secrets);
+        if let Err(error) = access.apply(&task_dir) {
             tracing::warn!(%task, %error, "cannot open the directory of a task for the owners of its files");
         }
         Ok(set)
     }
 
     fn find(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError> {
-        open_beneath::find(self.secrets(task)?, target.as_str())
-            .and_then(state)
+        open_beneath::find(self.open_secrets_dir(task)?, target.as_str())
+            .and_then(file_state)
             .map_err(FilesError::io(format!("find {target} of task {task}")))
     }
 
     fn is_open(&self, task: &TaskId, set: &SetName, target: &Target) -> bool {
-        let secrets = self.secrets(task).ok();
-        let directory = secrets.and_then(|secrets| open_beneath::directory(secrets, &set.0).ok());
-        let file = directory.and_then(|directory| erase::open(directory, target.as_str()).ok());
-        file.is_some_and(|file| open_files::is_open_elsewhere(&file))
+        let Ok(secrets) = self.open_secrets_dir(task) else { return false };
+        let Ok(set_dir) = open_beneath::directory(secrets, &set.0) else { return false };
+        let Ok(file) = erase::open_for_writing(set_dir, target.as_str()) else { return false };
+        open_files::is_open_elsewhere(&file)
     }
 
     fn erase_files(&self, task: &TaskId, set: &SetName, targets: &[Target]) -> Result<(), FilesError> {
-        let doing = || format!("erase files of task {task}");
-        let secrets = self.secrets(task)?;
-        let set = match open_beneath::directory(&secrets, &set.0) {
+        let action = format!("erase files of task {task}");
+        let secrets = self.open_secrets_dir(task)?;
+        let set_dir = match open_beneath::directory(&secrets, &set.0) {
             Err(Errno::NOENT) => return Ok(()),
-            opened => opened.map_err(FilesError::io(doing()))?,
+            result => result.map_err(FilesError::io(&action))?,
         };
         for target in targets {
-            erase::file(&set, target.as_str()).map_err(FilesError::io(doing()))?;
-            // The kernel refuses to remove directories that are not empty.
+            erase::file(&set_dir, target.as_str()).map_err(FilesError::io(&action))?;
+            // Remove the directories above the file, innermost first. The kernel refuses those that are not empty.
             for directory in target.directories().collect::<Vec<_>>().into_iter().rev() {
-                let _ = unlinkat(&set, directory, AtFlags::REMOVEDIR);
+                let _ = unlinkat(&set_dir, directory, AtFlags::REMOVEDIR);
             }
         }
-        // A link that points nowhere is harmless.
-        let _ = drop_stale_links(&secrets);
+        // An error is ignored, because a link that points nowhere is harmless.
+        let _ = remove_stale_links(&secrets);
         Ok(())
     }
 
     fn erase_set(&self, task: &TaskId, set: &SetName) -> Result<(), FilesError> {
-        erase::tree(self.secrets(task)?, &set.0).map_err(FilesError::io(format!("erase an old set of task {task}")))
+        erase::tree(self.open_secrets_dir(task)?, &set.0)
+            .map_err(FilesError::io(format!("erase an old set of task {task}")))
     }
 
     fn erase_task(&self, task: &TaskId) -> Result<(), FilesError> {
-        erase::tree(self.root.handle(), name(task)?).map_err(FilesError::io(format!("erase the files of task {task}")))
+        erase::tree(self.root.handle(), directory_name(task)?)
+            .map_err(FilesError::io(format!("erase the files of task {task}")))
     }
 
     fn keeps_records(&self) -> bool {
@@ -218,26 +230,26 @@ impl Files for TmpfsFiles {
 
     fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError> {
         let Some(owner) = &self.owner else { return Ok(()) };
-        record_file::write(&self.own_directory(task)?, owner, record)
+        record_file::write(&self.open_task_dir(task)?, owner, record)
             .map_err(FilesError::io(format!("write the record of task {task}")))
     }
 
     fn remove_record(&self, task: &TaskId) -> Result<(), FilesError> {
-        record_file::remove(&self.own_directory(task)?)
+        record_file::remove(&self.open_task_dir(task)?)
             .map_err(FilesError::io(format!("remove the record of task {task}")))
     }
 
     fn leftovers(&self) -> Vec<Leftover> {
         let tasks = open_beneath::entries(self.root.handle()).unwrap_or_default();
-        tasks.into_iter().filter_map(|(name, _)| self.leftover(TaskId::new(name))).collect()
+        tasks.into_iter().filter_map(|(name, _)| self.read_leftover(TaskId::new(name))).collect()
     }
 
     fn handle(&self, task: &TaskId, target: &Target) -> Option<OwnedFd> {
-        open_beneath::find(self.secrets(task).ok()?, target.as_str()).ok()
+        open_beneath::find(self.open_secrets_dir(task).ok()?, target.as_str()).ok()
     }
 
-    fn wipe_except(&self, kept: &BTreeSet<TaskId>) -> Result<(), FilesError> {
-        erase::contents_except(self.root.handle(), &|name| kept.contains(&TaskId::new(name)))
+    fn wipe_except(&self, spared: &BTreeSet<TaskId>) -> Result<(), FilesError> {
+        erase::contents_except(self.root.handle(), &|name| spared.contains(&TaskId::new(name)))
             .map_err(FilesError::io("erase everything"))
     }
 
@@ -247,8 +259,8 @@ impl Files for TmpfsFiles {
     }
 }
 
-/// Checks that a task's id is safe as the name of a directory.
-fn name(task: &TaskId) -> Result<&str, FilesError> {
+/// Returns the task's id, after checking that it is safe as the name of a directory.
+fn directory_name(task: &TaskId) -> Result<&str, FilesError> {
     let text = task.as_str();
     if text.is_empty() || text.len() > 64 || !text.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return Err(FilesError::TaskName(text.escape_default().to_string()));
@@ -267,53 +279,57 @@ fn make_directory(below: impl AsFd, name: &str, mode: u32) -> rustix::io::Result
     Ok(directory)
 }
 
-fn write_all(set: &OwnedFd, files: &[NewFile<'_>], each: &mut dyn FnMut(Written<'_>)) -> Result<(), FilesError> {
-    for (place, file) in files.iter().enumerate() {
-        let doing = || FilesError::io(format!("write {}", file.target));
-        if let Some(home) = file.kept_in {
-            link_to(set, file.target, home).map_err(doing())?;
+/// Fills the directory of a new set: writes each new file and reads it back, and links to each unchanged one.
+fn write_files(
+    set_dir: &OwnedFd,
+    files: &[NewFile<'_>],
+    on_written: &mut dyn FnMut(Written<'_>),
+) -> Result<(), FilesError> {
+    for (index, file) in files.iter().enumerate() {
+        let action = format!("write {}", file.target);
+        if let Some(home_set) = file.kept_in {
+            link_to_earlier_set(set_dir, file.target, home_set).map_err(FilesError::io(action))?;
             continue;
         }
-        let handle = write_one(set, file).map_err(doing())?;
-        each(Written {
-            place,
-            read_back: read_whole(&handle).map_err(doing())?,
-            state: state(&handle).map_err(doing())?,
-            handle: Some(handle.as_fd()),
-        });
+        let handle = write_file(set_dir, file).map_err(FilesError::io(&action))?;
+        let read_back = read_whole(&handle).map_err(FilesError::io(&action))?;
+        let state = file_state(&handle).map_err(FilesError::io(action))?;
+        on_written(Written { index, read_back, state, handle: Some(handle.as_fd()) });
     }
     Ok(())
 }
 
-/// Links to the file in an earlier set, relatively, because tasks see the directory under different paths.
-fn link_to(set: &OwnedFd, target: &Target, home: &SetName) -> rustix::io::Result<()> {
-    let mut up = String::from("../");
+/// Links `target` to its file in `home_set`. The link is relative, because tasks see the directory at different paths.
+fn link_to_earlier_set(set_dir: &OwnedFd, target: &Target, home_set: &SetName) -> rustix::io::Result<()> {
+    let mut path_to_secrets = String::from("../");
     for directory in target.directories() {
-        make_directory(set, directory, 0o755)?;
-        up.push_str("../");
+        make_directory(set_dir, directory, 0o755)?;
+        path_to_secrets.push_str("../");
     }
-    symlinkat(format!("{up}{}/{}", home.0, target.as_str()), set, target.as_str())
+    symlinkat(format!("{path_to_secrets}{}/{}", home_set.0, target.as_str()), set_dir, target.as_str())
 }
 
-fn write_one(set: &OwnedFd, file: &NewFile<'_>) -> rustix::io::Result<File> {
+/// Creates a file, sets its owner and mode, and only then writes its value.
+fn write_file(set_dir: &OwnedFd, file: &NewFile<'_>) -> rustix::io::Result<File> {
     for directory in file.target.directories() {
-        make_directory(set, directory, 0o755)?;
+        make_directory(set_dir, directory, 0o755)?;
     }
-    let created = open_beneath::create(set, file.target.as_str())?;
+    let handle = open_beneath::create(set_dir, file.target.as_str())?;
     if geteuid().is_root() {
         // The kernel treats the id with all bits set as "do not change".
         if file.uid == u32::MAX || file.gid == u32::MAX {
             return Err(Errno::INVAL);
         }
-        fchown(&created, Some(Uid::from_raw(file.uid)), Some(Gid::from_raw(file.gid)))?;
+        fchown(&handle, Some(Uid::from_raw(file.uid)), Some(Gid::from_raw(file.gid)))?;
     }
-    fchmod(&created, Mode::from_raw_mode(file.mode & 0o777))?;
-    let mut created = File::from(created);
-    created.write_all(file.value.expose()).map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
-    Ok(created)
+    fchmod(&handle, Mode::from_raw_mode(file.mode & 0o777))?;
+
+    let mut handle = File::from(handle);
+    handle.write_all(file.value.expose()).map_err(|error| to_errno(&error))?;
+    Ok(handle)
 }
 
-fn state(file: impl AsFd) -> rustix::io::Result<FileState> {
+fn file_state(file: impl AsFd) -> rustix::io::Result<FileState> {
     let stat = fstat(file)?;
     Ok(FileState { inode: stat.st_ino, changed: (stat.st_ctime, stat.st_ctime_nsec) })
 }
@@ -327,56 +343,66 @@ fn read_whole(file: &File) -> rustix::io::Result<SecretBytes> {
     // Allocate the right size once, because a growing buffer would leave copies of the value behind.
     let size = u64::try_from(stat.st_size).unwrap_or(0).min(VALUE_BYTES_MAX);
     let mut bytes = vec![0; usize::try_from(size).unwrap_or(0)];
-    let read = file.read_exact_at(&mut bytes, 0);
+    let result = file.read_exact_at(&mut bytes, 0);
+    // Wrap the buffer before checking the result, so that it is also wiped after a partial read.
     let bytes = SecretBytes::new(bytes);
-    read.map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
+    result.map_err(|error| to_errno(&error))?;
     Ok(bytes)
 }
 
-/// Makes `set` the visible one. New names are linked first, but point nowhere until the rename, which switches all
-/// targets at once.
-fn switch(secrets: &OwnedFd, set: &SetName, files: &[NewFile<'_>]) -> Result<(), FilesError> {
-    let mut visible: BTreeSet<&str> = files.iter().map(|file| file.target.first()).collect();
-    // In most images, a target below `/var/run/secrets` is a name in this directory.
+/// Makes `set` the visible one. New names are linked first, but point nowhere until the final rename, which switches
+/// all targets at once.
+fn make_visible(secrets: &OwnedFd, set: &SetName, files: &[NewFile<'_>]) -> Result<(), FilesError> {
+    let mut visible_names: BTreeSet<&str> = files.iter().map(|file| file.target.first_component()).collect();
+    // Most images link `/var/run` to `/run`, so a target below `/var/run/secrets` needs a name in this directory.
     for name in files.iter().filter_map(|file| name_in_var_run(file.target.absolute()?)) {
-        if visible.insert(name) {
-            open_beneath::directory(secrets, &set.0)
-                .and_then(|set| symlinkat(format!("{ABSOLUTE_DIR}{VAR_RUN_SECRETS}/{name}"), set, name))
-                .map_err(FilesError::io(format!("link {name}")))?;
+        if visible_names.insert(name) {
+            link_var_run_name(secrets, set, name).map_err(FilesError::io(format!("link {name}")))?;
         }
     }
-    for first in visible {
-        match symlinkat(format!("{CURRENT}/{first}"), secrets, first) {
+
+    for name in visible_names {
+        match symlinkat(format!("{CURRENT_LINK}/{name}"), secrets, name) {
             Ok(()) | Err(Errno::EXIST) => {}
-            Err(error) => return Err(FilesError::io(format!("link {first}"))(error)),
+            Err(error) => return Err(FilesError::io(format!("link {name}"))(error)),
         }
     }
-    match unlinkat(secrets, NEXT, AtFlags::empty()) {
+
+    match unlinkat(secrets, NEXT_LINK, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => {}
         Err(error) => return Err(FilesError::io("prepare the switch")(error)),
     }
-    symlinkat(set.0.as_str(), secrets, NEXT)
-        .and_then(|()| renameat(secrets, NEXT, secrets, CURRENT))
+    symlinkat(set.0.as_str(), secrets, NEXT_LINK)
+        .and_then(|()| renameat(secrets, NEXT_LINK, secrets, CURRENT_LINK))
         .map_err(FilesError::io("switch to the new set"))
 }
 
+/// Links `name` at the top of `set` to the file or directory with the absolute target `/var/run/secrets/NAME`.
+fn link_var_run_name(secrets: &OwnedFd, set: &SetName, name: &str) -> rustix::io::Result<()> {
+    let set_dir = open_beneath::directory(secrets, &set.0)?;
+    symlinkat(format!("{ABSOLUTE_DIR}{VAR_RUN_SECRETS}/{name}"), set_dir, name)
+}
+
 /// Removes the visible names that the current set does not contain.
-fn drop_stale_links(secrets: &OwnedFd) -> rustix::io::Result<()> {
-    let current = match readlinkat(secrets, CURRENT, Vec::new()) {
-        Ok(link) => {
-            let set = open_beneath::directory(secrets, &link.into_string().map_err(|_| Errno::ILSEQ)?)?;
-            open_beneath::entries(set)?
-        }
-        Err(Errno::NOENT) => Vec::new(),
-        Err(error) => return Err(error),
-    };
-    let kept: BTreeSet<String> = current.into_iter().map(|(name, _)| name).collect();
+fn remove_stale_links(secrets: &OwnedFd) -> rustix::io::Result<()> {
+    let current_names = names_in_visible_set(secrets)?;
     for (name, kind) in open_beneath::entries(secrets)? {
-        if kind == FileType::Symlink && !name.starts_with("..") && !kept.contains(&name) {
+        let is_reserved = name.starts_with("..");
+        if kind == FileType::Symlink && !is_reserved && !current_names.contains(&name) {
             unlinkat(secrets, &*name, AtFlags::empty())?;
         }
     }
     Ok(())
+}
+
+fn names_in_visible_set(secrets: &OwnedFd) -> rustix::io::Result<BTreeSet<String>> {
+    let set_name = match readlinkat(secrets, CURRENT_LINK, Vec::new()) {
+        Ok(link) => link.into_string().map_err(|_| Errno::ILSEQ)?,
+        Err(Errno::NOENT) => return Ok(BTreeSet::new()),
+        Err(error) => return Err(error),
+    };
+    let entries = open_beneath::entries(open_beneath::directory(secrets, &set_name)?)?;
+    Ok(entries.into_iter().map(|(name, _)| name).collect())
 }
 
 #[cfg(test)]

@@ -14,46 +14,47 @@ use super::{Log, Stream};
 
 const READ_BYTES: usize = 8 * 1024;
 /// How long to wait after the end of a workload for output of processes that outlive it.
-const LAST_OUTPUT: Duration = Duration::from_secs(2);
+const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How much of the end of an output is kept to explain an error.
 const END_BYTES: usize = 4096;
 
 pub(super) const LINE_BYTES_MAX: usize = 16 * 1024;
-/// The length at which the beginning of a long line is stored. It is larger than the stored length, so that a value at
-/// the end of the stored part is complete and is recognized.
+/// The length at which an unfinished line is split. It is larger than [`LINE_BYTES_MAX`], so that a secret value that
+/// begins just before the split is complete, and can be masked.
 const WINDOW_BYTES: usize = LINE_BYTES_MAX + PIECE_BYTES;
 
-/// Reads a process's output into its task's log until the last writer has closed the stream. Never holds the process
-/// up.
-pub(crate) async fn drain(mut from: impl AsyncRead + Unpin, log: Arc<Log>, stream: Stream) {
+/// Reads a process's output into its task's log until the last writer has closed the stream. It never makes the process
+/// wait.
+pub(crate) async fn drain(mut source: impl AsyncRead + Unpin, log: Arc<Log>, stream: Stream) {
     let mut lines = Lines::default();
     loop {
         // Use a new buffer for each read and wipe it afterwards, because the output may contain secret values.
         let mut buffer = vec![0; READ_BYTES];
-        let read = from.read(&mut buffer).await;
+        let result = source.read(&mut buffer).await;
         let buffer = SecretBytes::new(buffer);
-        match read {
+        match result {
             Ok(0) | Err(_) => break,
-            Ok(read) => lines.feed(&buffer.expose()[..read], |line| log.write(stream, line)),
+            Ok(length) => lines.feed(&buffer.expose()[..length], |line| log.write(stream, line)),
         }
     }
     lines.end(|line| log.write(stream, line));
 }
 
-/// The tasks that read a workload's output. They end when this is dropped, because processes that outlive the workload
-/// may keep the output open, and with it the task's log.
+/// The background tasks that read a workload's output. They are aborted when this is dropped, because a process that
+/// outlives the workload could otherwise keep them, and the task's log, alive.
 #[derive(Default)]
 pub(crate) struct OutputReaders {
     tasks: JoinSet<()>,
-    until: Option<Instant>,
+    /// The time at which [`Self::finish`] gives up. It is stored so that a repeated call does not wait longer.
+    deadline: Option<Instant>,
 }
 
 impl OutputReaders {
-    pub(crate) fn add(&mut self, reading: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(reading);
+    pub(crate) fn add(&mut self, reader: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(reader);
     }
 
-    /// Whether all output was read that there was.
+    /// Whether every reader has reached the end of its stream.
     pub(crate) fn have_finished(&mut self) -> bool {
         while self.tasks.try_join_next().is_some() {}
         self.tasks.is_empty()
@@ -61,86 +62,97 @@ impl OutputReaders {
 
     /// Waits a moment for the last output of a workload that has ended. Can be cancelled and called again.
     pub(crate) async fn finish(&mut self) {
-        let until = *self.until.get_or_insert_with(|| Instant::now() + LAST_OUTPUT);
-        let _ = timeout_at(until, async { while self.tasks.join_next().await.is_some() {} }).await;
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + LAST_OUTPUT_TIMEOUT);
+        let all_finished = async { while self.tasks.join_next().await.is_some() {} };
+        let _ = timeout_at(deadline, all_finished).await;
         self.tasks.abort_all();
     }
 }
 
-/// Reads a stream to its end. Returns only its last part, because that usually explains an error.
-pub async fn read_end(from: Option<impl AsyncRead + Unpin>) -> SecretBytes {
-    let mut kept = SecretBytes::default();
-    let Some(mut from) = from else { return kept };
+/// Reads a stream to its end. Returns only its last 4 KiB, because those usually explain an error.
+// RENAME: read_tail
+pub async fn read_end(source: Option<impl AsyncRead + Unpin>) -> SecretBytes {
+    let mut tail = SecretBytes::default();
+    let Some(mut source) = source else { return tail };
     loop {
         let mut buffer = vec![0; END_BYTES];
-        let read = from.read(&mut buffer).await.unwrap_or(0);
+        let length = source.read(&mut buffer).await.unwrap_or(0);
         let buffer = SecretBytes::new(buffer);
-        if read == 0 {
-            return kept;
+        if length == 0 {
+            return tail;
         }
-        let old = kept.expose();
-        let new = &buffer.expose()[..read];
-        let stays = &old[old.len().saturating_sub(END_BYTES - new.len())..];
-        kept = SecretBytes::new([stays, new].concat());
+        let excess = (tail.len() + length).saturating_sub(END_BYTES);
+        tail = SecretBytes::new([&tail.expose()[excess..], &buffer.expose()[..length]].concat());
     }
 }
 
-/// The unfinished line of one stream.
+/// Splits one stream into lines. Each line is passed to a function `write`, which returns how many bytes it has stored.
+/// The rest of a long line is passed to it again.
 #[derive(Default)]
 pub(crate) struct Lines {
-    begun: Vec<u8>,
-    /// Whether the beginning of the line was passed on already.
-    continues: bool,
+    /// The part of the current line that has not been written yet.
+    unfinished: Vec<u8>,
+    /// Whether the beginning of the current line has been written already.
+    is_continuation: bool,
 }
 
 impl Lines {
-    /// Passes every line that `bytes` completes to `take`, and the beginnings of lines that are too long. `take`
-    /// returns how many bytes it has stored, and is called again with the rest.
-    pub(crate) fn feed(&mut self, bytes: &[u8], mut take: impl FnMut(&[u8]) -> usize) {
+    /// Writes every line that `bytes` completes, and the beginning of a line that has become too long.
+    pub(crate) fn feed(&mut self, bytes: &[u8], mut write: impl FnMut(&[u8]) -> usize) {
         for piece in bytes.split_inclusive(|&byte| byte == b'\n') {
-            let (mut text, whole) = match piece.strip_suffix(b"\n") {
-                Some(text) => (text, true),
-                None => (piece, false),
-            };
-            while !text.is_empty() {
-                let (now, later) = text.split_at(text.len().min(WINDOW_BYTES - self.begun.len()));
-                self.begun.extend_from_slice(now);
-                text = later;
-                if self.begun.len() == WINDOW_BYTES {
-                    self.pass_on_beginning(&mut take);
+            match piece.strip_suffix(b"\n") {
+                Some(text) => {
+                    self.append(text, &mut write);
+                    self.write_line(&mut write);
                 }
-            }
-            if whole {
-                self.pass_on(&mut take);
+                None => self.append(piece, &mut write),
             }
         }
     }
 
-    /// Passes on the last line, which may have no newline.
-    pub(crate) fn end(&mut self, mut take: impl FnMut(&[u8]) -> usize) {
-        if !self.begun.is_empty() {
-            self.pass_on(&mut take);
+    /// Writes the last line, which may have no newline.
+    pub(crate) fn end(&mut self, mut write: impl FnMut(&[u8]) -> usize) {
+        if !self.unfinished.is_empty() {
+            self.write_line(&mut write);
         }
     }
 
-    fn pass_on_beginning(&mut self, take: &mut impl FnMut(&[u8]) -> usize) {
-        // The text is wiped when `text` is dropped.
-        let text = SecretBytes::new(std::mem::take(&mut self.begun));
-        let stored = take(text.expose());
-        self.begun.extend_from_slice(&text.expose()[stored..]);
-        self.continues = true;
+    /// Appends `text` to the current line, and writes the line's beginning whenever it reaches [`WINDOW_BYTES`].
+    fn append(&mut self, mut text: &[u8], write: &mut impl FnMut(&[u8]) -> usize) {
+        while !text.is_empty() {
+            let space = WINDOW_BYTES - self.unfinished.len();
+            let (fitting, overflow) = text.split_at(text.len().min(space));
+            self.unfinished.extend_from_slice(fitting);
+            text = overflow;
+            if self.unfinished.len() == WINDOW_BYTES {
+                self.write_beginning(write);
+            }
+        }
     }
 
-    fn pass_on(&mut self, take: &mut impl FnMut(&[u8]) -> usize) {
-        let line = SecretBytes::new(std::mem::take(&mut self.begun));
+    /// Writes as much of the current line as `write` accepts, and keeps the rest.
+    fn write_beginning(&mut self, write: &mut impl FnMut(&[u8]) -> usize) {
+        // The buffer is wiped when `text` is dropped.
+        let text = SecretBytes::new(std::mem::take(&mut self.unfinished));
+        let written = write(text.expose());
+        self.unfinished.extend_from_slice(&text.expose()[written..]);
+        self.is_continuation = true;
+    }
+
+    /// Writes the current line, which is complete, without a final carriage return.
+    fn write_line(&mut self, write: &mut impl FnMut(&[u8]) -> usize) {
+        let line = SecretBytes::new(std::mem::take(&mut self.unfinished));
         let text = line.expose();
-        let mut rest = text.strip_suffix(b"\r").unwrap_or(text);
-        if std::mem::take(&mut self.continues) && rest.is_empty() {
+        let mut unwritten = text.strip_suffix(b"\r").unwrap_or(text);
+        let is_continuation = std::mem::take(&mut self.is_continuation);
+        // An empty line is written, but the empty remainder of a long line is not.
+        if is_continuation && unwritten.is_empty() {
             return;
         }
         loop {
-            rest = &rest[take(rest)..];
-            if rest.is_empty() {
+            let written = write(unwritten);
+            unwritten = &unwritten[written..];
+            if unwritten.is_empty() {
                 return;
             }
         }
@@ -149,7 +161,8 @@ impl Lines {
 
 impl Drop for Lines {
     fn drop(&mut self) {
-        drop(SecretBytes::new(std::mem::take(&mut self.begun)));
+        // Wipe the unfinished line, because it may contain a secret value.
+        drop(SecretBytes::new(std::mem::take(&mut self.unfinished)));
     }
 }
 

@@ -14,7 +14,7 @@ use super::lines::LINE_BYTES_MAX;
 use crate::ids::VersionId;
 use crate::values::Value;
 
-/// Replaces a value. Its length does not depend on the value.
+/// The text that replaces a value. It is the same for every value, so that it does not reveal the length.
 const BULLETS: &str = "•••••";
 /// Shorter values are not masked, because they occur by chance, and a mask would reveal where.
 const VALUE_BYTES_MIN: usize = 5;
@@ -27,170 +27,188 @@ const ENCODED_BYTES_MAX: usize = 16 * 1024;
 /// The maximum length of an output excerpt in a report.
 const EXCERPT_CHARS_MAX: usize = 300;
 
-enum Search {
-    For(AhoCorasick),
+/// Searches text for the current values.
+enum Searcher {
+    Automaton(AhoCorasick),
     /// The values need more states than the search library supports.
-    TooMuch,
+    TooLarge,
 }
 
 #[derive(Default)]
 pub(super) struct Mask {
     pub(super) values: BTreeMap<VersionId, Arc<Value>>,
-    /// Built when the first line arrives.
-    search: Option<Search>,
+    /// Built for the first line after each change of the `values`.
+    searcher: Option<Searcher>,
+    /// The fingerprints of the values that the task had earlier.
     former: Fingerprints,
 }
 
 impl Mask {
+    /// Replaces the values to mask, and keeps the fingerprints of those that are no longer among them.
     pub(super) fn set_masked_values(&mut self, values: BTreeMap<VersionId, Arc<Value>>) {
-        let gone = self.values.iter().filter(|(id, _)| !values.contains_key(*id));
-        for (_, value) in gone {
-            self.former.remember(&encodings(value.bytes.expose()));
+        for (id, value) in &self.values {
+            if !values.contains_key(id) {
+                self.former.remember(&search_patterns(value.bytes.expose()));
+            }
         }
         self.values = values;
-        self.search = None;
+        self.searcher = None;
     }
 
-    /// Fingerprints of all values, also the present ones: the next run of the worker may never receive those.
+    /// Saves the fingerprints of all values. That includes the current ones, because the next run of the worker may
+    /// never receive them.
     pub(super) fn save(&self) -> SavedFingerprints {
-        let texts: Vec<SecretBytes> = self.values.values().flat_map(|value| encodings(value.bytes.expose())).collect();
-        self.former.save_with(&texts)
+        self.former.save_with(&all_search_patterns(&self.values))
     }
 
     pub(super) fn restore(saved: SavedFingerprints) -> Self {
         Self { former: Fingerprints::restore(saved), ..Self::default() }
     }
 
+    /// Returns `text` with all values masked.
     pub(super) fn hide(&mut self, text: &[u8]) -> SecretBytes {
-        self.hide_before(text, text.len()).0
+        let (masked, _length) = self.hide_before(text, text.len());
+        masked
     }
 
-    /// Returns as much of the line as is stored at once, with its values masked, and the length of that part. It ends
-    /// behind a value instead of inside it.
+    /// Masks as much of `line` as fits into one line of the log. Returns the masked text, and the number of bytes of
+    /// `line` that it covers. A long line is never split inside a character or a value.
     pub(super) fn hide_line(&mut self, line: &[u8]) -> (SecretBytes, usize) {
-        let is_inside_char = |&at: &usize| line.get(at).is_some_and(|byte| byte & 0xc0 == 0x80);
-        let mut ends = (LINE_BYTES_MAX - 3..=LINE_BYTES_MAX).rev();
-        let end = ends.find(|at| !is_inside_char(at)).unwrap_or(LINE_BYTES_MAX);
+        let mut split_points = (LINE_BYTES_MAX - 3..=LINE_BYTES_MAX).rev();
+        let end = split_points.find(|index| !is_inside_char(line, *index)).unwrap_or(LINE_BYTES_MAX);
         self.hide_before(line, end.min(line.len()))
     }
 
-    /// Like [`Self::hide_line`], for a line whose beginning may be lost. It may begin with the end of a value, which no
-    /// search finds. So its first word is masked too, or all of it if a value has several words.
-    pub(super) fn hide_cut_line(&mut self, line: &[u8]) -> (SecretBytes, usize) {
+    /// Like [`Self::hide_line`], for a line whose beginning may be missing. It may begin with the end of a value, which
+    /// no search finds. So its first word is masked too, or the whole line if any value contains a space.
+    pub(super) fn hide_partial_line(&mut self, line: &[u8]) -> (SecretBytes, usize) {
         let (masked, length) = self.hide_line(line);
         if self.values.is_empty() && self.former.is_empty() {
             return (masked, length);
         }
-        let has_spaces =
+        let values_have_spaces =
             self.former.has_spaces || self.values.values().any(|value| value.bytes.expose().contains(&b' '));
-        let rest = match masked.expose().iter().position(|byte| *byte == b' ') {
-            Some(space) if !has_spaces => &masked.expose()[space..],
+        let visible_part = match masked.expose().iter().position(|byte| *byte == b' ') {
+            Some(first_space) if !values_have_spaces => &masked.expose()[first_space..],
             _ => &[],
         };
-        (SecretBytes::new([BULLETS.as_bytes(), rest].concat()), length)
+        (SecretBytes::new([BULLETS.as_bytes(), visible_part].concat()), length)
     }
 
-    /// Masks the values that begin before `to`. Returns the text up to there, or up to the end of the last value, and
-    /// its length before it was masked.
-    fn hide_before(&mut self, line: &[u8], to: usize) -> (SecretBytes, usize) {
-        let mut hidden = Vec::with_capacity(to + BULLETS.len());
-        let mut from = 0;
-        for (start, end) in self.places(line).into_iter().take_while(|(start, _)| *start < to) {
-            hidden.extend_from_slice(&line[from..start]);
+    /// Masks `line` up to the index `limit`, or up to the end of a value that crosses it. Returns the masked text, and
+    /// the number of bytes of `line` that it covers.
+    fn hide_before(&mut self, line: &[u8], limit: usize) -> (SecretBytes, usize) {
+        let mut masked = Vec::with_capacity(limit + BULLETS.len());
+        let mut position = 0;
+        for (start, end) in self.find_values(line).into_iter().take_while(|(start, _)| *start < limit) {
+            masked.extend_from_slice(&line[position..start]);
             // Adjacent pieces of one value are masked once.
-            if start > from || from == 0 {
-                hidden.extend_from_slice(BULLETS.as_bytes());
+            let continues_previous_value = position > 0 && start == position;
+            if !continues_previous_value {
+                masked.extend_from_slice(BULLETS.as_bytes());
             }
-            from = end;
+            position = end;
         }
-        hidden.extend_from_slice(line.get(from..to).unwrap_or_default());
-        (SecretBytes::new(hidden), from.max(to))
+        masked.extend_from_slice(line.get(position..limit).unwrap_or_default());
+        (SecretBytes::new(masked), position.max(limit))
     }
 
-    /// Returns the positions to mask from left to right, without nested ones.
-    fn places(&mut self, line: &[u8]) -> Vec<(usize, usize)> {
-        let mut places = self.present(line);
-        places.extend(self.former.places(line));
-        places.sort_unstable();
-        let mut joined: Vec<(usize, usize)> = Vec::new();
-        for (start, end) in places {
-            match joined.last_mut() {
-                Some((_, before)) if start < *before => *before = end.max(*before),
-                _ => joined.push((start, end)),
+    /// Returns the start and the end of each current or former value in `line`, from left to right. Overlapping matches
+    /// are merged.
+    fn find_values(&mut self, line: &[u8]) -> Vec<(usize, usize)> {
+        let mut matches = self.find_current_values(line);
+        matches.extend(self.former.find_in(line));
+        matches.sort_unstable();
+
+        let mut merged: Vec<(usize, usize)> = Vec::new();
+        for (start, end) in matches {
+            match merged.last_mut() {
+                Some((_, previous_end)) if start < *previous_end => *previous_end = end.max(*previous_end),
+                _ => merged.push((start, end)),
             }
         }
-        joined
+        merged
     }
 
-    fn present(&mut self, line: &[u8]) -> Vec<(usize, usize)> {
+    fn find_current_values(&mut self, line: &[u8]) -> Vec<(usize, usize)> {
         if self.values.is_empty() {
             return Vec::new();
         }
-        let values = &self.values;
-        match self.search.get_or_insert_with(|| search(values)) {
-            Search::For(values) => {
-                let found = values.find_iter(line);
-                found.map(|found| (found.start(), found.end())).collect()
-            }
+        match self.searcher.get_or_insert_with(|| build_searcher(&self.values)) {
+            Searcher::Automaton(automaton) => automaton.find_iter(line).map(|hit| (hit.start(), hit.end())).collect(),
             // If the line cannot be searched, mask all of it.
-            Search::TooMuch => vec![(0, line.len())],
+            Searcher::TooLarge => vec![(0, line.len())],
         }
     }
 }
 
-fn search(values: &BTreeMap<VersionId, Arc<Value>>) -> Search {
-    let patterns: Vec<SecretBytes> = values.values().flat_map(|value| encodings(value.bytes.expose())).collect();
-    let made =
-        AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(patterns.iter().map(SecretBytes::expose));
-    made.map_or(Search::TooMuch, Search::For)
+/// Whether the byte at `index` continues a UTF-8 character.
+fn is_inside_char(text: &[u8], index: usize) -> bool {
+    text.get(index).is_some_and(|byte| byte & 0xc0 == 0x80)
 }
 
-/// Returns the texts that are searched for to find one value.
-fn encodings(value: &[u8]) -> Vec<SecretBytes> {
-    let bare = value.trim_ascii_end();
-    let mut encodings = Vec::new();
-    if bare.contains(&b'\n') {
-        let lines = bare.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
+fn build_searcher(values: &BTreeMap<VersionId, Arc<Value>>) -> Searcher {
+    let patterns = all_search_patterns(values);
+    let pattern_bytes = patterns.iter().map(SecretBytes::expose);
+    match AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(pattern_bytes) {
+        Ok(automaton) => Searcher::Automaton(automaton),
+        Err(_) => Searcher::TooLarge,
+    }
+}
+
+fn all_search_patterns(values: &BTreeMap<VersionId, Arc<Value>>) -> Vec<SecretBytes> {
+    values.values().flat_map(|value| search_patterns(value.bytes.expose())).collect()
+}
+
+/// Returns the texts that reveal one value: the value or each of its lines, and its base64 and hexadecimal encodings.
+fn search_patterns(value: &[u8]) -> Vec<SecretBytes> {
+    let trimmed = value.trim_ascii_end();
+    let mut patterns = Vec::new();
+    if trimmed.contains(&b'\n') {
+        let lines = trimmed.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
         for line in lines.filter(|line| line.len() >= VALUE_LINE_BYTES_MIN) {
-            pieces(line, &mut encodings);
+            push_in_pieces(line, &mut patterns);
         }
-    } else if bare.len() >= VALUE_BYTES_MIN {
-        pieces(bare, &mut encodings);
+    } else if trimmed.len() >= VALUE_BYTES_MIN {
+        push_in_pieces(trimmed, &mut patterns);
     }
-    if bare.len() >= VALUE_BYTES_MIN && bare.len() <= ENCODED_BYTES_MAX {
-        for plain in [value, bare] {
+
+    if (VALUE_BYTES_MIN..=ENCODED_BYTES_MAX).contains(&trimmed.len()) {
+        // A program may encode the value with or without its final newline.
+        for plaintext in [value, trimmed] {
             for engine in [STANDARD_NO_PAD, URL_SAFE_NO_PAD] {
-                pieces(engine.encode(plain).as_bytes(), &mut encodings);
+                push_in_pieces(engine.encode(plaintext).as_bytes(), &mut patterns);
             }
-            let hex = hex(plain);
-            pieces(hex.as_bytes(), &mut encodings);
-            pieces(hex.to_ascii_uppercase().as_bytes(), &mut encodings);
+            let hex = hex(plaintext);
+            push_in_pieces(hex.as_bytes(), &mut patterns);
+            push_in_pieces(hex.to_ascii_uppercase().as_bytes(), &mut patterns);
         }
     }
-    encodings
+    patterns
 }
 
-fn pieces(text: &[u8], into: &mut Vec<SecretBytes>) {
-    let mut rest = text;
-    // Make the last piece long enough that it does not occur by chance.
-    while rest.len() > PIECE_BYTES {
-        let at = if rest.len() - PIECE_BYTES < VALUE_LINE_BYTES_MIN { PIECE_BYTES / 2 } else { PIECE_BYTES };
-        let (piece, after) = rest.split_at(at);
-        into.push(SecretBytes::new(piece.to_vec()));
-        rest = after;
+/// Appends `text` to `patterns`, split into pieces of at most [`PIECE_BYTES`].
+fn push_in_pieces(text: &[u8], patterns: &mut Vec<SecretBytes>) {
+    let mut remainder = text;
+    while remainder.len() > PIECE_BYTES {
+        // The last piece must be long enough that it does not occur by chance.
+        let would_leave_short_piece = remainder.len() - PIECE_BYTES < VALUE_LINE_BYTES_MIN;
+        let length = if would_leave_short_piece { PIECE_BYTES / 2 } else { PIECE_BYTES };
+        patterns.push(SecretBytes::new(remainder[..length].to_vec()));
+        remainder = &remainder[length..];
     }
-    if !rest.is_empty() {
-        into.push(SecretBytes::new(rest.to_vec()));
+    if !remainder.is_empty() {
+        patterns.push(SecretBytes::new(remainder.to_vec()));
     }
 }
 
-/// Returns the end of a text without line breaks and control characters.
+/// Joins `text` into one line without control characters, and returns its last [`EXCERPT_CHARS_MAX`] characters.
 pub(super) fn one_line(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
-    let words: Vec<&str> = text.split(|char: char| char.is_control()).map(str::trim).collect();
-    let line = words.into_iter().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
-    let chars = line.chars().count();
-    line.chars().skip(chars.saturating_sub(EXCERPT_CHARS_MAX)).collect()
+    let parts: Vec<&str> = text.split(char::is_control).map(str::trim).filter(|part| !part.is_empty()).collect();
+    let line = parts.join(" ");
+    let excess = line.chars().count().saturating_sub(EXCERPT_CHARS_MAX);
+    line.chars().skip(excess).collect()
 }
 
 #[cfg(test)]
@@ -217,7 +235,7 @@ mod tests {
             (&[], "nothing to hide", "nothing to hide"),
         ] {
             for mut mask in [mask(values), Mask::restore(mask(values).save())] {
-                assert_eq!(mask.hide_cut_line(line.as_bytes()).0.expose(), expected.as_bytes(), "{line}");
+                assert_eq!(mask.hide_partial_line(line.as_bytes()).0.expose(), expected.as_bytes(), "{line}");
             }
         }
     }

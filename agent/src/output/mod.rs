@@ -26,7 +26,7 @@ use wardroom_keys::SecretBytes;
 pub(crate) use fingerprints::SavedFingerprints;
 pub use lines::read_end;
 pub(crate) use lines::{Lines, OutputReaders, drain};
-pub(crate) use ring::Read;
+pub(crate) use ring::Chunk;
 pub use ring::{Line, Stream};
 
 use self::mask::Mask;
@@ -34,24 +34,30 @@ use self::ring::Ring;
 use crate::ids::{TaskId, VersionId};
 use crate::values::Value;
 
-/// The limits for the ended tasks of one service on this worker, and for all ended tasks.
+/// The limits for the output of ended tasks: in bytes for one service, and in bytes and tasks for the whole worker.
 const ENDED_SERVICE_BYTES_MAX: usize = 1024 * 1024;
 const ENDED_BYTES_MAX: usize = 16 * 1024 * 1024;
 const ENDED_TASKS_MAX: usize = 1000;
 
-/// Returns the end of a program's output as one line, with the values masked.
+/// Returns the end of a program's output as one line, with the `values` masked.
 pub fn excerpt(output: &[u8], values: impl Iterator<Item = SecretBytes>) -> String {
-    masked(output, values.map(|bytes| Arc::new(Value { bytes, ..Value::default() })))
+    masked_excerpt(output, values.map(|bytes| Arc::new(Value { bytes, ..Value::default() })))
 }
 
-pub(crate) fn masked(output: &[u8], values: impl Iterator<Item = Arc<Value>>) -> String {
+/// Like [`excerpt`], for values that the worker already holds.
+pub(crate) fn masked_excerpt(output: &[u8], values: impl Iterator<Item = Arc<Value>>) -> String {
+    let values_by_id = values.enumerate().map(|(index, value)| (VersionId::new(index.to_string()), value));
     let log = Log::default();
-    log.set_masked_values(values.enumerate().map(|(at, value)| (VersionId::new(at.to_string()), value)).collect());
+    log.set_masked_values(values_by_id.collect());
     log.excerpt(output)
 }
 
+/// The masked output of one task.
 #[derive(Default)]
-pub struct Log(watch::Sender<LogState>);
+pub struct Log {
+    /// Readers are woken by new lines and by the end of the log. Other changes return `false` from `send_if_modified`.
+    state: watch::Sender<LogState>,
+}
 
 #[derive(Default)]
 pub(crate) struct LogState {
@@ -68,106 +74,110 @@ pub(crate) struct Ending {
 }
 
 impl Log {
-    /// Sets the values that are masked from now on, and drops the plaintext of all others. Has no effect after the end
-    /// of the log.
+    /// Sets the values to mask. Earlier values are still masked, but only their fingerprints are kept. Has no effect
+    /// after the end of the log.
     pub(crate) fn set_masked_values(&self, values: BTreeMap<VersionId, Arc<Value>>) {
-        self.0.send_if_modified(|kept| {
-            if kept.ending.is_none() {
-                kept.mask.set_masked_values(values);
+        self.state.send_if_modified(|state| {
+            if state.ending.is_none() {
+                state.mask.set_masked_values(values);
             }
             false
         });
     }
 
     pub(crate) fn masked_values(&self) -> BTreeMap<VersionId, Arc<Value>> {
-        self.0.borrow().mask.values.clone()
+        self.state.borrow().mask.values.clone()
     }
 
     pub(crate) fn save_mask(&self) -> SavedFingerprints {
-        self.0.borrow().mask.save()
+        self.state.borrow().mask.save()
     }
 
-    /// Masks what an earlier run of the worker has masked.
+    /// Masks the values that an earlier run of the worker has masked.
     pub(crate) fn restore_mask(&self, saved: SavedFingerprints) {
-        self.0.send_modify(|kept| kept.mask = Mask::restore(saved));
+        self.state.send_modify(|state| state.mask = Mask::restore(saved));
     }
 
-    /// Writes a line of the worker's own.
+    /// Writes a message from the worker into the task's log.
     pub(crate) fn note(&self, text: &str) {
         self.write(Stream::Error, format!("wardroom: {text}").as_bytes());
     }
 
-    /// Writes one line. Returns how much of it was stored; the rest of a long line belongs into a further one.
+    /// Writes one line, and returns how many of its bytes were stored. The caller must write the rest of a long line as
+    /// another line.
     pub fn write(&self, stream: Stream, text: &[u8]) -> usize {
         self.store(stream, text, Mask::hide_line)
     }
 
-    /// Does the same for a line whose beginning may be lost.
+    /// Like [`Self::write`], for a line whose beginning may be missing.
     pub(crate) fn write_partial(&self, stream: Stream, text: &[u8]) -> usize {
-        self.store(stream, text, Mask::hide_cut_line)
+        self.store(stream, text, Mask::hide_partial_line)
     }
 
+    /// Masks `text` with `hide` and appends it to the log. Returns how many bytes of `text` that has consumed.
     fn store(&self, stream: Stream, text: &[u8], hide: fn(&mut Mask, &[u8]) -> (SecretBytes, usize)) -> usize {
         let at_ms = SystemClock.now_ms();
-        let mut stored = text.len();
-        self.0.send_if_modified(|kept| {
-            // The values for masking are gone. Only a process that outlives its task can still write here.
-            if kept.ending.is_some() {
+        let mut consumed = text.len();
+        self.state.send_if_modified(|state| {
+            // An ended log can no longer mask values, so it drops the output of a process that outlives its task.
+            if state.ending.is_some() {
                 return false;
             }
-            let (masked, length) = hide(&mut kept.mask, text);
-            kept.ring.push(at_ms, stream, masked);
-            stored = length;
+            let (masked, length) = hide(&mut state.mask, text);
+            state.ring.push(at_ms, stream, masked);
+            consumed = length;
             true
         });
-        stored
+        consumed
     }
 
     /// Returns the end of a check's or hook's output as one masked line, for use in a report.
     pub(crate) fn excerpt(&self, output: &[u8]) -> String {
-        let mut summary = String::new();
-        self.0.send_if_modified(|kept| {
-            summary = mask::one_line(kept.mask.hide(output).expose());
+        let mut excerpt = String::new();
+        self.state.send_if_modified(|state| {
+            excerpt = mask::one_line(state.mask.hide(output).expose());
             false
         });
-        summary
+        excerpt
     }
 
     /// Ends the log after the workload has ended and all its output was written. Drops the plaintext of all values.
-    /// Only the first call counts.
+    /// Only the `summary` of the first call is kept.
     pub(crate) fn end(&self, summary: &str) {
-        self.0.send_modify(|kept| {
-            kept.mask = Mask::default();
-            kept.ending.get_or_insert_with(|| Ending { at_ms: SystemClock.now_ms(), summary: summary.to_owned() });
+        self.state.send_modify(|state| {
+            state.mask = Mask::default();
+            state.ending.get_or_insert_with(|| Ending { at_ms: SystemClock.now_ms(), summary: summary.to_owned() });
         });
     }
 
     pub(crate) fn ending(&self) -> Option<Ending> {
-        self.0.borrow().ending.clone()
+        self.state.borrow().ending.clone()
     }
 
-    /// Changes with each line, and with the end of the log.
+    /// Returns a receiver that is notified of each new line, and of the end of the log.
     pub(crate) fn changes(&self) -> watch::Receiver<LogState> {
-        self.0.subscribe()
+        self.state.subscribe()
     }
 
-    /// Returns lines from number `from` on, as many as fit into `bytes`, but at least one if there is any. With the
-    /// last line of an ended log, also returns how the task has ended.
-    pub(crate) fn read(&self, from: u64, bytes: usize) -> (Read, Option<Ending>) {
-        let kept = self.0.borrow();
-        let read = kept.ring.read(from, bytes);
-        let ending = kept.ending.clone().filter(|_| read.next == kept.ring.end());
-        (read, ending)
+    /// Returns the lines from number `from` on, as many as fit into `max_bytes`, but at least one if there is any. With
+    /// the last line of an ended log, also returns how the task has ended.
+    pub(crate) fn read(&self, from: u64, max_bytes: usize) -> (Chunk, Option<Ending>) {
+        let state = self.state.borrow();
+        let chunk = state.ring.read(from, max_bytes);
+        let is_at_end = chunk.next_line == state.ring.end();
+        let ending = if is_at_end { state.ending.clone() } else { None };
+        (chunk, ending)
     }
 
-    /// The numbers of the stored lines to show: at most `tail` lines, and none that is older than `since_ms`.
-    pub(crate) fn selected(&self, tail: Option<u32>, since_ms: i64) -> Range<u64> {
-        let ring = &self.0.borrow().ring;
-        ring.begin(tail, since_ms)..ring.end()
+    /// The numbers of the stored lines to show: at most the last `tail` lines, and none that is older than `since_ms`.
+    pub(crate) fn select_lines(&self, tail: Option<u32>, since_ms: i64) -> Range<u64> {
+        let ring = &self.state.borrow().ring;
+        ring.first_selected(tail, since_ms)..ring.end()
     }
 
     pub fn lines(&self) -> Vec<Line> {
-        self.read(0, usize::MAX).0.lines
+        let (chunk, _ending) = self.read(0, usize::MAX);
+        chunk.lines
     }
 }
 
@@ -178,53 +188,57 @@ pub(crate) struct Logs(Mutex<Vec<TaskLog>>);
 struct TaskLog {
     task: TaskId,
     log: Arc<Log>,
-    /// The service of an ended task.
-    ended_of: Option<String>,
+    /// The id of the task's service. It is set when the task ends.
+    ended_service: Option<String>,
 }
 
 impl Logs {
+    /// Creates the log of a task. It replaces the log of an earlier instance of that task.
     pub(crate) fn open(&self, task: &TaskId) -> Arc<Log> {
         self.forget(task);
         let log = Arc::new(Log::default());
-        self.0.lock().push(TaskLog { task: task.clone(), log: Arc::clone(&log), ended_of: None });
+        self.0.lock().push(TaskLog { task: task.clone(), log: Arc::clone(&log), ended_service: None });
         log
     }
 
-    /// Ends a log. It stays available within the limits. Above them, the tasks that ended first lose their lines.
+    /// Ends a log, which stays available. If the logs of ended tasks exceed their limits, the oldest lose their lines.
     pub(crate) fn end(&self, log: &Arc<Log>, service: &str, summary: &str) {
         log.end(summary);
-        let mut all = self.0.lock();
-        // If the task was started again, only the log of its new instance is kept.
-        let Some(place) = all.iter().position(|kept| Arc::ptr_eq(&kept.log, log)) else { return };
-        let ended = TaskLog { ended_of: Some(service.to_owned()), ..all.remove(place) };
-        all.push(ended);
-        let mut have_ended = all.iter().enumerate().filter(|(_, kept)| kept.ended_of.is_some());
-        if let Some((first, _)) = have_ended.next()
-            && have_ended.count() >= ENDED_TASKS_MAX
+        let mut entries = self.0.lock();
+        // The log is not listed if it was forgotten, or if a new instance of the task has replaced it.
+        let Some(index) = entries.iter().position(|entry| Arc::ptr_eq(&entry.log, log)) else { return };
+        let mut entry = entries.remove(index);
+        entry.ended_service = Some(service.to_owned());
+        entries.push(entry);
+
+        let ended_count = entries.iter().filter(|entry| entry.ended_service.is_some()).count();
+        if ended_count > ENDED_TASKS_MAX
+            && let Some(oldest) = entries.iter().position(|entry| entry.ended_service.is_some())
         {
-            all.remove(first);
+            entries.remove(oldest);
         }
-        make_room(ENDED_SERVICE_BYTES_MAX, all.iter().filter(|kept| kept.ended_of.as_deref() == Some(service)));
-        make_room(ENDED_BYTES_MAX, all.iter().filter(|kept| kept.ended_of.is_some()));
+        let service_entries = entries.iter().filter(|entry| entry.ended_service.as_deref() == Some(service));
+        shrink_to(ENDED_SERVICE_BYTES_MAX, service_entries);
+        shrink_to(ENDED_BYTES_MAX, entries.iter().filter(|entry| entry.ended_service.is_some()));
     }
 
-    /// Removes the log of a task that managers have forgotten, because it can no longer be requested.
+    /// Removes the log of a task that the managers have forgotten, because it can no longer be requested.
     pub(crate) fn forget(&self, task: &TaskId) {
-        self.0.lock().retain(|kept| kept.task != *task);
+        self.0.lock().retain(|entry| entry.task != *task);
     }
 
     pub(crate) fn find(&self, task: &TaskId) -> Option<Arc<Log>> {
-        self.0.lock().iter().find(|kept| kept.task == *task).map(|kept| Arc::clone(&kept.log))
+        self.0.lock().iter().find(|entry| entry.task == *task).map(|entry| Arc::clone(&entry.log))
     }
 }
 
-/// Drops lines only, so that the way in which a task ended stays available.
-fn make_room<'a>(bytes_max: usize, logs: impl Iterator<Item = &'a TaskLog> + Clone) {
-    let bytes: usize = logs.clone().map(|kept| kept.log.0.borrow().ring.bytes).sum();
-    let mut excess = bytes.saturating_sub(bytes_max);
-    for kept in logs {
-        kept.log.0.send_if_modified(|kept| {
-            excess = kept.ring.free(excess);
+/// Drops the oldest lines of the `entries` until they fit into `max_bytes` together. How each task ended is kept.
+fn shrink_to<'a>(max_bytes: usize, entries: impl Iterator<Item = &'a TaskLog> + Clone) {
+    let total_bytes: usize = entries.clone().map(|entry| entry.log.state.borrow().ring.bytes).sum();
+    let mut excess = total_bytes.saturating_sub(max_bytes);
+    for entry in entries {
+        entry.log.state.send_if_modified(|state| {
+            excess = state.ring.free(excess);
             false
         });
     }
@@ -260,7 +274,7 @@ mod tests {
         assert_eq!((lines(&web[1]), lines(&fifth)), (full, full), "another service took none of their room");
         end(&logs, "last", "last");
         assert!(lines(&web[1]) < full, "there is no room for all services together");
-        let bytes: usize = logs.0.lock().iter().map(|kept| kept.log.0.borrow().ring.bytes).sum();
+        let bytes: usize = logs.0.lock().iter().map(|entry| entry.log.state.borrow().ring.bytes).sum();
         assert!(bytes <= ENDED_BYTES_MAX);
     }
 

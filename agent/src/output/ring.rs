@@ -32,23 +32,25 @@ impl fmt::Debug for Line {
     }
 }
 
-pub(crate) struct Read {
+/// Consecutive lines that were read from a log.
+pub(crate) struct Chunk {
     pub(crate) lines: Vec<Line>,
     /// The number of the next line to read.
-    pub(crate) next: u64,
-    /// Whether lines were dropped that the reader has not received.
-    pub(crate) lost: bool,
+    pub(crate) next_line: u64,
+    /// Whether lines before these were dropped before the reader has received them.
+    pub(crate) has_gap: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Ring {
     lines: VecDeque<Line>,
     pub(super) bytes: usize,
-    /// The number of the first stored line.
-    first: u64,
+    /// The number of the oldest stored line. Lines are numbered from 0.
+    first_line: u64,
 }
 
 impl Ring {
+    /// Appends a line, and drops the oldest lines if the limits are exceeded.
     pub(super) fn push(&mut self, at_ms: i64, stream: Stream, text: SecretBytes) {
         self.bytes += text.len() + LINE_BYTES;
         let text = Arc::new(text);
@@ -58,15 +60,15 @@ impl Ring {
         }
     }
 
-    /// Returns how many bytes that has freed. `None` if there is no line.
+    /// Drops the oldest line, and returns the number of bytes freed. Returns `None` if there is no line.
     fn drop_oldest(&mut self) -> Option<usize> {
         let bytes = self.lines.pop_front()?.text.len() + LINE_BYTES;
         self.bytes -= bytes;
-        self.first += 1;
+        self.first_line += 1;
         Some(bytes)
     }
 
-    /// Drops the oldest lines until at least this many bytes are free. Returns how many are still to be freed.
+    /// Drops the oldest lines until at least `bytes` are freed. Returns how many bytes could not be freed.
     pub(super) fn free(&mut self, mut bytes: usize) -> usize {
         while bytes > 0
             && let Some(freed) = self.drop_oldest()
@@ -78,27 +80,37 @@ impl Ring {
 
     /// The number of the next line to be written.
     pub(super) fn end(&self) -> u64 {
-        self.first + self.lines.len() as u64
+        self.first_line + self.lines.len() as u64
     }
 
-    pub(super) fn begin(&self, tail: Option<u32>, since_ms: i64) -> u64 {
-        let of_tail = tail.map_or(self.first, |tail| self.end().saturating_sub(u64::from(tail)));
-        let old = self.lines.iter().take_while(|line| line.at_ms < since_ms).count();
-        of_tail.max(self.first + old as u64)
+    /// The number of the first line that is among the last `tail` lines and not older than `since_ms`.
+    pub(super) fn first_selected(&self, tail: Option<u32>, since_ms: i64) -> u64 {
+        let old_lines = self.lines.iter().take_while(|line| line.at_ms < since_ms).count();
+        let first_recent = self.first_line + old_lines as u64;
+        match tail {
+            Some(tail) => first_recent.max(self.end().saturating_sub(u64::from(tail))),
+            None => first_recent,
+        }
     }
 
-    pub(super) fn read(&self, from: u64, bytes: usize) -> Read {
-        let start = from.max(self.first);
-        let skip = usize::try_from(start - self.first).unwrap_or(usize::MAX);
-        let mut room = bytes;
-        let fits = |line: &&Line| {
-            let cost = line.text.len() + LINE_BYTES;
-            let fits = room >= cost || room == bytes;
-            room = room.saturating_sub(cost);
-            fits
-        };
-        let lines: Vec<Line> = self.lines.iter().skip(skip).take_while(fits).cloned().collect();
-        Read { next: start + lines.len() as u64, lost: from < self.first && from > 0, lines }
+    /// Returns the lines from number `from` on, as many as fit into `max_bytes`, but at least one if there is any.
+    pub(super) fn read(&self, from: u64, max_bytes: usize) -> Chunk {
+        let start = from.max(self.first_line);
+        let start_index = usize::try_from(start - self.first_line).unwrap_or(usize::MAX);
+        let mut lines = Vec::new();
+        let mut space = max_bytes;
+        for line in self.lines.iter().skip(start_index) {
+            let size = line.text.len() + LINE_BYTES;
+            if size > space && space < max_bytes {
+                break;
+            }
+            space = space.saturating_sub(size);
+            lines.push(line.clone());
+        }
+
+        // A new reader starts at 0, and has not missed anything.
+        let has_gap = from > 0 && from < self.first_line;
+        Chunk { next_line: start + lines.len() as u64, has_gap, lines }
     }
 }
 
@@ -115,7 +127,7 @@ mod tests {
         ring
     }
 
-    fn texts(read: &Read) -> Vec<String> {
+    fn texts(read: &Chunk) -> Vec<String> {
         let text = |line: &Line| String::from_utf8_lossy(line.text.expose()).into_owned();
         read.lines.iter().map(text).collect()
     }
@@ -125,9 +137,9 @@ mod tests {
         let ring = ring(5000);
         assert_eq!(ring.lines.len(), LINES_MAX);
         let read = ring.read(10, usize::MAX);
-        assert!(read.lost, "a reader that was at line 10 has missed some");
+        assert!(read.has_gap, "a reader that was at line 10 has missed some");
         assert_eq!(texts(&read)[0], (5000 - LINES_MAX).to_string());
-        assert!(!ring.read(0, usize::MAX).lost, "who begins has missed nothing");
+        assert!(!ring.read(0, usize::MAX).has_gap, "who begins has missed nothing");
     }
 
     #[test]
@@ -145,19 +157,19 @@ mod tests {
         let ring = ring(10);
         let first = ring.read(0, 3 * (LINE_BYTES + 1));
         assert_eq!(texts(&first), ["0", "1", "2"]);
-        let second = ring.read(first.next, 1);
+        let second = ring.read(first.next_line, 1);
         assert_eq!(texts(&second), ["3"], "one line always fits");
-        assert_eq!(ring.read(10, usize::MAX).next, 10);
+        assert_eq!(ring.read(10, usize::MAX).next_line, 10);
     }
 
     #[test]
     fn tail_and_since_apply_together() {
         let ring = ring(10);
-        assert_eq!(ring.begin(None, 0), 0);
-        assert_eq!(ring.begin(Some(3), 0), 7);
-        assert_eq!(ring.begin(Some(3), 9), 9);
-        assert_eq!(ring.begin(Some(0), 0), 10);
-        assert_eq!(ring.begin(Some(100), 5), 5);
-        assert_eq!(ring.begin(None, 1000), 10);
+        assert_eq!(ring.first_selected(None, 0), 0);
+        assert_eq!(ring.first_selected(Some(3), 0), 7);
+        assert_eq!(ring.first_selected(Some(3), 9), 9);
+        assert_eq!(ring.first_selected(Some(0), 0), 10);
+        assert_eq!(ring.first_selected(Some(100), 5), 5);
+        assert_eq!(ring.first_selected(None, 1000), 10);
     }
 }

@@ -10,10 +10,10 @@ use rustix::fd::{BorrowedFd, OwnedFd};
 use rustix::io::Errno;
 use tokio::time::Instant;
 
-use super::kernel_events::{Events, id, raise_thread_priority};
-use super::processes::{Proc, Process, ProcessEnds, ProcessTable};
+use super::kernel_events::{Events, QueueState, inode_id, raise_thread_priority};
+use super::processes::{ExitWatcher, ProcFs, Process, ProcessTable};
 use super::values_in_use::SavedReads;
-use super::watched_files::{FileId, Opened, Report, Watched};
+use super::watched_files::{FileId, Opening, Report, WatchedFiles};
 use super::{Opener, Readers, Reading, ReadingCallback};
 use crate::ids::ReceiptKey;
 
@@ -22,20 +22,24 @@ use crate::ids::ReceiptKey;
 const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
 
 /// The watch on a worker's files. Its thread ends when this is dropped.
-pub(crate) struct EventThread(Arc<Shared>);
-
-struct Shared {
-    events: Events,
-    files: Files,
-    /// Wakes the thread for orders, which are not kernel events.
-    wake: OwnedFd,
-    orders: Mutex<Orders>,
+pub(crate) struct EventThread {
+    shared: Arc<Shared>,
 }
 
+/// The state that the thread shares with its handle.
+struct Shared {
+    events: Events,
+    tracker: Tracker,
+    /// An eventfd that wakes the thread when there are new `requests`.
+    wake: OwnedFd,
+    requests: Mutex<Requests>,
+}
+
+/// What other threads have asked the event thread to do.
 #[derive(Default)]
-struct Orders {
-    /// Health checks and `exec` sessions that have ended.
-    ended: Vec<(Arc<Readers>, String)>,
+struct Requests {
+    /// The health checks and `exec` sessions that have ended, each with the readers of its task.
+    ended_sessions: Vec<(Arc<Readers>, String)>,
     stop: bool,
 }
 
@@ -47,169 +51,188 @@ impl EventThread {
     fn with(events: Events, callback: &ReadingCallback) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             events,
-            files: Files { watched: Mutex::default(), processes: Proc::default(), callback: Arc::clone(callback) },
+            tracker: Tracker { files: Mutex::default(), processes: ProcFs::default(), callback: Arc::clone(callback) },
             wake: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
-            orders: Mutex::default(),
+            requests: Mutex::default(),
         });
-        let thread = Arc::clone(&shared);
-        std::thread::Builder::new().name("reads".into()).spawn(move || thread.run())?;
-        Ok(Self(shared))
+        let thread_shared = Arc::clone(&shared);
+        std::thread::Builder::new().name("reads".into()).spawn(move || thread_shared.run())?;
+        Ok(Self { shared })
     }
 
-    /// Watches a file, and reports what is known `so_far`. If that fails, nothing is reported for the file, which means
-    /// that its readers are unknown.
-    pub(super) fn watch(&self, file: BorrowedFd<'_>, keys: Vec<ReceiptKey>, readers: &Arc<Readers>, so_far: Reading) {
-        let files = &self.0.files;
+    /// Watches a file, and reports the `initial` reading for each of its `keys`. If the file cannot be watched, nothing
+    /// is reported, which tells the managers that its readers are unknown.
+    pub(super) fn watch(&self, file: BorrowedFd<'_>, keys: Vec<ReceiptKey>, readers: &Arc<Readers>, initial: Reading) {
+        let tracker = &self.shared.tracker;
         // Keep the lock until the file is registered, so that events about it wait for that.
-        let mut watched = files.watched.lock();
-        match self.0.events.watch(file) {
+        let mut files = tracker.files.lock();
+        match self.shared.events.watch(file) {
             Ok(id) => {
-                let replaced = watched.add(id, &keys, Arc::clone(readers), Instant::now());
-                drop(watched);
-                files.report(replaced);
-                files.report(keys.into_iter().map(|key| (key, so_far)));
+                let replaced_reports = files.add(id, &keys, Arc::clone(readers), Instant::now());
+                drop(files);
+                tracker.report(replaced_reports);
+                tracker.report(keys.into_iter().map(|key| (key, initial)));
             }
             Err(error) => tracing::debug!(%error, ?keys, "cannot watch a file for readers"),
         }
     }
 
+    /// Counts `file` as read by the task's program, although this process has opened it.
     pub(super) fn opened_for_program(&self, file: BorrowedFd<'_>) {
-        // Inotify does not tell who reads, so it reports this process like any other.
-        if let (Events::Fanotify(_), Ok(file)) = (&self.0.events, id(file)) {
-            self.0.files.opened_by(file, Opener::Program, Proc::find(std::process::id()));
-            // Wakes the thread, because it may have to wait for the end of a process.
-            self.0.order(|_| ());
+        // Inotify needs no help, because it reports this process like any other.
+        if let Events::Fanotify(_) = &self.shared.events
+            && let Ok(id) = inode_id(file)
+        {
+            self.shared.tracker.handle_opening(id, Opener::Program, ProcFs::find(std::process::id()));
+            // The thread may have a new process to wait for.
+            self.shared.wake_thread();
         }
     }
 
     pub(super) fn save(&self, task: &str) -> BTreeMap<String, SavedReads> {
-        self.0.files.watched.lock().save(task)
+        self.shared.tracker.files.lock().save(task)
     }
 
     pub(super) fn restore(&self, task: &str, saved: BTreeMap<String, SavedReads>) {
-        self.0.files.watched.lock().restore(task, saved);
-        // Wakes the thread, because it may have to wait for the end of a process.
-        self.0.order(|_| ());
+        self.shared.tracker.files.lock().restore(task, saved);
+        // The thread may have new processes to wait for.
+        self.shared.wake_thread();
     }
 
     pub(super) fn forget(&self, key: &ReceiptKey) {
-        self.0.files.watched.lock().forget(key);
+        self.shared.tracker.files.lock().forget(key);
     }
 
     pub(super) fn forget_task(&self, task: &str) {
-        self.0.files.watched.lock().forget_task(task);
+        self.shared.tracker.files.lock().forget_task(task);
     }
 
-    pub(super) fn session_ended(&self, readers: &Arc<Readers>, name: &str) {
-        let ended = (Arc::clone(readers), name.to_owned());
-        self.0.order(|orders| orders.ended.push(ended));
+    /// Asks the thread to remove the session `name` from `readers`, after it has handled all queued events.
+    pub(super) fn end_session(&self, readers: &Arc<Readers>, name: &str) {
+        self.shared.requests.lock().ended_sessions.push((Arc::clone(readers), name.to_owned()));
+        self.shared.wake_thread();
     }
 }
 
 impl Drop for EventThread {
     fn drop(&mut self) {
-        self.0.order(|orders| orders.stop = true);
+        self.shared.requests.lock().stop = true;
+        self.shared.wake_thread();
     }
 }
 
 impl Shared {
-    fn order(&self, give: impl FnOnce(&mut Orders)) {
-        give(&mut self.orders.lock());
-        // Writing only fails if 2^64 orders are pending.
+    fn wake_thread(&self) {
+        // Writing only fails if 2^64 wake-ups are pending.
         let _ = rustix::io::write(&self.wake, &1_u64.to_ne_bytes());
     }
 
-    fn take_orders(&self) -> Orders {
+    fn take_requests(&self) -> Requests {
+        // Reading resets the eventfd.
         let _ = rustix::io::read(&self.wake, &mut [0; 8]);
-        std::mem::take(&mut *self.orders.lock())
+        std::mem::take(&mut *self.requests.lock())
     }
 
+    /// The thread's main loop, which handles events, requests and the exits of awaited processes.
     fn run(&self) {
         if let Events::Fanotify(_) = self.events {
             raise_thread_priority();
         }
-        let mut ends = ProcessEnds::default();
+        let mut exits = ExitWatcher::default();
         loop {
-            let awaited = self.files.watched.lock().awaited();
-            let gone = ends.follow(&awaited);
-            if !gone.is_empty() {
-                self.files.ended(&gone);
+            let awaited_processes = self.tracker.files.lock().awaited_processes();
+            let already_exited = exits.watch(&awaited_processes);
+            if !already_exited.is_empty() {
+                self.tracker.handle_exits(&already_exited);
                 continue;
             }
-            let mut waiting = vec![PollFd::new(&self.events, PollFlags::IN), PollFd::new(&self.wake, PollFlags::IN)];
-            waiting.extend(ends.handles().map(|end| PollFd::new(end, PollFlags::IN)));
-            match poll(&mut waiting, None) {
-                Ok(_) | Err(Errno::INTR) => {}
+
+            // Take the requests before reading the events. All events of an ended session are then in the queue, so the
+            // session can be removed once the queue has been read.
+            let requests = match self.wait_for_work(&exits) {
+                Ok(requests) => requests,
                 Err(error) => return self.give_up(error),
-            }
-            // Take the orders before reading the events. The files that an ended session has opened are in the queue
-            // already, so the session counts as ended once the queue was read. Without orders, go straight to the
-            // events, because their readers may end soon.
-            let has_orders = !waiting[1].revents().is_empty();
-            let Orders { ended, stop } = if has_orders { self.take_orders() } else { Orders::default() };
-            if stop {
+            };
+            if requests.stop {
                 return;
             }
-            let read = self.events.read(&self.files);
-            for (readers, session) in ended {
+            let queue_state = self.events.read(&self.tracker);
+            for (readers, session) in requests.ended_sessions {
                 readers.sessions.lock().remove(&session);
             }
-            self.files.ended(&ends.ended());
-            match read {
-                Ok(true) => {}
-                // Orders end the pause.
-                Ok(false) => drop(poll(&mut [PollFd::new(&self.wake, PollFlags::IN)], Some(&PAUSE))),
+            self.tracker.handle_exits(&exits.exited());
+
+            match queue_state {
+                Ok(QueueState::Drained) => {}
+                Ok(QueueState::Repeating) => self.pause(),
                 Err(error) => return self.give_up(error),
             }
         }
+    }
+
+    /// Waits for an event, a request or the exit of a watched process. Returns the requests, if there are any.
+    fn wait_for_work(&self, exits: &ExitWatcher) -> Result<Requests, Errno> {
+        let mut poll_fds = vec![PollFd::new(&self.events, PollFlags::IN), PollFd::new(&self.wake, PollFlags::IN)];
+        poll_fds.extend(exits.handles().map(|handle| PollFd::new(handle, PollFlags::IN)));
+        match poll(&mut poll_fds, None) {
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(error) => return Err(error),
+        }
+        // Without a wake-up, go straight to the events, because their readers may exit at any moment.
+        let was_woken = !poll_fds[1].revents().is_empty();
+        Ok(if was_woken { self.take_requests() } else { Requests::default() })
+    }
+
+    /// Sleeps for [`PAUSE`], or until the thread is woken.
+    fn pause(&self) {
+        let _ = poll(&mut [PollFd::new(&self.wake, PollFlags::IN)], Some(&PAUSE));
     }
 
     fn give_up(&self, error: Errno) {
         tracing::error!(%error, "can no longer track which programs read their secrets; restart this worker");
-        self.files.lost();
+        self.tracker.handle_lost_events();
     }
 }
 
-/// The watched files, which the thread and the tasks share.
-pub(super) struct Files {
-    watched: Mutex<Watched>,
-    processes: Proc,
+/// Applies events to the watched files, and reports the results. Both the thread and the tasks use it.
+pub(super) struct Tracker {
+    files: Mutex<WatchedFiles>,
+    processes: ProcFs,
     callback: ReadingCallback,
 }
 
-impl Files {
+impl Tracker {
     pub(super) fn readers(&self, id: FileId) -> Option<Arc<Readers>> {
-        self.watched.lock().readers(id)
+        self.files.lock().readers(id)
     }
 
-    /// Handles the opening of a file. `reader` is `None` if that process is unknown or has ended. Returns whether it
-    /// was news.
-    pub(super) fn opened_by(&self, id: FileId, by: Opener, reader: Option<Process>) -> bool {
-        // List the processes without the lock, because deliveries wait for it. The list is kept for the search.
-        if self.watched.lock().needs_search(id) {
+    /// Handles the opening of a file. `reader` is `None` if the process is unknown or has exited. Returns `false` if
+    /// the opening only repeats an earlier one.
+    pub(super) fn handle_opening(&self, id: FileId, opener: Opener, reader: Option<Process>) -> bool {
+        // Listing all processes is slow, so fill their cache before taking the lock for which deliveries wait.
+        if self.files.lock().needs_search(id) {
             self.processes.all();
         }
-        let opened = self.watched.lock().opened_by(id, by, reader, Instant::now(), &self.processes);
-        match opened {
-            Opened::Again => return false,
-            Opened::News(reports) => self.report(reports),
-        }
+        let opening = self.files.lock().handle_opening(id, opener, reader, Instant::now(), &self.processes);
+        let Opening::New(reports) = opening else { return false };
+        self.report(reports);
         true
     }
 
-    fn ended(&self, processes: &[Process]) {
-        for process in processes {
-            self.processes.ended(*process);
+    fn handle_exits(&self, exited: &[Process]) {
+        for process in exited {
+            self.processes.forget(*process);
+            // Fill the cache of processes before taking the lock for which deliveries wait.
             self.processes.all();
-            let reports = self.watched.lock().ended(*process, Instant::now(), &self.processes);
+            let reports = self.files.lock().handle_exit(*process, Instant::now(), &self.processes);
             self.report(reports);
         }
     }
 
     /// Reports all watched files as unknown after lost events, because each of them may have been read.
-    pub(super) fn lost(&self) {
-        let all = self.watched.lock().lost();
-        self.report(all.into_iter().map(|key| (key, Reading::Unknown)));
+    pub(super) fn handle_lost_events(&self) {
+        let keys = self.files.lock().handle_lost_events();
+        self.report(keys.into_iter().map(|key| (key, Reading::Unknown)));
     }
 
     fn report(&self, reports: impl IntoIterator<Item = Report>) {

@@ -19,25 +19,34 @@ use thread_priority::{
     RealtimeThreadSchedulePolicy, ThreadPriority, ThreadSchedulePolicy, set_thread_priority_and_policy,
     thread_native_id,
 };
-use wardroom_api::v1::Executor as Kind;
+use wardroom_api::v1::Executor as ExecutorKind;
 
-use super::event_thread::Files;
-use super::processes::{Proc, opener_in_container};
+use super::event_thread::Tracker;
+use super::processes::{ProcFs, opener_in_container};
 use super::watched_files::FileId;
 use super::{Opener, Readers};
 
-/// The shim marks the mount of a task's program with the second flag, which has no other effect that matters.
-const OF_PROGRAM: StatVfsMountFlags = StatVfsMountFlags::RDONLY.union(StatVfsMountFlags::NODIRATIME);
-/// Large enough for a thousand events of inotify without names.
+/// The flags of the mount through which a task's program reads its files. The shim sets `NODIRATIME` only as a mark.
+const PROGRAM_MOUNT_FLAGS: StatVfsMountFlags = StatVfsMountFlags::RDONLY.union(StatVfsMountFlags::NODIRATIME);
+/// The size of the buffer for inotify, which holds a thousand events without file names.
 const BUFFER_BYTES: usize = 16 * 1024;
 
+/// The result of reading the kernel's queue of events.
+pub(super) enum QueueState {
+    Drained,
+    /// Events have only repeated earlier ones, so the caller should pause before it reads again.
+    Repeating,
+}
+
+/// The kernel's queue of events about watched files.
 pub(super) enum Events {
     Fanotify(Fanotify),
     Inotify(OwnedFd),
 }
 
 impl Events {
-    /// Only root uses fanotify, because only root's tasks have the mounts by which it distinguishes readers.
+    /// Uses fanotify if the worker is root and the kernel allows it, and inotify otherwise. Only the tasks of root have
+    /// the mounts by which fanotify can tell readers apart.
     pub(super) fn open() -> io::Result<Self> {
         if geteuid().is_root() {
             match Self::fanotify() {
@@ -60,21 +69,22 @@ impl Events {
             | InitFlags::FAN_NONBLOCK
             | InitFlags::FAN_UNLIMITED_MARKS;
         let events = EventFFlags::O_RDONLY | EventFFlags::O_CLOEXEC | EventFFlags::O_LARGEFILE;
-        Fanotify::init(flags, events).map(Self::Fanotify).map_err(errno)
+        Fanotify::init(flags, events).map(Self::Fanotify).map_err(to_errno)
     }
 
     pub(super) fn inotify() -> Result<Self, Errno> {
         inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).map(Self::Inotify)
     }
 
+    /// Starts watching `file`, and returns the id by which events refer to it.
     pub(super) fn watch(&self, file: BorrowedFd<'_>) -> Result<FileId, Errno> {
-        // By its path, because the handle of an adopted file is not open for reading or writing.
+        // The file is marked by its path, because the handle of an adopted file is not open for reading or writing.
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         match self {
             Self::Fanotify(fanotify) => {
                 // `FAN_ACCESS` would not report a program that maps the file into memory.
-                fanotify.mark(MarkFlags::FAN_MARK_ADD, MaskFlags::FAN_OPEN, CWD, Some(&*path)).map_err(errno)?;
-                id(file)
+                fanotify.mark(MarkFlags::FAN_MARK_ADD, MaskFlags::FAN_OPEN, CWD, Some(&*path)).map_err(to_errno)?;
+                inode_id(file)
             }
             Self::Inotify(inotify) => {
                 inotify::add_watch(inotify, path, WatchFlags::ACCESS | WatchFlags::CLOSE_NOWRITE).map(FileId::Watch)
@@ -82,11 +92,11 @@ impl Events {
         }
     }
 
-    /// Handles the events in the queue, until there are none, or only repetitions. Returns `false` for the latter.
-    pub(super) fn read(&self, files: &Files) -> Result<bool, Errno> {
+    /// Passes the queued events to `tracker`, until the queue is empty or its events only repeat earlier ones.
+    pub(super) fn read(&self, tracker: &Tracker) -> Result<QueueState, Errno> {
         match self {
-            Self::Fanotify(fanotify) => read_fanotify(fanotify, files),
-            Self::Inotify(inotify) => read_inotify(inotify, files),
+            Self::Fanotify(fanotify) => read_fanotify(fanotify, tracker),
+            Self::Inotify(inotify) => read_inotify(inotify, tracker),
         }
     }
 }
@@ -100,87 +110,96 @@ impl AsFd for Events {
     }
 }
 
-fn read_fanotify(fanotify: &Fanotify, files: &Files) -> Result<bool, Errno> {
+fn read_fanotify(fanotify: &Fanotify, tracker: &Tracker) -> Result<QueueState, Errno> {
     loop {
         match fanotify.read_events() {
             Ok(events) => {
-                let changes = events.iter().filter(|event| take(event, files));
-                if changes.count() == 0 && !events.is_empty() {
-                    return Ok(false);
+                let mut is_any_new = false;
+                for event in &events {
+                    is_any_new |= handle_fanotify_event(event, tracker);
+                }
+                if !is_any_new && !events.is_empty() {
+                    return Ok(QueueState::Repeating);
                 }
             }
-            Err(nix::Error::EAGAIN) => return Ok(true),
+            Err(nix::Error::EAGAIN) => return Ok(QueueState::Drained),
             Err(nix::Error::EINTR) => {}
-            // The event is lost, because no handle could be opened for it.
-            Err(nix::Error::EMFILE | nix::Error::ENFILE | nix::Error::ENOMEM) => files.lost(),
-            Err(error) => return Err(errno(error)),
+            // The event is lost, because the kernel could not open a handle for it.
+            Err(nix::Error::EMFILE | nix::Error::ENFILE | nix::Error::ENOMEM) => tracker.handle_lost_events(),
+            Err(error) => return Err(to_errno(error)),
         }
     }
 }
 
-/// Handles an event. Returns whether it was news.
-fn take(event: &FanotifyEvent, files: &Files) -> bool {
+/// Handles one event. Returns `false` if it repeats an earlier one, or is about a file that is no longer watched.
+fn handle_fanotify_event(event: &FanotifyEvent, tracker: &Tracker) -> bool {
+    // An event without a file means that the kernel's queue has overflowed.
     let Some(file) = event.fd() else {
-        files.lost();
+        tracker.handle_lost_events();
         return true;
     };
+    let Ok(id) = inode_id(file) else { return false };
+    let Some(readers) = tracker.readers(id) else { return false };
     let pid = event.pid().unsigned_abs();
-    let Some((id, readers)) = id(file).ok().and_then(|id| Some((id, files.readers(id)?))) else {
-        return false;
-    };
     if pid == std::process::id() {
         return true;
     }
-    let by = decryptor(&readers, file, pid);
-    files.opened_by(id, by, Proc::find(pid))
+    let opener = identify_opener(&readers, file, pid);
+    tracker.handle_opening(id, opener, ProcFs::find(pid))
 }
 
-pub(super) fn id(file: BorrowedFd<'_>) -> Result<FileId, Errno> {
+pub(super) fn inode_id(file: BorrowedFd<'_>) -> Result<FileId, Errno> {
     fstat(file).map(|stat| FileId::Inode { device: stat.st_dev, inode: stat.st_ino })
 }
 
-/// Decides which process opened `file`. The kernel opens the handle through the same mount as the reader did.
-fn decryptor(readers: &Readers, file: BorrowedFd<'_>, pid: u32) -> Opener {
-    let is_through = |mount| fstatvfs(file).is_ok_and(|found| found.f_flag.contains(mount));
-    match readers.kind {
-        Kind::Process if is_through(OF_PROGRAM) => Opener::Program,
-        Kind::Process => Opener::Other,
+/// Decides whether the process `pid` belongs to the task's program. `file` is the handle from the event, which the
+/// kernel has opened through the same mount as that process did.
+fn identify_opener(readers: &Readers, file: BorrowedFd<'_>, pid: u32) -> Opener {
+    match readers.executor {
+        ExecutorKind::Process if has_mount_flags(file, PROGRAM_MOUNT_FLAGS) => Opener::Program,
+        ExecutorKind::Process => Opener::Other,
         // Files in containers are mounted read-only, so this one was opened on the host.
-        Kind::Container if !is_through(StatVfsMountFlags::RDONLY) => Opener::Other,
-        Kind::Container => opener_in_container(pid, readers.first_process.load(Ordering::Relaxed)),
-        Kind::Files | Kind::Swarm | Kind::Unspecified => Opener::Program,
+        ExecutorKind::Container if !has_mount_flags(file, StatVfsMountFlags::RDONLY) => Opener::Other,
+        ExecutorKind::Container => opener_in_container(pid, readers.first_process.load(Ordering::Relaxed)),
+        ExecutorKind::Files | ExecutorKind::Swarm | ExecutorKind::Unspecified => Opener::Program,
     }
 }
 
-fn read_inotify(inotify: &OwnedFd, files: &Files) -> Result<bool, Errno> {
+fn has_mount_flags(file: BorrowedFd<'_>, flags: StatVfsMountFlags) -> bool {
+    fstatvfs(file).is_ok_and(|mount| mount.f_flag.contains(flags))
+}
+
+fn read_inotify(inotify: &OwnedFd, tracker: &Tracker) -> Result<QueueState, Errno> {
     let mut buffer = [MaybeUninit::uninit(); BUFFER_BYTES];
     let mut events = Reader::new(inotify, &mut buffer);
-    let mut are_all_new = true;
+    let mut state = QueueState::Drained;
     loop {
         match events.next() {
-            Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => files.lost(),
+            Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => tracker.handle_lost_events(),
             Ok(event) if event.events().intersects(ReadFlags::ACCESS | ReadFlags::CLOSE_NOWRITE) => {
-                are_all_new &= files.opened_by(FileId::Watch(event.wd()), Opener::Unsure, None);
+                let is_new = tracker.handle_opening(FileId::Watch(event.wd()), Opener::Unsure, None);
+                if !is_new {
+                    state = QueueState::Repeating;
+                }
             }
             Ok(_) | Err(Errno::INTR) => {}
-            Err(Errno::AGAIN) => return Ok(are_all_new),
+            Err(Errno::AGAIN) => return Ok(state),
             Err(error) => return Err(error),
         }
     }
 }
 
-/// Gives this thread real-time priority, so that it runs as soon as there is an event. The parents of a `cat` in a
-/// script exist for about 100 µs. On a busy machine with normal priority, 10 to 25 % of them were gone before they were
-/// inspected. With this priority, none of 300 were.
+/// Gives this thread real-time priority, so that it runs as soon as there is an event. A `cat` in a script lives for
+/// only about 100 µs after it opens a file. With normal priority on a busy machine, 10 to 25 % of such readers exit
+/// before they can be inspected.
 pub(super) fn raise_thread_priority() {
-    let first = RealtimeThreadSchedulePolicy::Fifo;
+    let policy = ThreadSchedulePolicy::Realtime(RealtimeThreadSchedulePolicy::Fifo);
     let priority = ThreadPriority::from_posix(thread_priority::ScheduleParams { sched_priority: 1 });
-    let set = set_thread_priority_and_policy(thread_native_id(), priority, ThreadSchedulePolicy::Realtime(first));
-    if let Err(error) = set {
+    if let Err(error) = set_thread_priority_and_policy(thread_native_id(), priority, policy) {
         tracing::debug!(?error, "short-lived readers in containers may exit before they are identified");
     }
 }
 
-fn errno(error: nix::Error) -> Errno {
+fn to_errno(error: nix::Error) -> Errno {
     Errno::from_raw_os_error(error as i32)
 }

@@ -7,7 +7,7 @@
 //! - **process**: by the mount through which the file was opened. The shim marks the mount of the program, while health
 //!   checks and the host use mounts without the mark. All processes that the program starts inherit the mark. It can
 //!   still be read when the reader has ended.
-//! - **container**: by the parent processes. Those of the program's processes lead to the container's first process,
+//! - **container**: by the parent processes. Each process of the program descends from the container's first process,
 //!   which also adopts orphans. An `exec` is started from outside, and so is a health check.
 //! - **files**: every reader except this worker counts, because the readers are programs of the host.
 //!
@@ -18,8 +18,9 @@
 //! A task may have several processes, and each keeps the version that it has read. So a new version counts as read only
 //! once no process of the task has an earlier one: each has read the new version or ended (`values_in_use`).
 //!
-//! An unknown reader is reported as such instead of a guess, and also if the kernel has dropped events. Neither readers
-//! nor deliveries wait for the watch. Who has read an adopted file while no worker ran is unknown, too.
+//! If the reader cannot be determined, or the kernel has dropped events, the reading is reported as unknown rather than
+//! guessed. So is that of an adopted file, which nobody watched while the worker was down. Neither readers nor
+//! deliveries ever wait for the watch.
 
 mod event_thread;
 mod kernel_events;
@@ -37,21 +38,21 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use wardroom_api::v1::Executor as Kind;
+use wardroom_api::v1::Executor as ExecutorKind;
 
 use self::event_thread::EventThread;
 use self::kernel_events::Events;
 pub use self::processes::started_at;
 pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
-use crate::ids::ReceiptKey;
-use crate::ids::TaskId;
+use crate::ids::{ReceiptKey, TaskId};
 
-/// What is known about the reading of one file.
+/// Whether the task's program has read one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reading {
     /// The file is watched, and the task's program has not read it.
     Watched,
+    /// The program has read the file at this time.
     Read(Instant),
     /// The file may have been read, but the reader is unknown.
     Unknown,
@@ -61,25 +62,28 @@ pub(crate) enum Reading {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Watcher {
     #[default]
-    Nobody,
+    Disabled,
     Kernel,
     /// For simulated workers, whose programs read every version at once.
     Simulated,
 }
 
-/// Fails if this worker is root, but may not use fanotify. Other users never use it.
+/// Fails if this worker is root, but may not use fanotify. A worker without root never uses it.
 pub(crate) fn check_fanotify() -> Result<(), Errno> {
-    if geteuid().is_root() { Events::fanotify().map(drop) } else { Ok(()) }
+    if geteuid().is_root() {
+        Events::fanotify()?;
+    }
+    Ok(())
 }
 
-/// Receives the results. Called from any thread, and must not block.
+/// Receives each new [`Reading`] of a file. It is called from any thread, and must not block.
 pub(crate) type ReadingCallback = Arc<dyn Fn(ReceiptKey, Reading) + Send + Sync>;
 
 /// The watch on all files of one worker. It ends when the last handle to it is dropped.
 #[derive(Default)]
 pub(crate) enum Reads {
     #[default]
-    Nothing,
+    Disabled,
     Kernel(EventThread),
     Simulated(ReadingCallback),
 }
@@ -88,35 +92,40 @@ impl Reads {
     /// Starts the watch. If the kernel does not allow it, nothing is reported.
     pub(crate) fn start(watcher: Watcher, callback: ReadingCallback) -> Arc<Self> {
         Arc::new(match watcher {
-            Watcher::Nobody => Self::Nothing,
+            Watcher::Disabled => Self::Disabled,
             Watcher::Simulated => Self::Simulated(callback),
-            Watcher::Kernel => EventThread::start(&callback)
-                .inspect_err(|error| tracing::warn!(%error, "cannot track which programs read their secrets"))
-                .map_or(Self::Nothing, Self::Kernel),
+            Watcher::Kernel => match EventThread::start(&callback) {
+                Ok(thread) => Self::Kernel(thread),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot track which programs read their secrets");
+                    Self::Disabled
+                }
+            },
         })
     }
 }
 
+/// Tracks the reads of one task's files.
 #[derive(Default)]
 pub struct TaskReads {
-    all: Arc<Reads>,
+    worker_reads: Arc<Reads>,
     task: String,
     readers: Arc<Readers>,
 }
 
 impl TaskReads {
-    pub(crate) fn new(all: &Arc<Reads>, task: &TaskId, kind: Kind) -> Self {
-        let readers = Arc::new(Readers { kind, ..Readers::default() });
-        Self { all: Arc::clone(all), task: task.to_string(), readers }
+    pub(crate) fn new(worker_reads: &Arc<Reads>, task: &TaskId, executor: ExecutorKind) -> Self {
+        let readers = Arc::new(Readers { executor, ..Readers::default() });
+        Self { worker_reads: Arc::clone(worker_reads), task: task.to_string(), readers }
     }
 
-    /// Starts watching `file`, which is not visible yet. A read of a template is also one of the `inputs` that it has
-    /// inserted. Simulated files have no `handle`.
+    /// Starts watching `file`, which is not visible yet. If it is a template, a read also counts for each of the
+    /// `inputs` that it has inserted. Simulated files have no `handle`.
     pub(crate) fn watch_new_file(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>) {
         self.watch(file, inputs, handle, Reading::Watched);
     }
 
-    /// Does the same for a file that has been visible since an earlier run of the worker.
+    /// Starts watching a file from an earlier run of the worker. It may have been read while nobody was watching.
     pub(crate) fn watch_adopted_file(
         &self,
         file: &AssignedFile,
@@ -126,14 +135,14 @@ impl TaskReads {
         self.watch(file, inputs, handle, Reading::Unknown);
     }
 
-    /// Which processes have read which versions, by target.
+    /// Returns which processes have read which versions, by target, for the task's record.
     pub(crate) fn save(&self) -> BTreeMap<String, SavedReads> {
-        self.kernel().map(|kernel| kernel.save(&self.task)).unwrap_or_default()
+        self.event_thread().map(|thread| thread.save(&self.task)).unwrap_or_default()
     }
 
     pub(crate) fn restore(&self, saved: BTreeMap<String, SavedReads>) {
-        if let Some(kernel) = self.kernel() {
-            kernel.restore(&self.task, saved);
+        if let Some(thread) = self.event_thread() {
+            thread.restore(&self.task, saved);
         }
     }
 
@@ -142,59 +151,63 @@ impl TaskReads {
         self.readers.new_reader.notified().await;
     }
 
-    fn watch(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>, so_far: Reading) {
-        // The programs are in a Docker Swarm, and read its copies.
-        if self.readers.kind == Kind::Swarm {
+    /// Starts watching a file and its insertions, and reports the `initial` reading for each.
+    fn watch(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>, initial: Reading) {
+        // The programs of a swarm task run in a Docker Swarm, and never read these files.
+        if self.readers.executor == ExecutorKind::Swarm {
             return;
         }
         let mut keys = vec![self.key(file)];
         keys.extend(inputs.iter().map(|input| self.key(&input.inserted_into(file))));
-        match (&*self.all, handle) {
+        match (&*self.worker_reads, handle) {
             (Reads::Simulated(callback), _) => {
                 for key in keys {
                     callback(key, Reading::Read(Instant::now()));
                 }
             }
-            (Reads::Kernel(thread), Some(handle)) => thread.watch(handle, keys, &self.readers, so_far),
+            (Reads::Kernel(thread), Some(handle)) => thread.watch(handle, keys, &self.readers, initial),
             _ => {}
         }
     }
 
-    /// Notes that this process has opened `file` for the task's program, as a runner does to set a variable. The
-    /// worker's own openings do not count otherwise.
+    /// Counts `file` as read by the task's program, although this process has opened it. A runner does that to set a
+    /// variable for the program. Otherwise, the worker's own reads do not count.
     pub fn opened_for_program(&self, file: BorrowedFd<'_>) {
-        if let Some(kernel) = self.kernel() {
-            kernel.opened_for_program(file);
+        if let Some(thread) = self.event_thread() {
+            thread.opened_for_program(file);
         }
     }
 
-    /// Notes that the program runs, and the id of its first process.
+    /// Records the id of the first process of the task's program.
     pub(crate) fn set_first_process(&self, pid: u32) {
         self.readers.first_process.store(pid, Ordering::Relaxed);
     }
 
     /// Stops watching `file`, which was erased.
     pub(crate) fn forget_file(&self, file: &AssignedFile) {
-        if let Some(kernel) = self.kernel() {
-            kernel.forget(&self.key(file));
+        if let Some(thread) = self.event_thread() {
+            thread.forget(&self.key(file));
         }
     }
 
     /// Stops watching all files of the task, which has ended.
     pub(crate) fn end(&self) {
-        if let Some(kernel) = self.kernel() {
-            kernel.forget_task(&self.task);
+        if let Some(thread) = self.event_thread() {
+            thread.forget_task(&self.task);
         }
     }
 
     /// Notes that a health check or `exec` starts. It counts as ended when the returned session is dropped.
     pub(crate) fn begin_session(self: &Arc<Self>, name: &str) -> Session {
         self.readers.sessions.lock().insert(name.to_owned());
-        Session { of: Arc::clone(self), name: name.to_owned() }
+        Session { task_reads: Arc::clone(self), name: name.to_owned() }
     }
 
-    fn kernel(&self) -> Option<&EventThread> {
-        if let Reads::Kernel(thread) = &*self.all { Some(thread) } else { None }
+    fn event_thread(&self) -> Option<&EventThread> {
+        match &*self.worker_reads {
+            Reads::Kernel(thread) => Some(thread),
+            Reads::Disabled | Reads::Simulated(_) => None,
+        }
     }
 
     fn key(&self, file: &AssignedFile) -> ReceiptKey {
@@ -209,40 +222,44 @@ impl TaskReads {
 
 /// A health check or an `exec` that is running.
 pub(crate) struct Session {
-    of: Arc<TaskReads>,
+    task_reads: Arc<TaskReads>,
     name: String,
 }
 
 impl Drop for Session {
-    /// The files that the session has opened are in the kernel's queue already. The thread reads them before the
-    /// session counts as ended.
     fn drop(&mut self) {
-        let readers = &self.of.readers;
-        match self.of.kernel() {
-            Some(kernel) => kernel.session_ended(readers, &self.name),
-            None => drop(readers.sessions.lock().remove(&self.name)),
+        let readers = &self.task_reads.readers;
+        if let Some(thread) = self.task_reads.event_thread() {
+            // The kernel may still have events of this session queued. The thread handles them before it removes the
+            // session, so that they are not mistaken for reads by the program.
+            thread.end_session(readers, &self.name);
+        } else {
+            readers.sessions.lock().remove(&self.name);
         }
     }
 }
 
-/// The possible readers of the files of one task.
+/// What is known about the processes that may read the files of one task.
 #[derive(Default)]
 struct Readers {
-    kind: Kind,
-    /// 0 until it is known.
+    executor: ExecutorKind,
+    /// The id of the program's first process, or 0 until it is known.
     first_process: AtomicU32,
-    /// Running health checks and `exec` sessions.
+    /// The names of the running health checks and `exec` sessions.
     sessions: Mutex<BTreeSet<String>>,
-    /// Whether a health check or an `exec` was seen reading the files.
-    sessions_read: AtomicBool,
+    /// Whether a health check or an `exec` has ever been seen reading the files.
+    sessions_read_files: AtomicBool,
     new_reader: Notify,
 }
 
+/// Who has opened a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Opener {
+    /// A process of the task's program.
     Program,
+    /// A health check, an `exec` or a user of the host.
     Other,
-    /// Unknown, because the kernel does not tell or the process has ended.
+    /// The kernel does not name the process, or the process ended before it could be inspected.
     Unsure,
 }
 

@@ -1,4 +1,4 @@
-//! Reads what the kernel knows about processes: their parents, their ends, and which tasks' files they see.
+//! Reads what the kernel knows about processes: their parents, when they exit, and which tasks' files they can see.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 use super::Opener;
 
-/// A process. Its id may be reused, so the start time belongs to it.
+/// Identifies a process. The start time is needed because the kernel reuses process ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) struct Process {
     pub(super) pid: u32,
@@ -21,8 +21,8 @@ pub(super) struct Process {
 /// A time since the start of the machine, in hundredths of a second.
 pub(super) type Ticks = u64;
 
-/// The time between the opening of a file and the event about it, even on a busy machine. Programs often fork right
-/// after they have read a file, so what a parent reads within this time after a fork counts as read before it.
+/// The longest expected time between the opening of a file and the event about it. Programs often fork right after they
+/// have read a file, so a parent's read that is noticed within this time after a fork counts as before the fork.
 pub(super) const DELAY: Ticks = 5;
 
 /// The relevant fields of `/proc/PID/stat`.
@@ -34,144 +34,178 @@ pub(super) struct ProcessStat {
     pub(super) is_forked: bool,
 }
 
+/// The processes of a machine. Tests use a simulated table.
 pub(super) trait ProcessTable {
     fn now(&self) -> Ticks;
 
-    /// All processes that have not ended. May be as old as [`DELAY`].
+    /// All running processes, by their ids. The list may be as old as [`DELAY`].
     fn all(&self) -> Arc<BTreeMap<u32, ProcessStat>>;
 
-    /// Whether the process sees the secrets directory of the task.
+    /// Whether the secrets directory of `task` is mounted for the process.
     fn sees_files_of(&self, pid: u32, task: &str) -> bool;
 
     /// Whether the process is the first one of a container, which adopts the children of ended processes.
     fn is_first_of_container(&self, pid: u32) -> bool;
 }
 
-/// The processes of this machine. They are listed once for all tasks that read a new version at the same time.
+/// The processes of this machine, from `/proc`. The list is cached briefly, because many tasks may read a new version
+/// at the same time.
 #[derive(Default)]
-pub(super) struct Proc(Mutex<Listed>);
+pub(super) struct ProcFs(Mutex<ProcessCache>);
 
 #[derive(Default)]
-struct Listed {
-    until: Ticks,
-    all: Arc<BTreeMap<u32, ProcessStat>>,
-    /// The tasks whose secrets directories each process sees, as far as they were needed.
-    tasks: HashMap<u32, Vec<String>>,
+struct ProcessCache {
+    valid_until: Ticks,
+    processes: Arc<BTreeMap<u32, ProcessStat>>,
+    /// The tasks whose secrets directories each process sees. It is filled on demand.
+    visible_tasks: HashMap<u32, Vec<String>>,
 }
 
-/// The start time of a process that has not ended. With the process id, it identifies the process.
+/// The start time of a running process. Together with the process id, it identifies the process.
+// RENAME: process_start_time
 pub fn started_at(pid: u32) -> Option<u64> {
-    stat(pid).map(|stat| stat.started)
+    read_stat(pid).map(|stat| stat.started)
 }
 
-impl Proc {
-    /// Removes a process that has ended from the list.
-    pub(super) fn ended(&self, process: Process) {
-        Arc::make_mut(&mut self.0.lock().all).remove(&process.pid);
+impl ProcFs {
+    /// Removes a process that has exited from the cached list.
+    pub(super) fn forget(&self, process: Process) {
+        Arc::make_mut(&mut self.0.lock().processes).remove(&process.pid);
     }
 
+    /// The running process with this id, if there is one.
     pub(super) fn find(pid: u32) -> Option<Process> {
         started_at(pid).map(|started| Process { pid, started })
     }
 }
 
-impl ProcessTable for Proc {
+impl ProcessTable for ProcFs {
     fn now(&self) -> Ticks {
         let uptime = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
+        // The seconds have two decimals, so without the point they are ticks.
         let seconds = uptime.split_whitespace().next().unwrap_or_default();
-        // Without a time, every process counts as started before.
+        // If the time cannot be read, every process counts as started earlier.
         seconds.replace('.', "").parse().unwrap_or(Ticks::MAX)
     }
 
     fn all(&self) -> Arc<BTreeMap<u32, ProcessStat>> {
         let now = self.now();
-        let mut listed = self.0.lock();
-        if listed.until < now {
-            let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-            let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-            let all = pids.filter_map(|pid| Some((pid, stat(pid)?))).collect();
-            *listed = Listed { until: now.saturating_add(DELAY), all: Arc::new(all), tasks: HashMap::new() };
+        let mut cache = self.0.lock();
+        if cache.valid_until < now {
+            *cache = ProcessCache {
+                valid_until: now.saturating_add(DELAY),
+                processes: Arc::new(list_processes()),
+                visible_tasks: HashMap::new(),
+            };
         }
-        Arc::clone(&listed.all)
+        Arc::clone(&cache.processes)
     }
 
     fn sees_files_of(&self, pid: u32, task: &str) -> bool {
-        let mut listed = self.0.lock();
-        listed.tasks.entry(pid).or_insert_with(|| tasks_seen_by(pid)).iter().any(|seen| seen == task)
+        let mut cache = self.0.lock();
+        let visible_tasks = cache.visible_tasks.entry(pid).or_insert_with(|| tasks_seen_by(pid));
+        visible_tasks.iter().any(|visible_task| visible_task == task)
     }
 
     fn is_first_of_container(&self, pid: u32) -> bool {
-        status(pid).is_some_and(|status| status.inside == Some(1))
+        read_status(pid).is_some_and(|status| status.container_pid == Some(1))
     }
+}
+
+fn list_processes() -> BTreeMap<u32, ProcessStat> {
+    let Ok(entries) = std::fs::read_dir("/proc") else { return BTreeMap::new() };
+    let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter_map(|pid| Some((pid, read_stat(pid)?))).collect()
 }
 
 /// Returns the tasks whose secrets directories are mounted for a process.
 fn tasks_seen_by(pid: u32) -> Vec<String> {
     let mounts = std::fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
-    // The fourth field is the mounted directory.
-    let mounted = mounts.lines().filter_map(|line| line.split(' ').nth(3)?.strip_suffix("/secrets"));
-    mounted.filter_map(|task| Some(task.rsplit_once('/')?.1.to_owned())).collect()
+    mounts.lines().filter_map(mounted_task).map(ToOwned::to_owned).collect()
 }
 
-fn stat(pid: u32) -> Option<ProcessStat> {
-    parse(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+/// Returns the task id from a line of `mountinfo`, if the mounted directory ends in `/TASK/secrets`.
+fn mounted_task(line: &str) -> Option<&str> {
+    let mounted_directory = line.split(' ').nth(3)?;
+    let (_, task) = mounted_directory.strip_suffix("/secrets")?.rsplit_once('/')?;
+    Some(task)
 }
 
-/// Returns `None` for a process that has ended and is not reaped yet.
-fn parse(stat: &str) -> Option<ProcessStat> {
+fn read_stat(pid: u32) -> Option<ProcessStat> {
+    parse_stat(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// Parses `/proc/PID/stat`. Returns `None` for a process that has exited, but is not reaped yet.
+fn parse_stat(stat: &str) -> Option<ProcessStat> {
     /// The kernel's flag for a process that has not called `exec` since it was forked; `ps` shows it as well.
     const FORKED: u32 = 0x40;
-    // The name in parentheses may contain anything.
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+    // The name of the program, in parentheses, may contain any character, so the fields are counted from its end.
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let fields: Vec<&str> = after_name.split_whitespace().collect();
     let [state, parent, _, _, _, _, flags, ..] = fields[..] else { return None };
     let threads: u32 = fields.get(17)?.parse().ok()?;
-    // If only the first thread has ended, the others go on.
-    let has_ended = matches!(state, "Z" | "X") && threads <= 1;
-    (!has_ended).then_some(ProcessStat {
+
+    // A process is also shown as a zombie if only its first thread has exited, and the others are still running.
+    let has_exited = matches!(state, "Z" | "X") && threads <= 1;
+    if has_exited {
+        return None;
+    }
+    Some(ProcessStat {
         parent: parent.parse().ok()?,
         started: fields.get(19)?.parse().ok()?,
         is_forked: flags.parse::<u32>().ok()? & FORKED != 0,
     })
 }
 
+/// A handle for each watched process, which becomes readable when that process exits.
 #[derive(Default)]
-pub(super) struct ProcessEnds(BTreeMap<Process, OwnedFd>);
+pub(super) struct ExitWatcher(BTreeMap<Process, OwnedFd>);
 
-impl ProcessEnds {
-    /// Waits for exactly these processes from now on. Returns those that have ended already.
-    pub(super) fn follow(&mut self, wanted: &BTreeSet<Process>) -> Vec<Process> {
-        self.0.retain(|process, _| wanted.contains(process));
-        let mut ended = Vec::new();
-        for process in wanted {
+impl ExitWatcher {
+    /// Watches exactly these processes from now on. Returns the new ones among them that have exited already.
+    pub(super) fn watch(&mut self, processes: &BTreeSet<Process>) -> Vec<Process> {
+        self.0.retain(|process, _| processes.contains(process));
+        let mut exited = Vec::new();
+        for process in processes {
             if self.0.contains_key(process) {
                 continue;
             }
-            let pid = i32::try_from(process.pid).ok().and_then(Pid::from_raw);
-            match pid.ok_or(Errno::SRCH).and_then(|pid| pidfd_open(pid, PidfdFlags::empty())) {
-                // The handle belongs to this process only if the process still exists now.
-                Ok(handle) if Proc::find(process.pid) == Some(*process) => drop(self.0.insert(*process, handle)),
-                Ok(_) | Err(Errno::SRCH) => ended.push(*process),
+            match open_handle(*process) {
+                Ok(handle) => {
+                    self.0.insert(*process, handle);
+                }
+                Err(Errno::SRCH) => exited.push(*process),
                 Err(error) => tracing::debug!(%error, "cannot wait for a program to exit"),
             }
         }
-        ended
+        exited
     }
 
     pub(super) fn handles(&self) -> impl Iterator<Item = &OwnedFd> {
         self.0.values()
     }
 
-    /// The processes that have ended since they are followed.
-    pub(super) fn ended(&self) -> Vec<Process> {
-        let has_ended = |handle: &OwnedFd| {
-            let mut ended = [PollFd::new(handle, PollFlags::IN)];
-            poll(&mut ended, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
-        };
-        self.0.iter().filter(|(_, handle)| has_ended(handle)).map(|(process, _)| *process).collect()
+    /// The watched processes that have exited.
+    pub(super) fn exited(&self) -> Vec<Process> {
+        self.0.iter().filter(|(_, handle)| is_readable(handle)).map(|(process, _)| *process).collect()
     }
 }
 
-/// More parents than any process has.
+/// Opens a handle to `process`. Fails with `SRCH` if the process has exited.
+fn open_handle(process: Process) -> Result<OwnedFd, Errno> {
+    let pid = i32::try_from(process.pid).ok().and_then(Pid::from_raw).ok_or(Errno::SRCH)?;
+    let handle = pidfd_open(pid, PidfdFlags::empty())?;
+    // If the process id was reused, the handle belongs to another process, which has a different start time.
+    if ProcFs::find(process.pid) == Some(process) { Ok(handle) } else { Err(Errno::SRCH) }
+}
+
+/// Checks without waiting whether `handle` is readable.
+fn is_readable(handle: &OwnedFd) -> bool {
+    let mut poll_fds = [PollFd::new(handle, PollFlags::IN)];
+    poll(&mut poll_fds, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+}
+
+/// The most ancestors that a search visits. No real process has this many, so the limit only prevents endless loops.
 pub(super) const PARENTS_MAX: usize = 1000;
 
 /// The relevant fields of `/proc/PID/status`.
@@ -180,64 +214,69 @@ struct Status {
     parent: u32,
     /// The process id in the first pid namespace below this worker's. `None` for processes of the host, and for those
     /// of containers that share the host's pid namespace.
-    inside: Option<u32>,
+    container_pid: Option<u32>,
 }
 
-/// Decides by its parents whether a process in a container belongs to the container's program. It does if one of them
-/// is the container's first process, `first`, which is 0 if it is not known yet. The process must have opened a file
-/// through the container's mount.
-pub(super) fn opener_in_container(pid: u32, first: u32) -> Opener {
-    walk_ancestors(pid, first, status)
+/// Decides whether a process that has opened a file through a container's mount belongs to the container's program. It
+/// does if it descends from the container's `first_process`, which is 0 while it is not known.
+pub(super) fn opener_in_container(pid: u32, first_process: u32) -> Opener {
+    walk_ancestors(pid, first_process, read_status)
 }
 
-fn status(pid: u32) -> Option<Status> {
+fn read_status(pid: u32) -> Option<Status> {
     parse_status(&std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?)
 }
 
-fn walk_ancestors(mut pid: u32, first: u32, status: impl Fn(u32) -> Option<Status>) -> Opener {
+/// Follows the parents of `pid` until it reaches the container's first process, or leaves the container.
+fn walk_ancestors(mut pid: u32, first_process: u32, status_of: impl Fn(u32) -> Option<Status>) -> Opener {
     let mut child = None;
     for _ in 0..PARENTS_MAX {
-        match (status(pid), child) {
-            _ if pid == first && first > 0 => return Opener::Program,
-            (Some(Status { inside: Some(1), .. }), _) => return Opener::Program,
-            (Some(Status { inside: None, parent }), _) => {
-                // The parents of an `exec` lead to the engine, and so do those of a daemon that was adopted by it.
-                let shares_pids = first == 0 || status(first).is_none_or(|first| first.inside.is_none());
-                if !shares_pids {
-                    return Opener::Other;
-                }
-                if parent == 0 {
-                    return Opener::Unsure;
-                }
-                child = Some(pid);
-                pid = parent;
-            }
-            (Some(found), _) => {
-                child = Some(pid);
-                pid = found.parent;
-            }
-            // The parent has just ended, so the child has a new one. Read the child's status again.
-            (None, Some(left)) => {
-                child = None;
-                pid = left;
-            }
-            (None, None) => return Opener::Unsure,
+        let status = status_of(pid);
+        if first_process > 0 && pid == first_process {
+            return Opener::Program;
         }
+        let Some(status) = status else {
+            // This process has just exited. If it was a parent, its child has a new one, so read the child again.
+            let Some(orphan) = child.take() else { return Opener::Unsure };
+            pid = orphan;
+            continue;
+        };
+
+        if status.container_pid == Some(1) {
+            return Opener::Program;
+        }
+        if status.container_pid.is_none() {
+            // The ancestors of an `exec` lead out of the container, to the engine. If the container shares the host's
+            // process ids, so do those of a daemon of the program, and the two cannot be told apart.
+            let has_own_pids =
+                first_process > 0 && status_of(first_process).is_some_and(|first| first.container_pid.is_some());
+            if has_own_pids {
+                return Opener::Other;
+            }
+            if status.parent == 0 {
+                return Opener::Unsure;
+            }
+        }
+        child = Some(pid);
+        pid = status.parent;
     }
     Opener::Unsure
 }
 
 fn parse_status(status: &str) -> Option<Status> {
-    let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name));
-    let mut numbers = field("NSpid:")?.split_whitespace().map(|number| number.parse().ok());
-    numbers.next()??;
-    Some(Status {
-        parent: field("PPid:")?.trim().parse().ok()?,
-        inside: match numbers.next() {
-            Some(number) => Some(number?),
-            None => None,
-        },
-    })
+    let parent = status_field(status, "PPid:")?.trim().parse().ok()?;
+    // `NSpid` lists the id of the process in each pid namespace, starting with this worker's.
+    let mut pids = status_field(status, "NSpid:")?.split_whitespace();
+    let _host_pid: u32 = pids.next()?.parse().ok()?;
+    let container_pid = match pids.next() {
+        Some(pid) => Some(pid.parse().ok()?),
+        None => None,
+    };
+    Some(Status { parent, container_pid })
+}
+
+fn status_field<'a>(status: &'a str, name: &str) -> Option<&'a str> {
+    status.lines().find_map(|line| line.strip_prefix(name))
 }
 
 #[cfg(test)]
@@ -295,32 +334,35 @@ pub(super) mod tests {
             format!("7 (a) b) {state} 3 7 7 0 -1 4194368 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0 0")
         };
         let runs = ProcessStat { parent: 3, started: 4711, is_forked: true };
-        assert_eq!(parse(&line("S", 1)), Some(runs));
-        assert_eq!(parse(&line("Z", 2)), Some(runs), "its other threads go on");
-        assert_eq!(parse(&line("Z", 1)), None);
-        let own = Proc::find(std::process::id()).expect("this process runs");
-        let processes = Proc::default();
+        assert_eq!(parse_stat(&line("S", 1)), Some(runs));
+        assert_eq!(parse_stat(&line("Z", 2)), Some(runs), "its other threads go on");
+        assert_eq!(parse_stat(&line("Z", 1)), None);
+        let own = ProcFs::find(std::process::id()).expect("this process runs");
+        let processes = ProcFs::default();
         assert!(own.started <= processes.now() && processes.all()[&own.pid].started == own.started);
     }
 
     #[test]
     fn the_end_of_a_process_is_noticed() {
         let mut child = std::process::Command::new("cat").stdin(std::process::Stdio::piped()).spawn().expect("cat");
-        let process = Proc::find(child.id()).expect("it runs");
-        let mut ends = ProcessEnds::default();
-        assert_eq!(ends.follow(&[process].into()), []);
-        assert_eq!(ends.ended(), []);
+        let process = ProcFs::find(child.id()).expect("it runs");
+        let mut exits = ExitWatcher::default();
+        assert_eq!(exits.watch(&[process].into()), []);
+        assert_eq!(exits.exited(), []);
         child.kill().expect("it runs");
         child.wait().expect("it has ended");
-        assert_eq!(ends.ended(), [process]);
-        assert_eq!(ProcessEnds::default().follow(&[process].into()), [process], "it had ended before");
+        assert_eq!(exits.exited(), [process]);
+        assert_eq!(ExitWatcher::default().watch(&[process].into()), [process], "it had ended before");
     }
 
     /// A process table with pid, parent and the pid inside the container, which is 0 outside.
     fn opener_among(table: &[(u32, u32, u32)], first: u32, pid: u32) -> Opener {
         walk_ancestors(pid, first, |pid| {
             let found = table.iter().find(|(number, ..)| *number == pid);
-            found.map(|&(_, parent, inside)| Status { parent, inside: (inside != 0).then_some(inside) })
+            found.map(|&(_, parent, container_pid)| Status {
+                parent,
+                container_pid: (container_pid != 0).then_some(container_pid),
+            })
         })
     }
 
@@ -371,27 +413,27 @@ pub(super) mod tests {
     #[test]
     fn a_parent_that_ends_during_the_search_is_skipped() {
         let lookups = Cell::new(0);
-        let decryptor = walk_ancestors(62, 60, |pid| {
+        let opener = walk_ancestors(62, 60, |pid| {
             lookups.set(lookups.get() + 1);
             match pid {
-                62 if lookups.get() == 1 => Some(Status { parent: 61, inside: Some(8) }),
-                62 => Some(Status { parent: 60, inside: Some(8) }),
-                60 => Some(Status { parent: 50, inside: Some(1) }),
+                62 if lookups.get() == 1 => Some(Status { parent: 61, container_pid: Some(8) }),
+                62 => Some(Status { parent: 60, container_pid: Some(8) }),
+                60 => Some(Status { parent: 50, container_pid: Some(1) }),
                 _ => None,
             }
         });
-        assert_eq!(decryptor, Opener::Program);
+        assert_eq!(opener, Opener::Program);
     }
 
     #[test]
     fn the_kernels_process_status_is_parsed() {
         let status = "Name:\tcat\nPPid:\t13910\nNSpid:\t13952\t8\nNSpgid:\t1\t1\n";
-        let read = Status { parent: 13910, inside: Some(8) };
+        let read = Status { parent: 13910, container_pid: Some(8) };
         assert_eq!(parse_status(status), Some(read));
-        assert_eq!(parse_status("PPid:\t1\nNSpid:\t13\n"), Some(Status { parent: 1, inside: None }));
+        assert_eq!(parse_status("PPid:\t1\nNSpid:\t13\n"), Some(Status { parent: 1, container_pid: None }));
         assert_eq!(parse_status("PPid:\t1\n"), None);
         let own = std::process::id();
         assert_eq!(opener_in_container(own, own), Opener::Program);
-        assert!(super::status(own).is_some_and(|status| status.parent > 0));
+        assert!(read_status(own).is_some_and(|status| status.parent > 0));
     }
 }

@@ -12,7 +12,7 @@ use rustix::fd::AsFd;
 use tempfile::TempDir;
 
 use super::event_thread::tests::{fanotify, inotify};
-use super::processes::{DELAY, Proc, ProcessTable};
+use super::processes::{DELAY, ProcFs, ProcessTable};
 use super::*;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -32,7 +32,7 @@ impl Watching {
         let callback: ReadingCallback = Arc::new(move |_key, reading| sender.lock().send(reading).unwrap());
         let all = Arc::new(Reads::Kernel(kernel(&callback)));
         // The tests of the whole program cover processes and containers, which need mounts.
-        let reads = Arc::new(TaskReads::new(&all, &TaskId::new("t"), Kind::Files));
+        let reads = Arc::new(TaskReads::new(&all, &TaskId::new("t"), ExecutorKind::Files));
         let home = tempfile::tempdir_in("/dev/shm").unwrap();
         let path = home.path().join("pw");
         let mut file = File::create_new(&path).unwrap();
@@ -127,7 +127,7 @@ fn a_new_version_counts_as_read_once_no_process_has_the_old_one() {
     assert!(watching.readings.try_recv().is_err(), "the shell has the old value");
     // A child of the shell, which has a copy of the shell's memory and waits for a writer.
     run(&format!("mkfifo {path}.wait; (read line < {path}.wait) &"));
-    let processes = Proc::default();
+    let processes = ProcFs::default();
     let forked = processes.now();
     while processes.now() <= forked + DELAY {
         std::thread::yield_now();
@@ -195,7 +195,7 @@ fn simulated_programs_read_at_once() {
     let sender = Mutex::new(sender);
     let all =
         Reads::start(Watcher::Simulated, Arc::new(move |key, reading| sender.lock().send((key, reading)).unwrap()));
-    TaskReads::new(&all, &TaskId::new("t"), Kind::Process).watch_new_file(&wanted(), &[], None);
+    TaskReads::new(&all, &TaskId::new("t"), ExecutorKind::Process).watch_new_file(&wanted(), &[], None);
     let (ReceiptKey { task, version, target, .. }, reading) = readings.try_recv().unwrap();
     assert_eq!((task.as_str(), version, target.as_str()), ("t", 1, "pw"));
     assert!(matches!(reading, Reading::Read(_)));
@@ -217,9 +217,9 @@ fn what_watching_costs() {
     let target = Target::parse("pw").unwrap();
     let file = NewFile { target: &target, uid: 0, gid: 0, mode: 0o400, value: &value, kept_in: None };
     let tasks: Vec<TaskId> = (0..10).map(|number| TaskId::new(format!("t{number}"))).collect();
-    let watchers = [Watcher::Nobody, Watcher::Kernel].map(|watcher| {
+    let watchers = [Watcher::Disabled, Watcher::Kernel].map(|watcher| {
         let reads = Reads::start(watcher, Arc::new(|_, _| ()));
-        let of_task = |task| TaskReads::new(&reads, task, Kind::Process);
+        let of_task = |task| TaskReads::new(&reads, task, ExecutorKind::Process);
         (watcher, tasks.iter().map(of_task).collect::<Vec<_>>())
     });
     let mut times = [const { Vec::new() }; 2];

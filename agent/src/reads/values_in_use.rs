@@ -1,8 +1,8 @@
-//! Decides whether a process of a task still has another version of a file in memory than the present one.
+//! Decides whether any process of a task still has another version of a file in memory than the current one.
 //!
-//! A process has the version that it has read last. A forked process has that of its parent at the time of the fork,
-//! until it reads the file itself or runs another program. If that parent has ended, the version that was read last
-//! before the fork counts.
+//! A process has the version that it has read last. A forked process has the version that its parent had at the time of
+//! the fork, until it reads the file itself or runs another program. If that parent has ended, the version that any
+//! process read last before the fork counts.
 
 use std::collections::BTreeMap;
 
@@ -10,44 +10,47 @@ use serde::{Deserialize, Serialize};
 
 use super::processes::{DELAY, PARENTS_MAX, Process, ProcessStat, ProcessTable, Ticks};
 
-/// A version of a secret: the secret's id, and the number.
+/// A version of a secret, as the secret's id and the version number.
 pub(super) type Version = (String, u32);
 
-/// The number of processes above which ended ones are removed from the list.
+/// The versions that were read, each with the time of the read, the oldest first.
+type ReadHistory = Vec<(Version, Ticks)>;
+
+/// The number of recorded processes above which those that have exited are removed.
 const PROCESSES_MAX: usize = 256;
 
 /// What the processes of one task have read at one target.
 #[derive(Debug, Default)]
 pub(super) struct TargetReads {
-    present: Version,
-    /// Whether the present version counts as read: a process has read it, and none has another one.
+    /// The version that is at the target now.
+    current: Version,
+    /// Whether the current version counts as read: a process has read it, and no process has another version.
     is_read: bool,
-    /// A process that has another version than the present one, although that was read.
+    /// A process that still has another version, although the current one has been read.
     waits_for: Option<Process>,
-    /// What each process has read, and when.
-    by_process: BTreeMap<Process, Vec<(Version, Ticks)>>,
-    /// The same for all processes together, without repetitions.
-    by_any: Vec<(Version, Ticks)>,
-    /// The number of processes at which ended ones are removed.
-    full_at: usize,
+    by_process: BTreeMap<Process, ReadHistory>,
+    /// The reads of all processes together. Consecutive reads of the same version are listed once.
+    by_any: ReadHistory,
+    /// The size of `by_process` above which exited processes are removed the next time.
+    prune_above: usize,
     /// Whether a process may have read a version unnoticed.
     pub(super) is_incomplete: bool,
 }
 
-/// The same in the record of a task.
+/// The stored form of [`TargetReads`], in the record of a task.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SavedReads {
     present: Version,
     waits_for: Option<Process>,
-    by_process: Vec<(Process, Vec<(Version, Ticks)>)>,
-    by_any: Vec<(Version, Ticks)>,
+    by_process: Vec<(Process, ReadHistory)>,
+    by_any: ReadHistory,
     is_incomplete: bool,
 }
 
 impl TargetReads {
     pub(super) fn save(&self) -> SavedReads {
         SavedReads {
-            present: self.present.clone(),
+            present: self.current.clone(),
             waits_for: self.waits_for,
             by_process: self.by_process.clone().into_iter().collect(),
             by_any: self.by_any.clone(),
@@ -55,157 +58,200 @@ impl TargetReads {
         }
     }
 
-    /// The next read is reported again, because the earlier report may not have arrived.
+    /// Restores the saved reads. The current version does not count as read yet, so that it is reported again, because
+    /// the report of the earlier run may not have arrived.
     pub(super) fn restore(saved: SavedReads) -> Self {
-        let SavedReads { present, waits_for, by_process, by_any, is_incomplete } = saved;
+        let SavedReads { present: current, waits_for, by_process, by_any, is_incomplete } = saved;
         let by_process = by_process.into_iter().collect();
-        Self { present, waits_for, by_process, by_any, is_incomplete, is_read: false, full_at: 0 }
+        Self { current, waits_for, by_process, by_any, is_incomplete, is_read: false, prune_above: 0 }
     }
 
-    /// Sets the version at the target. Returns the previous one if only a part of the processes has read it.
-    pub(super) fn replace(&mut self, version: Version) -> Option<Version> {
-        if version == self.present {
+    /// Sets the version at the target. Returns the previous version if only some of the processes have read it.
+    pub(super) fn set_current(&mut self, version: Version) -> Option<Version> {
+        if version == self.current {
             return None;
         }
         self.is_read = false;
-        let before = std::mem::replace(&mut self.present, version);
-        self.waits_for.take().map(|_| before)
+        let previous = std::mem::replace(&mut self.current, version);
+        let was_partly_read = self.waits_for.take().is_some();
+        if was_partly_read { Some(previous) } else { None }
     }
 
-    pub(super) fn present(&self) -> &Version {
-        &self.present
+    pub(super) fn current(&self) -> &Version {
+        &self.current
     }
 
     pub(super) fn counts_as_read(&self, version: &Version) -> bool {
-        self.is_read && *version == self.present
+        self.is_read && *version == self.current
     }
 
-    /// The process whose end may make the present version count as read.
+    /// The process whose exit may make the current version count as read.
     pub(super) fn waits_for(&self) -> Option<Process> {
         self.waits_for
     }
 
-    /// Notes that `reader` has opened a version; `None` if that process has ended. Returns whether this is new.
-    pub(super) fn opened(&mut self, version: &Version, reader: Option<Process>, processes: &impl ProcessTable) -> bool {
-        let is_last = |reads: &Vec<(Version, Ticks)>| reads.last().is_some_and(|(last, _)| last == version);
-        if reader.is_some_and(|reader| self.by_process.get(&reader).is_some_and(is_last)) {
+    /// Records that `reader` has read `version`. `reader` is `None` if the process is unknown or has exited. Returns
+    /// `false` if that process had this version already.
+    pub(super) fn record_read(
+        &mut self,
+        version: &Version,
+        reader: Option<Process>,
+        processes: &impl ProcessTable,
+    ) -> bool {
+        if let Some(reader) = reader
+            && let Some(history) = self.by_process.get(&reader)
+            && last_version(history) == Some(version)
+        {
             return false;
         }
+
         let read = (version.clone(), processes.now());
-        if !is_last(&self.by_any) {
+        if last_version(&self.by_any) != Some(version) {
             self.by_any.push(read.clone());
         }
         if let Some(reader) = reader {
             self.by_process.entry(reader).or_default().push(read);
-            if self.by_process.len() > self.full_at.max(PROCESSES_MAX) {
-                self.forget_ended(processes);
-                self.full_at = 2 * self.by_process.len();
+            if self.by_process.len() > self.prune_above.max(PROCESSES_MAX) {
+                self.forget_exited(processes);
+                self.prune_above = 2 * self.by_process.len();
             }
         }
         true
     }
 
-    /// Whether the present version counts as read since `version` was opened by `reader`.
-    pub(super) fn is_read_now(
+    /// Checks whether the read of `version` by `reader` makes the current version count as read for the first time.
+    pub(super) fn becomes_read(
         &mut self,
         version: &Version,
         reader: Option<Process>,
         task: &str,
         processes: &impl ProcessTable,
     ) -> bool {
-        let may_be = self.waits_for.is_none() || self.waits_for == reader;
-        *version == self.present && !self.is_read && may_be && self.search(task, processes)
+        if *version != self.current || self.is_read {
+            return false;
+        }
+        let waits_for_other_process = self.waits_for.is_some() && self.waits_for != reader;
+        if waits_for_other_process {
+            return false;
+        }
+        self.update_is_read(task, processes)
     }
 
-    /// Whether the next reading of the present version leads to a search among all processes.
+    /// Whether an older version was read, so that all processes must be searched before the current one counts as read.
     pub(super) fn needs_search(&self) -> bool {
-        !self.is_read && self.by_any.iter().any(|(version, _)| *version != self.present)
+        !self.is_read && self.by_any.iter().any(|(version, _)| *version != self.current)
     }
 
-    /// Returns whether no process has another version, so that the present one counts as read.
-    pub(super) fn search(&mut self, task: &str, processes: &impl ProcessTable) -> bool {
+    /// Looks for a process that still has another version. If there is none, the current version counts as read, and
+    /// the result is `true`. Otherwise that process is the one to wait for.
+    pub(super) fn update_is_read(&mut self, task: &str, processes: &impl ProcessTable) -> bool {
         self.waits_for = None;
-        // Nothing else was ever read in most tasks, which makes the search needless.
         if self.needs_search() {
-            self.forget_ended(processes);
-            let is_other = |version: &Version| *version != self.present;
-            let has_read_other = |reads: &Vec<(Version, Ticks)>| reads.last().is_some_and(|(last, _)| is_other(last));
-            let reader = self.by_process.iter().find(|(_, reads)| has_read_other(reads)).map(|(reader, _)| *reader);
-            self.waits_for = reader.or_else(|| {
-                let all = processes.all();
-                let mut forked = all.iter().filter(|(_, stat)| stat.is_forked);
-                let child = forked.find(|&(&pid, _)| self.version_of(pid, &all, task, processes).is_some_and(is_other));
-                child.map(|(&pid, stat)| Process { pid, started: stat.started })
-            });
+            self.forget_exited(processes);
+            self.waits_for = self.find_process_with_other_version(task, processes);
         }
         self.is_read = self.waits_for.is_none();
         if self.is_read {
-            // Nobody has an earlier version that a child could inherit.
-            for reads in self.by_process.values_mut() {
-                reads.drain(..reads.len().saturating_sub(1));
-            }
-            self.by_any.retain(|(version, _)| *version == self.present);
-            self.by_any.truncate(1);
+            self.forget_earlier_reads();
         }
         self.is_read
+    }
+
+    /// Finds a process that has read another version than the current one, or has inherited one through a fork.
+    fn find_process_with_other_version(&self, task: &str, processes: &impl ProcessTable) -> Option<Process> {
+        for (reader, history) in &self.by_process {
+            if last_version(history).is_some_and(|version| *version != self.current) {
+                return Some(*reader);
+            }
+        }
+
+        let stats = processes.all();
+        for (&pid, stat) in stats.iter().filter(|(_, stat)| stat.is_forked) {
+            if self.version_of(pid, &stats, task, processes).is_some_and(|version| *version != self.current) {
+                return Some(Process { pid, started: stat.started });
+            }
+        }
+        None
+    }
+
+    /// Shortens the histories to the current version, once no process has an earlier one that a child could inherit.
+    fn forget_earlier_reads(&mut self) {
+        for history in self.by_process.values_mut() {
+            history.drain(..history.len().saturating_sub(1));
+        }
+        self.by_any.retain(|(version, _)| *version == self.current);
+        self.by_any.truncate(1);
     }
 
     pub(super) fn forget(&mut self, process: Process) {
         self.by_process.remove(&process);
     }
 
-    fn forget_ended(&mut self, processes: &impl ProcessTable) {
-        let all = processes.all();
+    fn forget_exited(&mut self, processes: &impl ProcessTable) {
+        let stats = processes.all();
         let now = processes.now();
         self.by_process.retain(|process, _| {
-            // The list may be older than the process.
+            // A process that has only just started may be missing from the cached list.
             let is_new = process.started.saturating_add(DELAY) >= now;
-            is_new || all.get(&process.pid).is_some_and(|stat| stat.started == process.started)
+            is_new || stats.get(&process.pid).is_some_and(|stat| stat.started == process.started)
         });
     }
 
-    /// The version that the process has in memory, if it has any.
+    /// Returns the version that the process `pid` has in memory, if any. If the process has not read the file itself,
+    /// this follows its ancestors for as long as each was forked without running another program.
     fn version_of(
         &self,
         mut pid: u32,
-        all: &BTreeMap<u32, ProcessStat>,
+        stats: &BTreeMap<u32, ProcessStat>,
         task: &str,
         processes: &impl ProcessTable,
     ) -> Option<&Version> {
-        let mut until = Ticks::MAX;
+        // A child inherits only what its ancestor has read before the fork.
+        let mut forked_at = Ticks::MAX;
         for _ in 0..PARENTS_MAX {
-            let stat = all.get(&pid)?;
-            let reads = self.by_process.get(&Process { pid, started: stat.started });
-            if let Some(version) = reads.and_then(|reads| last_until(reads, until)) {
+            let stat = stats.get(&pid)?;
+            if let Some(history) = self.history_of(pid, stats)
+                && let Some(version) = last_version_until(history, forked_at)
+            {
                 return Some(version);
             }
             if !stat.is_forked {
                 return None;
             }
-            until = until.min(stat.started.saturating_add(DELAY));
-            let parent = all.get(&stat.parent).map(|found| Process { pid: stat.parent, started: found.started });
-            let has_read = parent.is_some_and(|parent| self.by_process.contains_key(&parent));
-            if !has_read {
-                // Most processes of the machine end the search here.
-                let first_ever = self.by_any.first()?.1;
-                if first_ever > until || !processes.sees_files_of(pid, task) {
+            forked_at = forked_at.min(stat.started.saturating_add(DELAY));
+
+            if self.history_of(stat.parent, stats).is_none() {
+                // This excludes most processes of the machine: they are older than any read, or not part of the task.
+                let (_, first_read_at) = self.by_any.first()?;
+                if *first_read_at > forked_at || !processes.sees_files_of(pid, task) {
                     return None;
                 }
-                let is_adopted =
+                // The real parent of an orphan has exited, so assume that it had the latest version of its time.
+                let is_orphan =
                     !processes.sees_files_of(stat.parent, task) || processes.is_first_of_container(stat.parent);
-                if is_adopted {
-                    return last_until(&self.by_any, until);
+                if is_orphan {
+                    return last_version_until(&self.by_any, forked_at);
                 }
             }
             pid = stat.parent;
         }
         None
     }
+
+    /// What the running process `pid` has read itself, if anything.
+    fn history_of(&self, pid: u32, stats: &BTreeMap<u32, ProcessStat>) -> Option<&ReadHistory> {
+        let started = stats.get(&pid)?.started;
+        self.by_process.get(&Process { pid, started })
+    }
 }
 
-/// The version that was read last until that time.
-fn last_until(reads: &[(Version, Ticks)], until: Ticks) -> Option<&Version> {
-    reads.iter().rfind(|(_, at)| *at <= until).map(|(version, _)| version)
+fn last_version(history: &ReadHistory) -> Option<&Version> {
+    history.last().map(|(version, _)| version)
+}
+
+/// The last version that was read at or before the time `until`.
+fn last_version_until(history: &ReadHistory, until: Ticks) -> Option<&Version> {
+    history.iter().rfind(|(_, read_at)| *read_at <= until).map(|(version, _)| version)
 }
 
 #[cfg(test)]

@@ -6,12 +6,12 @@ use crate::reads::processes::tests::{Processes, TASK};
 /// A task whose processes have read version 1 at the time 100. Version 2 is there now.
 fn rotated(readers: &[u32], processes: &mut Processes) -> TargetReads {
     let mut reads = TargetReads::default();
-    reads.replace(version(1));
+    reads.set_current(version(1));
     processes.now = 100;
     for reader in readers {
         read(&mut reads, 1, processes.find(*reader), processes);
     }
-    assert_eq!(reads.replace(version(2)), None, "v1 is read by all or by none");
+    assert_eq!(reads.set_current(version(2)), None, "v1 is read by all or by none");
     processes.now = 200;
     reads
 }
@@ -22,7 +22,8 @@ fn version(number: u32) -> Version {
 
 /// Reads a version. Returns whether the present version counts as read since then.
 fn read(reads: &mut TargetReads, number: u32, reader: Option<Process>, processes: &Processes) -> bool {
-    reads.opened(&version(number), reader, processes) && reads.is_read_now(&version(number), reader, TASK, processes)
+    reads.record_read(&version(number), reader, processes)
+        && reads.becomes_read(&version(number), reader, TASK, processes)
 }
 
 #[test]
@@ -33,7 +34,7 @@ fn each_process_with_the_old_version_has_to_read_the_new_one_or_end() {
     assert!(!read(&mut reads, 2, processes.find(11), &processes));
     assert_eq!(reads.waits_for(), processes.find(12));
     processes.end(12);
-    assert!(reads.search(TASK, &processes), "it has ended");
+    assert!(reads.update_is_read(TASK, &processes), "it has ended");
     assert_eq!(reads.waits_for(), None);
 }
 
@@ -96,7 +97,7 @@ fn processes_outside_of_the_task_do_not_count() {
 fn ended_readers_do_not_accumulate() {
     let mut processes = Processes { now: 100, ..Processes::default() };
     let mut reads = TargetReads::default();
-    reads.replace(version(1));
+    reads.set_current(version(1));
     for pid in 10..5000 {
         processes = processes.with(pid, 1, 0, false);
         read(&mut reads, 1, processes.find(pid), &processes);

@@ -1,4 +1,4 @@
-//! Lists the files that are watched, and interprets each opening. The only I/O is to look at processes.
+//! Lists the watched files, and decides what each opening of a file means. Its only I/O is to inspect processes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,21 +14,26 @@ use crate::ids::ReceiptKey;
 /// The kernel's id of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum FileId {
-    /// With fanotify.
+    /// The id with fanotify.
     Inode { device: u64, inode: u64 },
-    /// With inotify.
+    /// The id with inotify.
     Watch(i32),
 }
 
 pub(super) type Report = (ReceiptKey, Reading);
 
 #[derive(Default)]
-pub(super) struct Watched {
-    /// The file of a template has a key for each value that it has inserted, besides its own.
-    files: HashMap<FileId, (Vec<ReceiptKey>, Arc<Readers>)>,
+pub(super) struct WatchedFiles {
+    files: HashMap<FileId, WatchedFile>,
     ids: BTreeMap<ReceiptKey, FileId>,
-    /// What processes have read.
+    /// Which processes have read which versions at each target.
     targets: BTreeMap<TargetKey, TargetReads>,
+}
+
+struct WatchedFile {
+    /// The key of the file itself. A template also has a key for each value that it has inserted.
+    keys: Vec<ReceiptKey>,
+    readers: Arc<Readers>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -37,69 +42,72 @@ struct TargetKey {
     target: String,
 }
 
-impl TargetKey {
-    fn of(file: &ReceiptKey) -> Self {
+impl From<&ReceiptKey> for TargetKey {
+    fn from(file: &ReceiptKey) -> Self {
         Self { task: file.task.clone(), target: file.target.clone() }
     }
 }
 
-/// The effect of a process's opening a file.
+/// The effect of a process opening a file.
 #[derive(Debug, PartialEq)]
-pub(super) enum Opened {
-    /// The same process has read this version before.
-    Again,
-    /// With what the managers have to know of it, which may be nothing.
-    News(Vec<Report>),
+pub(super) enum Opening {
+    /// The opening only repeats an earlier one.
+    Repeated,
+    /// The opening is new. It may or may not lead to reports for the managers.
+    New(Vec<Report>),
 }
 
-impl Watched {
-    /// Adds a file that replaces the one at its target. Returns what that changes for the replaced one: if only some
-    /// processes have read it, the managers have to know when an earlier version returns.
+impl WatchedFiles {
+    /// Adds a file that replaces the one at its target. If only some processes have read the replaced version, that
+    /// version is now reported as read, so that the managers know that it is in use even after a rollback.
     pub(super) fn add(&mut self, id: FileId, keys: &[ReceiptKey], readers: Arc<Readers>, now: Instant) -> Vec<Report> {
         for key in keys {
             self.forget(key);
         }
-        if let Some((before, _)) = self.files.insert(id, (keys.to_vec(), readers)) {
-            for key in &before {
+        // The kernel may reuse the id of an erased file.
+        if let Some(previous) = self.files.insert(id, WatchedFile { keys: keys.to_vec(), readers }) {
+            for key in &previous.keys {
                 self.ids.remove(key);
             }
         }
+
         let mut reports = Vec::new();
         for key in keys {
             self.ids.insert(key.clone(), id);
-            let reads = self.targets.entry(TargetKey::of(key)).or_default();
-            if let Some((secret, version)) = reads.replace((key.secret.clone(), key.version)) {
+            let reads = self.targets.entry(key.into()).or_default();
+            let partly_read_version = reads.set_current((key.secret.clone(), key.version));
+            if let Some((secret, version)) = partly_read_version {
                 reports.push((ReceiptKey { secret, version, ..key.clone() }, Reading::Read(now)));
             }
         }
         reports
     }
 
-    /// Stops watching a file. What processes have read stays known, because they still have the value.
+    /// Stops watching a file. Which processes have read it is still remembered, because they still have the value.
     pub(super) fn forget(&mut self, key: &ReceiptKey) {
         let Some(id) = self.ids.remove(key) else { return };
-        let Some((keys, _)) = self.files.get_mut(&id) else { return };
-        keys.retain(|other| other != key);
-        if keys.is_empty() {
+        let Some(file) = self.files.get_mut(&id) else { return };
+        file.keys.retain(|other| other != key);
+        if file.keys.is_empty() {
             self.files.remove(&id);
         }
     }
 
     pub(super) fn forget_task(&mut self, task: &str) {
-        let first = ReceiptKey { task: task.to_owned(), ..ReceiptKey::default() };
-        let of_task = self.ids.range(first..).take_while(|(key, _)| key.task == task);
-        let of_task: Vec<ReceiptKey> = of_task.map(|(key, _)| key.clone()).collect();
-        for key in &of_task {
+        let first_key = ReceiptKey { task: task.to_owned(), ..ReceiptKey::default() };
+        let task_files = self.ids.range(first_key..).take_while(|(key, _)| key.task == task);
+        let task_keys: Vec<ReceiptKey> = task_files.map(|(key, _)| key.clone()).collect();
+        for key in &task_keys {
             self.forget(key);
         }
         self.targets.retain(|key, _| key.task != task);
     }
 
-    /// What the processes of a task have read, by target.
+    /// Returns what the processes of a task have read, by target.
     pub(super) fn save(&self, task: &str) -> BTreeMap<String, SavedReads> {
-        let first = TargetKey { task: task.to_owned(), target: String::new() };
-        let of_task = self.targets.range(first..).take_while(|(key, _)| key.task == task);
-        of_task.map(|(key, reads)| (key.target.clone(), reads.save())).collect()
+        let first_key = TargetKey { task: task.to_owned(), target: String::new() };
+        let task_targets = self.targets.range(first_key..).take_while(|(key, _)| key.task == task);
+        task_targets.map(|(key, reads)| (key.target.clone(), reads.save())).collect()
     }
 
     pub(super) fn restore(&mut self, task: &str, saved: BTreeMap<String, SavedReads>) {
@@ -109,81 +117,81 @@ impl Watched {
     }
 
     pub(super) fn readers(&self, id: FileId) -> Option<Arc<Readers>> {
-        self.files.get(&id).map(|(_, readers)| Arc::clone(readers))
+        self.files.get(&id).map(|file| Arc::clone(&file.readers))
     }
 
-    /// Whether the opening of this file leads to a search among all processes.
+    /// Whether handling an opening of this file may need the list of all processes.
     pub(super) fn needs_search(&self, id: FileId) -> bool {
-        let Some((keys, _)) = self.files.get(&id) else {
+        let Some(file) = self.files.get(&id) else {
             return false;
         };
-        keys.iter().any(|key| self.targets.get(&TargetKey::of(key)).is_some_and(TargetReads::needs_search))
+        file.keys.iter().any(|key| self.targets.get(&key.into()).is_some_and(TargetReads::needs_search))
     }
 
-    /// Handles the opening of a file. `reader` is `None` if that process is unknown or has ended. A version counts as
-    /// read once no process of the task has another one.
-    pub(super) fn opened_by(
+    /// Handles the opening of a file. `reader` is `None` if the process is unknown or has ended. A version is reported
+    /// as read once no process of the task has another version.
+    pub(super) fn handle_opening(
         &mut self,
         id: FileId,
-        by: Opener,
+        opener: Opener,
         reader: Option<Process>,
         now: Instant,
         processes: &impl ProcessTable,
-    ) -> Opened {
-        let Some((keys, readers)) = self.files.get(&id) else {
-            return Opened::News(Vec::new());
+    ) -> Opening {
+        let Some(WatchedFile { keys, readers }) = self.files.get(&id) else {
+            return Opening::New(Vec::new());
         };
-        let mut is_news = false;
+        let is_anonymous = opener == Opener::Unsure && reader.is_none();
+        let mut is_new = false;
         let mut reports = Vec::new();
         for key in keys {
             let version: Version = (key.secret.clone(), key.version);
-            let reads = self.targets.entry(TargetKey::of(key)).or_default();
-            if by == Opener::Unsure && reader.is_none() && reads.counts_as_read(&version) {
+            let reads = self.targets.entry(key.into()).or_default();
+            if is_anonymous && reads.counts_as_read(&version) {
                 continue;
             }
-            match readers.count(by) {
-                Some(false) => {}
-                None => reports.push((key.clone(), Reading::Unknown)),
-                Some(true) => {
-                    if !reads.opened(&version, reader, processes) {
+            match readers.attribute(opener) {
+                Opener::Other => {}
+                Opener::Unsure => reports.push((key.clone(), Reading::Unknown)),
+                Opener::Program => {
+                    let is_new_read = reads.record_read(&version, reader, processes);
+                    if !is_new_read {
                         continue;
                     }
                     if reader.is_some() {
                         readers.new_reader.notify_one();
                     }
-                    if reads.is_read_now(&version, reader, &key.task, processes) {
-                        reports.push((key.clone(), reading(reads, now)));
+                    if reads.becomes_read(&version, reader, &key.task, processes) {
+                        reports.push((key.clone(), reading_to_report(reads, now)));
                     }
                 }
             }
-            is_news = true;
+            is_new = true;
         }
-        if is_news { Opened::News(reports) } else { Opened::Again }
+        if is_new { Opening::New(reports) } else { Opening::Repeated }
     }
 
-    /// The processes whose end may make a version count as read.
-    pub(super) fn awaited(&self) -> BTreeSet<Process> {
+    /// The processes whose exit may make a version count as read.
+    pub(super) fn awaited_processes(&self) -> BTreeSet<Process> {
         self.targets.values().filter_map(TargetReads::waits_for).collect()
     }
 
-    /// Handles the end of such a process.
-    pub(super) fn ended(&mut self, process: Process, now: Instant, processes: &impl ProcessTable) -> Vec<Report> {
+    /// Handles the exit of an awaited process. Returns reports for the versions that count as read now.
+    pub(super) fn handle_exit(&mut self, process: Process, now: Instant, processes: &impl ProcessTable) -> Vec<Report> {
         let mut reports = Vec::new();
         for (TargetKey { task, target }, reads) in &mut self.targets {
             reads.forget(process);
-            if reads.waits_for() == Some(process) && reads.search(task, processes) {
-                let (secret, version) = reads.present().clone();
-                reports.push((
-                    ReceiptKey { task: task.clone(), secret, version, target: target.clone() },
-                    reading(reads, now),
-                ));
+            if reads.waits_for() == Some(process) && reads.update_is_read(task, processes) {
+                let (secret, version) = reads.current().clone();
+                let key = ReceiptKey { task: task.clone(), secret, version, target: target.clone() };
+                reports.push((key, reading_to_report(reads, now)));
             }
         }
         reports
     }
 
-    /// Handles the loss of events. Returns all watched files, because each of them may have been read.
-    pub(super) fn lost(&mut self) -> Vec<ReceiptKey> {
+    /// Notes that the kernel has dropped events. Returns all watched files, because each of them may have been read.
+    pub(super) fn handle_lost_events(&mut self) -> Vec<ReceiptKey> {
         for reads in self.targets.values_mut() {
             reads.is_incomplete = true;
         }
@@ -191,21 +199,30 @@ impl Watched {
     }
 }
 
-fn reading(reads: &TargetReads, now: Instant) -> Reading {
+/// The report for a version that counts as read. After lost events, a process may have an older version unnoticed, so
+/// the reading is unknown.
+fn reading_to_report(reads: &TargetReads, now: Instant) -> Reading {
     if reads.is_incomplete { Reading::Unknown } else { Reading::Read(now) }
 }
 
 impl Readers {
-    /// Whether an opening counts for the task's program. `None` if that is unknown.
-    fn count(&self, by: Opener) -> Option<bool> {
-        let in_session = !self.sessions.lock().is_empty();
-        match by {
+    /// Decides for whom an opening counts. An unidentified process counts as the program, unless a health check or an
+    /// `exec` is running. In that case it counts as that session if sessions are known to read the files.
+    fn attribute(&self, opener: Opener) -> Opener {
+        let has_session = !self.sessions.lock().is_empty();
+        match opener {
             Opener::Other => {
-                self.sessions_read.fetch_or(in_session, Ordering::Relaxed);
-                Some(false)
+                self.sessions_read_files.fetch_or(has_session, Ordering::Relaxed);
+                Opener::Other
             }
-            Opener::Unsure if in_session => self.sessions_read.load(Ordering::Relaxed).then_some(false),
-            Opener::Program | Opener::Unsure => Some(true),
+            Opener::Unsure if has_session => {
+                if self.sessions_read_files.load(Ordering::Relaxed) {
+                    Opener::Other
+                } else {
+                    Opener::Unsure
+                }
+            }
+            Opener::Program | Opener::Unsure => Opener::Program,
         }
     }
 }

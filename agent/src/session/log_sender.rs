@@ -22,7 +22,7 @@ use wardroom_api::v1::{LogBatch, LogLine, LogRequest, LogRequestsRequest};
 use super::{Client, SessionKeeper};
 use crate::ids::TaskId;
 use crate::manager_client::connect;
-use crate::output::{Ending, Log, LogState, Logs, Stream as Written};
+use crate::output::{Ending, Log, LogState, Logs, Stream as OutputStream};
 
 /// The size limits of one batch, and of the lines from one task in it.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -30,7 +30,8 @@ const TASK_BYTES: usize = 64 * 1024;
 /// The pause before the stream of log requests is opened again, while the session itself works.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Serves log readers as long as it is polled. Each gets another connection to `manager`.
+/// Serves the leader's requests for logs, for as long as this future is polled. Each reader gets its own connection to
+/// `manager`.
 pub(crate) async fn serve(keeper: &SessionKeeper, client: &Client, session_id: &str, manager: &str) -> Infallible {
     loop {
         let request = LogRequestsRequest { session_id: session_id.to_owned() };
@@ -42,35 +43,38 @@ pub(crate) async fn serve(keeper: &SessionKeeper, client: &Client, session_id: &
     }
 }
 
+/// Starts sending logs for each request, and stops when the leader says that the request is over.
 async fn handle_requests(mut requests: Streaming<LogRequest>, keeper: &SessionKeeper, session_id: &str, manager: &str) {
-    let mut open: BTreeMap<String, CancellationToken> = BTreeMap::new();
-    let mut sending = FuturesUnordered::new();
+    let mut cancellations: BTreeMap<String, CancellationToken> = BTreeMap::new();
+    let mut senders = FuturesUnordered::new();
     loop {
-        tokio::select! {
+        let request = tokio::select! {
             biased;
-            Some(id) = sending.next() => drop(open.remove(&id)),
-            request = requests.message() => match request {
-                Ok(Some(request)) if request.over => {
-                    if let Some(reader) = open.remove(&request.id) {
-                        reader.cancel();
-                    }
-                }
-                Ok(Some(request)) => {
-                    let over = CancellationToken::new();
-                    open.insert(request.id.clone(), over.clone());
-                    let reader = LogReader::new(session_id, &request, &keeper.shared.logs);
-                    sending.push(async move {
-                        let _ = over.run_until_cancelled(send(keeper, manager, reader)).await;
-                        request.id
-                    });
-                }
-                Ok(None) | Err(_) => return,
-            },
+            Some(finished_id) = senders.next() => {
+                cancellations.remove(&finished_id);
+                continue;
+            }
+            request = requests.message() => request,
+        };
+        let Ok(Some(request)) = request else { return };
+        if request.over {
+            if let Some(cancellation) = cancellations.remove(&request.id) {
+                cancellation.cancel();
+            }
+            continue;
         }
+
+        let cancellation = CancellationToken::new();
+        cancellations.insert(request.id.clone(), cancellation.clone());
+        let reader = LogReader::new(session_id, &request, &keeper.shared.logs);
+        senders.push(async move {
+            let _ = cancellation.run_until_cancelled(send_logs(keeper, manager, reader)).await;
+            request.id
+        });
     }
 }
 
-async fn send(keeper: &SessionKeeper, manager: &str, reader: LogReader) {
+async fn send_logs(keeper: &SessionKeeper, manager: &str, reader: LogReader) {
     match connect(&*keeper.net, &keeper.tls, manager).await {
         Ok(channel) => {
             if let Err(status) = dispatcher(channel).publish_logs(reader.batches()).await {
@@ -81,43 +85,100 @@ async fn send(keeper: &SessionKeeper, manager: &str, reader: LogReader) {
     }
 }
 
+/// Produces the batches of lines for one request.
 struct LogReader {
-    /// The names of the session and the request, which only the first batch contains. Empty afterwards.
+    /// The ids of the session and the request. Only the first batch contains them, and they are empty afterwards.
     session_id: String,
     request_id: String,
     follow: bool,
-    logs: Vec<Followed>,
+    cursors: Vec<LogCursor>,
 }
 
-struct Followed {
+/// A reader's position in the log of one task.
+struct LogCursor {
     task: TaskId,
     log: Arc<Log>,
-    next: u64,
-    /// How many more lines may be sent. A reader that does not follow gets as many as its request has selected,
-    /// although the task goes on writing while they are sent.
-    left: usize,
+    next_line: u64,
+    /// How many more lines may be sent. A reader that does not follow the log gets only the lines that existed at the
+    /// time of its request.
+    remaining_lines: usize,
     changes: watch::Receiver<LogState>,
     /// Whether the line about the task's end is still to be sent.
-    sends_end: bool,
+    must_send_ending: bool,
+}
+
+impl LogCursor {
+    /// Creates a cursor at the first line that `request` selects. Returns `None` if this worker has no such log.
+    fn new(task: TaskId, request: &LogRequest, logs: &Logs) -> Option<Self> {
+        let log = logs.find(&task)?;
+        // `since` and `tail` apply to the line about the task's end, too.
+        let is_ending_excluded =
+            log.ending().is_some_and(|ending| ending.at_ms < request.since_ms || request.tail == Some(0));
+        let selected_lines = log.select_lines(request.tail, request.since_ms);
+        Some(Self {
+            task,
+            next_line: selected_lines.start,
+            remaining_lines: if request.follow { usize::MAX } else { selected_lines.count() },
+            changes: log.changes(),
+            must_send_ending: request.ends && !is_ending_excluded,
+            log,
+        })
+    }
+
+    /// Appends the next lines of the log to `lines`, and the task's ending after the last one. Returns the number of
+    /// bytes of output that it has appended.
+    fn read_into(&mut self, lines: &mut Vec<LogLine>) -> usize {
+        let (chunk, ending) = self.log.read(self.next_line, TASK_BYTES);
+        self.next_line = chunk.next_line;
+        // Readers number lines from 1.
+        let first_number = chunk.next_line - chunk.lines.len() as u64 + 1;
+        // If lines are left out, the ending is left out too, because it would suggest that the output is complete.
+        if chunk.lines.len() > self.remaining_lines {
+            self.must_send_ending = false;
+        }
+
+        let mut bytes = 0;
+        for (number, line) in (first_number..).zip(chunk.lines).take(self.remaining_lines) {
+            self.remaining_lines -= 1;
+            bytes += line.text.len();
+            lines.push(LogLine {
+                task_id: self.task.to_string(),
+                at_ms: line.at_ms,
+                error: line.stream == OutputStream::Error,
+                text: line.text.expose().to_vec(),
+                lost: chunk.has_gap && number == first_number,
+                number,
+                ..Default::default()
+            });
+        }
+
+        if let Some(ending) = ending
+            && self.must_send_ending
+        {
+            self.must_send_ending = false;
+            lines.push(self.ending_line(ending));
+        }
+        bytes
+    }
+
+    fn ending_line(&self, ending: Ending) -> LogLine {
+        LogLine {
+            task_id: self.task.to_string(),
+            at_ms: ending.at_ms,
+            text: ending.summary.into_bytes(),
+            // Number this line after the last one, so that a reader that resumes does not receive it twice.
+            number: self.next_line + 1,
+            ended: true,
+            ..Default::default()
+        }
+    }
 }
 
 impl LogReader {
     /// Creates a reader. Ignores tasks that this worker does not have.
     fn new(session_id: &str, request: &LogRequest, logs: &Logs) -> Self {
-        let followed = request.task_ids.iter().filter_map(|id| {
-            let task = TaskId::new(id.clone());
-            let log = logs.find(&task)?;
-            // `since` and `tail` apply to the line about the task's end, too.
-            let is_old = |ending: Ending| ending.at_ms < request.since_ms || request.tail == Some(0);
-            let sends_end = request.ends && !log.ending().is_some_and(is_old);
-            let selected = log.selected(request.tail, request.since_ms);
-            let next = selected.start;
-            let left = if request.follow { usize::MAX } else { selected.count() };
-            let changes = log.changes();
-            Some(Followed { task, log, next, left, changes, sends_end })
-        });
-        let logs = followed.collect();
-        Self { session_id: session_id.to_owned(), request_id: request.id.clone(), follow: request.follow, logs }
+        let cursors = request.task_ids.iter().filter_map(|id| LogCursor::new(TaskId::new(id), request, logs)).collect();
+        Self { session_id: session_id.to_owned(), request_id: request.id.clone(), follow: request.follow, cursors }
     }
 
     fn batches(self) -> impl Stream<Item = LogBatch> + Send + 'static {
@@ -131,59 +192,36 @@ impl LogReader {
     async fn batch(&mut self) -> Option<LogBatch> {
         loop {
             // Mark the changes as seen before reading, so that lines written later wake this reader again.
-            self.logs.iter_mut().for_each(|followed| followed.changes.mark_unchanged());
-            let have_ended = self.logs.iter().all(|followed| followed.log.ending().is_some());
-            let lines = self.lines();
-            if !lines.is_empty() || !self.request_id.is_empty() {
+            for cursor in &mut self.cursors {
+                cursor.changes.mark_unchanged();
+            }
+            let have_all_ended = self.cursors.iter().all(|cursor| cursor.log.ending().is_some());
+            let lines = self.read_lines();
+
+            // The first batch is sent even without lines, because it tells the manager which request this is.
+            let is_first_batch = !self.request_id.is_empty();
+            if !lines.is_empty() || is_first_batch {
                 let session_id = take(&mut self.session_id);
                 let request_id = take(&mut self.request_id);
                 return Some(LogBatch { session_id, request_id, lines });
             }
-            if have_ended || !self.follow {
+            if have_all_ended || !self.follow {
                 return None;
             }
-            let _ = select_all(self.logs.iter_mut().map(|followed| Box::pin(followed.changes.changed()))).await;
+            let changes = self.cursors.iter_mut().map(|cursor| Box::pin(cursor.changes.changed()));
+            let _ = select_all(changes).await;
         }
     }
 
-    fn lines(&mut self) -> Vec<LogLine> {
+    /// Reads the next lines of each log in turn, until a batch is full.
+    fn read_lines(&mut self) -> Vec<LogLine> {
         let mut lines = Vec::new();
         let mut bytes = 0;
-        for Followed { task, log, next, left, sends_end, .. } in &mut self.logs {
+        for cursor in &mut self.cursors {
             if bytes >= BATCH_BYTES {
                 break;
             }
-            let (read, ending) = log.read(*next, TASK_BYTES);
-            *next = read.next;
-            let first = read.next - read.lines.len() as u64 + 1;
-            // The end is not told after a gap.
-            if read.lines.len() > *left {
-                *sends_end = false;
-            }
-            for (number, line) in (first..).zip(read.lines).take(*left) {
-                *left -= 1;
-                bytes += line.text.len();
-                lines.push(LogLine {
-                    task_id: task.to_string(),
-                    at_ms: line.at_ms,
-                    error: line.stream == Written::Error,
-                    text: line.text.expose().to_vec(),
-                    lost: read.lost && number == first,
-                    number,
-                    ..Default::default()
-                });
-            }
-            if let Some(ending) = ending.filter(|_| take(sends_end)) {
-                lines.push(LogLine {
-                    task_id: task.to_string(),
-                    at_ms: ending.at_ms,
-                    text: ending.summary.into_bytes(),
-                    // Number this line after the last one, so that a reader that resumes does not receive it twice.
-                    number: read.next + 1,
-                    ended: true,
-                    ..Default::default()
-                });
-            }
+            bytes += cursor.read_into(&mut lines);
         }
         lines
     }
@@ -215,9 +253,9 @@ mod tests {
         let logs = Logs::default();
         let one = logs.open(&TaskId::new("t1"));
         let two = logs.open(&TaskId::new("t2"));
-        one.write(Written::Output, b"a");
-        one.write(Written::Error, b"b");
-        two.write(Written::Output, b"c");
+        one.write(OutputStream::Output, b"a");
+        one.write(OutputStream::Error, b"b");
+        two.write(OutputStream::Output, b"c");
         let mut reader = LogReader::new("session", &request(false, Some(1)), &logs);
         let batch = reader.batch().await.unwrap();
         assert_eq!((batch.session_id.as_str(), batch.request_id.as_str()), ("session", "r1"));
@@ -232,12 +270,12 @@ mod tests {
     async fn lines_written_after_the_request_do_not_lengthen_the_tail() {
         let logs = Logs::default();
         let one = logs.open(&TaskId::new("t1"));
-        one.write(Written::Output, b"old");
-        one.write(Written::Output, b"last");
+        one.write(OutputStream::Output, b"old");
+        one.write(OutputStream::Output, b"last");
         let mut reader = LogReader::new("session", &request(false, Some(1)), &logs);
-        one.write(Written::Output, b"while the worker connects");
+        one.write(OutputStream::Output, b"while the worker connects");
         assert_eq!(texts(&reader.batch().await.unwrap()), ["t1 last"]);
-        one.write(Written::Output, b"between two batches");
+        one.write(OutputStream::Output, b"between two batches");
         assert!(reader.batch().await.is_none());
     }
 
@@ -251,7 +289,7 @@ mod tests {
         two.end("exit code 0");
         let writes = async {
             tokio::task::yield_now().await;
-            one.write(Written::Output, b"late");
+            one.write(OutputStream::Output, b"late");
         };
         let (batch, ()) = tokio::join!(reader.batch(), writes);
         let batch = batch.unwrap();
@@ -270,9 +308,9 @@ mod tests {
         let logs = Logs::default();
         let one = logs.open(&TaskId::new("t1"));
         let two = logs.open(&TaskId::new("t2"));
-        one.write(Written::Output, b"cannot reach the database");
+        one.write(OutputStream::Output, b"cannot reach the database");
         logs.end(&one, "web", "exit code 3");
-        one.write(Written::Output, b"too late to be masked");
+        one.write(OutputStream::Output, b"too late to be masked");
         let with_end = |tail, since_ms, follow| LogRequest { ends: true, since_ms, ..request(follow, tail) };
         let mut reader = LogReader::new("session", &with_end(None, 0, true), &logs);
         let batch = reader.batch().await.unwrap();
@@ -293,11 +331,11 @@ mod tests {
     async fn a_slow_reader_is_informed_of_missing_lines() {
         let logs = Logs::default();
         let one = logs.open(&TaskId::new("t1"));
-        one.write(Written::Output, b"first");
+        one.write(OutputStream::Output, b"first");
         let mut reader = LogReader::new("session", &request(true, None), &logs);
         reader.batch().await.unwrap();
         for _ in 0..10_000 {
-            one.write(Written::Output, b"many");
+            one.write(OutputStream::Output, b"many");
         }
         let batch = reader.batch().await.unwrap();
         assert!(batch.lines[0].lost);

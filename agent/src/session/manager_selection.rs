@@ -1,5 +1,5 @@
-//! Chooses the manager to try next, and how long to wait between rounds. The waits grow as Swarm's do. A host that is
-//! down does not answer at all, so the next manager is tried in parallel after a moment.
+//! Chooses the manager to try next, and how long to wait between rounds. The waits grow as they do in Docker Swarm. A
+//! host that is down does not answer at all, so the next manager is tried in parallel after a short delay.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,13 +9,14 @@ use wardroom_keys::Random;
 
 /// How long a manager may take before the next one is tried in parallel. A healthy manager answers many times faster.
 pub(crate) const PARALLEL_TRY_DELAY: Duration = Duration::from_millis(300);
-/// Swarm's limits for the wait between rounds.
+/// The limits for the wait between rounds, which are the same as in Docker Swarm.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(8);
-/// How many hints in a row are followed without a wait, so that two managers that name each other cause no busy loop.
+/// How many leader hints in a row are followed without a wait. The limit prevents a busy loop between two managers that
+/// each name the other as the leader.
 const HINTS_MAX: u32 = 3;
 
-/// The managers' addresses: the configured ones, later those that the leader sent.
+/// The managers that this worker can try. It starts with the configured addresses, and later uses the leader's list.
 #[derive(Debug)]
 pub(crate) struct Managers {
     addresses: Vec<String>,
@@ -26,13 +27,14 @@ pub(crate) struct Managers {
     /// Managers that did not answer, or whose session broke. They are tried last, because they may be down, or have
     /// lost their quorum without noticing.
     failed: BTreeSet<String>,
-    hint: Option<String>,
-    hints: u32,
+    /// The address that another manager has named as the leader. It is tried next.
+    leader_hint: Option<String>,
+    hints_in_a_row: u32,
     backoff: Backoff,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum NextStep {
     /// Try this manager, and ask for the next step if it has not answered after [`PARALLEL_TRY_DELAY`].
     Try(String),
     /// Every manager was tried once. Wait, then start the next round.
@@ -46,68 +48,76 @@ impl Managers {
             tried: BTreeSet::new(),
             in_flight: BTreeSet::new(),
             failed: BTreeSet::new(),
-            hint: None,
-            hints: 0,
+            leader_hint: None,
+            hints_in_a_row: 0,
             backoff: Backoff::new(WAIT_MIN, WAIT_MAX),
         }
     }
 
-    /// Stores the leader's list of managers, which starts with itself.
-    pub(crate) fn learn(&mut self, addresses: &[String]) {
-        let known: Vec<String> = addresses.iter().filter(|address| !address.is_empty()).cloned().collect();
-        if !known.is_empty() {
-            self.failed.retain(|address| known.contains(address));
-            self.addresses = known;
+    /// Stores the leader's list of managers, which starts with the leader. An empty list is ignored.
+    pub(crate) fn set_addresses(&mut self, addresses: &[String]) {
+        let addresses: Vec<String> = addresses.iter().filter(|address| !address.is_empty()).cloned().collect();
+        if !addresses.is_empty() {
+            self.failed.retain(|address| addresses.contains(address));
+            self.addresses = addresses;
         }
     }
 
-    /// Notes that a session was opened, so that the other attempts are cancelled.
-    pub(crate) fn opened(&mut self) {
+    /// Notes that a session was opened, and that the caller has cancelled all other attempts.
+    pub(crate) fn note_session_opened(&mut self) {
         self.in_flight.clear();
     }
 
-    /// Notes that a manager has accepted a report, so it really leads. The waits start again from the shortest one.
-    pub(crate) fn served(&mut self, address: &str) {
+    /// Notes that a manager has accepted a report, which proves that it is a working leader. The waits start again from
+    /// the shortest one.
+    pub(crate) fn note_report_accepted(&mut self, address: &str) {
         self.tried.clear();
         self.failed.remove(address);
-        self.hints = 0;
+        self.hints_in_a_row = 0;
         self.backoff.reset();
     }
 
     /// Notes that a session with this manager could not be opened, or has ended.
-    pub(crate) fn lost(&mut self, address: &str) {
+    pub(crate) fn note_failure(&mut self, address: &str) {
         self.in_flight.remove(address);
         self.failed.insert(address.to_owned());
     }
 
-    /// Notes that a manager does not lead, and which leader it named.
-    pub(crate) fn follows(&mut self, address: &str, leader: Option<String>) {
+    /// Notes that a manager is not the leader, and which `leader` it has named.
+    pub(crate) fn note_not_leader(&mut self, address: &str, leader: Option<String>) {
         self.in_flight.remove(address);
         self.failed.remove(address);
-        let leader = leader.filter(|leader| !leader.is_empty() && self.hints < HINTS_MAX);
-        if leader.is_some() {
-            self.hints += 1;
-            self.hint = leader;
+        if let Some(leader) = leader
+            && !leader.is_empty()
+            && self.hints_in_a_row < HINTS_MAX
+        {
+            self.hints_in_a_row += 1;
+            self.leader_hint = Some(leader);
         }
     }
 
-    pub(crate) fn next(&mut self, random: &dyn Random) -> Next {
-        let hint = self.hint.take().filter(|address| !self.in_flight.contains(address));
-        if let Some(address) = hint.or_else(|| self.not_tried()) {
+    /// Chooses the next manager to try, or ends the round if every manager has been tried.
+    pub(crate) fn next(&mut self, random: &dyn Random) -> NextStep {
+        let candidate = match self.leader_hint.take() {
+            Some(leader) if !self.in_flight.contains(&leader) => Some(leader),
+            _ => self.first_untried(),
+        };
+        if let Some(address) = candidate {
             self.tried.insert(address.clone());
             self.in_flight.insert(address.clone());
-            return Next::Try(address);
+            return NextStep::Try(address);
         }
         self.tried.clear();
-        self.hints = 0;
-        Next::Wait(jittered(self.backoff.fail(), random))
+        self.hints_in_a_row = 0;
+        NextStep::Wait(jittered(self.backoff.fail(), random))
     }
 
-    fn not_tried(&self) -> Option<String> {
+    /// The first manager that has not been tried in this round. Managers that have failed come last.
+    fn first_untried(&self) -> Option<String> {
         let (failed, healthy): (Vec<&String>, Vec<&String>) =
             self.addresses.iter().partition(|address| self.failed.contains(*address));
-        let is_open = |address: &&String| !self.tried.contains(*address) && !self.in_flight.contains(*address);
-        healthy.into_iter().chain(failed).find(is_open).cloned()
+        let mut candidates = healthy.into_iter().chain(failed);
+        candidates.find(|address| !self.tried.contains(*address) && !self.in_flight.contains(*address)).cloned()
     }
 }
 
@@ -127,16 +137,16 @@ mod tests {
         names.iter().map(|&name| name.to_owned()).collect()
     }
 
-    fn try_of(name: &str) -> Next {
-        Next::Try(name.to_owned())
+    fn try_of(name: &str) -> NextStep {
+        NextStep::Try(name.to_owned())
     }
 
     /// Tries every manager until the next step is a wait. Each of them answers that it does not lead.
     fn round(managers: &mut Managers) -> Vec<String> {
         let random = SeededRandom::new(1);
         let mut tried = Vec::new();
-        while let Next::Try(address) = managers.next(&random) {
-            managers.follows(&address, None);
+        while let NextStep::Try(address) = managers.next(&random) {
+            managers.note_not_leader(&address, None);
             tried.push(address);
         }
         tried
@@ -154,14 +164,14 @@ mod tests {
         let random = SeededRandom::new(1);
         let mut managers = Managers::new(addresses(&["a"]));
         managers.next(&random);
-        managers.follows("a", Some("leader".into()));
+        managers.note_not_leader("a", Some("leader".into()));
         for _ in 1..HINTS_MAX {
             assert_eq!(managers.next(&random), try_of("leader"));
-            managers.follows("leader", Some("leader".into()));
+            managers.note_not_leader("leader", Some("leader".into()));
         }
         assert_eq!(managers.next(&random), try_of("leader"));
-        managers.follows("leader", Some("leader".into()));
-        assert!(matches!(managers.next(&random), Next::Wait(_)));
+        managers.note_not_leader("leader", Some("leader".into()));
+        assert!(matches!(managers.next(&random), NextStep::Wait(_)));
     }
 
     #[test]
@@ -170,22 +180,22 @@ mod tests {
         let mut managers = Managers::new(Vec::new());
         let mut waits = Vec::new();
         for _ in 0..10 {
-            if let Next::Wait(wait) = managers.next(&random) {
+            if let NextStep::Wait(wait) = managers.next(&random) {
                 waits.push(wait);
             }
         }
         assert!(waits[0] >= WAIT_MIN / 2 && waits[0] <= WAIT_MIN, "{waits:?}");
         assert!(waits[9] >= WAIT_MAX / 2 && waits[9] <= WAIT_MAX, "{waits:?}");
-        managers.served("a");
-        assert!(matches!(managers.next(&random), Next::Wait(wait) if wait <= WAIT_MIN));
+        managers.note_report_accepted("a");
+        assert!(matches!(managers.next(&random), NextStep::Wait(wait) if wait <= WAIT_MIN));
     }
 
     #[test]
     fn the_leaders_list_replaces_the_configured_one() {
         let mut managers = Managers::new(addresses(&["a"]));
-        managers.learn(&addresses(&["b", "", "c"]));
+        managers.set_addresses(&addresses(&["b", "", "c"]));
         assert_eq!(round(&mut managers), ["b", "c"]);
-        managers.learn(&[]);
+        managers.set_addresses(&[]);
         assert_eq!(round(&mut managers), ["b", "c"], "an empty list is no news");
     }
 
@@ -195,12 +205,12 @@ mod tests {
         let mut managers = Managers::new(addresses(&["stale"]));
         assert_eq!(managers.next(&random), try_of("stale"));
         // The manager opens sessions and names itself first, but cannot accept the first report.
-        managers.opened();
-        managers.learn(&addresses(&["stale", "b", "c"]));
-        managers.lost("stale");
+        managers.note_session_opened();
+        managers.set_addresses(&addresses(&["stale", "b", "c"]));
+        managers.note_failure("stale");
         assert_eq!(round(&mut managers), ["b", "c"], "a session that served nothing is no reason to hurry");
         assert_eq!(round(&mut managers), ["b", "c", "stale"], "and it is asked last from here on");
-        managers.lost("stale");
+        managers.note_failure("stale");
         assert_eq!(round(&mut managers), ["b", "c", "stale"]);
     }
 
@@ -209,19 +219,19 @@ mod tests {
         let random = SeededRandom::new(1);
         let mut managers = Managers::new(addresses(&["a"]));
         managers.next(&random);
-        managers.opened();
-        managers.learn(&addresses(&["a", "b"]));
-        managers.served("a");
-        managers.lost("a");
+        managers.note_session_opened();
+        managers.set_addresses(&addresses(&["a", "b"]));
+        managers.note_report_accepted("a");
+        managers.note_failure("a");
         assert_eq!(managers.next(&random), try_of("b"));
-        managers.lost("b");
+        managers.note_failure("b");
         assert_eq!(managers.next(&random), try_of("a"));
-        managers.lost("a");
-        assert!(matches!(managers.next(&random), Next::Wait(_)));
+        managers.note_failure("a");
+        assert!(matches!(managers.next(&random), NextStep::Wait(_)));
         managers.next(&random);
-        managers.opened();
-        managers.served("a");
-        managers.lost("a");
+        managers.note_session_opened();
+        managers.note_report_accepted("a");
+        managers.note_failure("a");
         assert_eq!(managers.next(&random), try_of("a"), "nobody is better off, so the order is the leader's");
     }
 
@@ -233,9 +243,9 @@ mod tests {
         assert_eq!(round(&mut managers), ["b"]);
         assert_eq!(round(&mut managers), ["b"]);
         assert_eq!(managers.next(&random), try_of("b"));
-        managers.follows("b", Some("dead".into()));
-        assert!(matches!(managers.next(&random), Next::Wait(_)), "it is being tried");
-        managers.lost("dead");
+        managers.note_not_leader("b", Some("dead".into()));
+        assert!(matches!(managers.next(&random), NextStep::Wait(_)), "it is being tried");
+        managers.note_failure("dead");
         assert_eq!(round(&mut managers), ["b", "dead"]);
     }
 
@@ -244,9 +254,9 @@ mod tests {
         let random = SeededRandom::new(1);
         let mut managers = Managers::new(addresses(&["a", "b"]));
         managers.next(&random);
-        managers.follows("a", Some("b".into()));
+        managers.note_not_leader("a", Some("b".into()));
         assert_eq!(managers.next(&random), try_of("b"));
-        managers.follows("b", None);
-        assert!(matches!(managers.next(&random), Next::Wait(_)));
+        managers.note_not_leader("b", None);
+        assert!(matches!(managers.next(&random), NextStep::Wait(_)));
     }
 }

@@ -8,8 +8,8 @@
 //!   │ ── Heartbeat(id) ──── every n ────> │
 //! ```
 //!
-//! While no manager answers, tasks continue unchanged. The folder has what only a session uses: the choice of a
-//! manager, the conversion of its messages, and the sending of logs.
+//! While no manager answers, tasks continue unchanged. The submodules choose a manager, convert its messages, and send
+//! logs.
 
 mod log_sender;
 mod manager_selection;
@@ -37,7 +37,7 @@ use wardroom_ca::{NodeTls, Role};
 use wardroom_keys::{Random, TransitError};
 
 pub(crate) use self::manager_selection::Managers;
-use self::manager_selection::{Next, PARALLEL_TRY_DELAY};
+use self::manager_selection::{NextStep, PARALLEL_TRY_DELAY};
 use self::wire::AssignmentsReader;
 use crate::assignments::{Assignments, Gap};
 use crate::config::AgentConfig;
@@ -46,14 +46,15 @@ use crate::report::Ledger;
 use crate::task::Shared;
 use crate::worker::Worker;
 
-/// The metadata key in which a manager that does not lead names the leader.
-const LEADER: &str = "wardroom-leader";
-/// The limit is higher than for other messages, because one complete assignment contains all values of a node.
+/// The metadata key in which a manager that is not the leader sends the leader's address.
+const LEADER_KEY: &str = "wardroom-leader";
+/// The size limit of an assignment. It is higher than for other messages, because one contains all values of a node.
 const ASSIGNMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The pause between two reports, so that several changes go into one proposal.
 const REPORT_PAUSE: Duration = Duration::from_millis(10);
 /// How long to wait for the container engine's facts.
 const ENGINE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The shortest interval between heartbeats, however short a lease is.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(50);
 
 pub(crate) type Client = DispatcherClient<Channel>;
@@ -67,10 +68,9 @@ pub(crate) struct SessionKeeper {
     pub worker: Mutex<Worker>,
     pub shared: Shared,
     pub managers: Mutex<Managers>,
-    /// Connections to managers that do not lead, while this worker looks for the leader. It asks them again over the
-    /// same connection, because thousands of workers may look at the same time, and each TLS handshake costs the
-    /// managers more than the question.
-    pub followers: Mutex<BTreeMap<String, Channel>>,
+    /// Open connections to managers that are not the leader, by address. They are reused while this worker looks for
+    /// the leader, because thousands of workers may do so at once, and a TLS handshake is expensive for a manager.
+    pub follower_channels: Mutex<BTreeMap<String, Channel>>,
     /// The manager that this worker has a session with.
     pub served_by: watch::Sender<Option<String>>,
     pub instructions: watch::Sender<Instructions>,
@@ -78,7 +78,7 @@ pub(crate) struct SessionKeeper {
 
 /// Why a session could not be opened, or has ended.
 enum SessionEnd {
-    /// With the leader's address, if the manager knows it.
+    /// The manager is not the leader. Contains the leader's address, if the manager knows it.
     NotLeader(Option<String>),
     Broken(SessionError),
     /// This node was removed from the cluster. Contains the manager's message.
@@ -118,12 +118,15 @@ impl From<Status> for SessionEnd {
         if let Some(message) = removal(&status) {
             return Self::Removed(message);
         }
-        let leader = status.metadata().get(LEADER).and_then(|leader| leader.to_str().ok()).map(ToOwned::to_owned);
-        match (status.code(), leader) {
-            (_, Some(leader)) => Self::NotLeader(Some(leader)),
-            (Code::FailedPrecondition, None) => Self::NotLeader(None),
-            _ => SessionError::Call(status.into()).into(),
+        if let Some(leader) = status.metadata().get(LEADER_KEY)
+            && let Ok(address) = leader.to_str()
+        {
+            return Self::NotLeader(Some(address.to_owned()));
         }
+        if status.code() == Code::FailedPrecondition {
+            return Self::NotLeader(None);
+        }
+        SessionError::Call(status.into()).into()
     }
 }
 
@@ -146,14 +149,14 @@ pub struct Instructions {
 
 impl Instructions {
     /// Applies a message to a node whose certificate has `role`. Returns whether anything changed.
-    pub(crate) fn take(&mut self, message: &SessionMessage, role: Role) -> bool {
+    pub(crate) fn apply(&mut self, message: &SessionMessage, role: Role) -> bool {
         let before = self.clone();
-        let desired = match message.desired_role() {
+        let desired_role = match message.desired_role() {
             v1::Role::Manager => Some(Role::Manager),
             v1::Role::Worker => Some(Role::Worker),
             v1::Role::Unspecified => None,
         };
-        self.desired_role = desired.filter(|desired| *desired != role);
+        self.desired_role = if desired_role == Some(role) { None } else { desired_role };
         self.renew = message.renew;
         // Fields that the message leaves out keep their value.
         if !message.roots_pem.is_empty() {
@@ -166,15 +169,17 @@ impl Instructions {
     }
 }
 
-/// The manager's message, if it means that this node was removed.
+/// Returns the manager's message, if `status` means that this node was removed from the cluster.
+// RENAME: removal_message
 pub fn removal(status: &tonic::Status) -> Option<String> {
     let is_removal = CallError::from(status.clone()).cause() == Some(Cause::NodeRemoved);
-    is_removal.then(|| status.message().to_owned())
+    if is_removal { Some(status.message().to_owned()) } else { None }
 }
 
-struct Opened {
+/// A session that the leader has accepted, with its streams.
+struct OpenSession {
     client: Client,
-    first: SessionMessage,
+    first_message: SessionMessage,
     messages: Streaming<SessionMessage>,
     assignments: Streaming<AssignmentsMessage>,
     reader: AssignmentsReader,
@@ -182,142 +187,149 @@ struct Opened {
 
 impl SessionKeeper {
     /// Keeps a session open until this node is removed from the cluster. Returns the manager's message about that.
-    pub(crate) async fn keep(&self) -> String {
+    pub(crate) async fn run_until_removed(&self) -> String {
         *self.managers.lock() = Managers::new(self.config.managers.clone());
         let mut attempts = FuturesUnordered::new();
         loop {
-            let next = self.managers.lock().next(&*self.random);
-            let wait = match next {
-                Next::Try(address) => {
+            let next_step = self.managers.lock().next(&*self.random);
+            let wait = match next_step {
+                NextStep::Try(address) => {
                     attempts.push(async move {
-                        let opened = self.open(&address).await;
-                        (address, opened)
+                        let result = self.open(&address).await;
+                        (address, result)
                     });
                     PARALLEL_TRY_DELAY
                 }
-                Next::Wait(wait) => wait,
+                NextStep::Wait(wait) => wait,
             };
-            let Ok((address, opened)) = timeout(wait, first(&mut attempts)).await else {
+            let Ok((address, result)) = timeout(wait, first_to_finish(&mut attempts)).await else {
                 continue;
             };
-            let end = match opened {
-                Ok(opened) => {
+
+            let end = match result {
+                Ok(session) => {
                     attempts.clear();
-                    self.followers.lock().clear();
-                    self.managers.lock().opened();
-                    self.session(opened, &address).await
+                    self.follower_channels.lock().clear();
+                    self.managers.lock().note_session_opened();
+                    self.run_session(session, &address).await
                 }
                 Err(end) => end,
             };
             match end {
                 SessionEnd::NotLeader(leader) => {
                     tracing::debug!(manager = address, ?leader, "this manager is not the leader");
-                    self.managers.lock().follows(&address, leader);
+                    self.managers.lock().note_not_leader(&address, leader);
                 }
                 SessionEnd::Broken(error) => {
                     let reason = error.to_string();
                     tracing::info!(manager = address, reason, "the session with this manager failed or ended");
-                    self.managers.lock().lost(&address);
+                    self.managers.lock().note_failure(&address);
                 }
                 SessionEnd::Removed(message) => return message,
             }
         }
     }
 
-    async fn open(&self, address: &str) -> Result<Opened, SessionEnd> {
-        let known = self.followers.lock().remove(address);
-        let channel = if let Some(channel) = known {
-            channel
-        } else {
-            let connected = connect(&*self.net, &self.tls, address).await;
-            connected.map_err(SessionError::Connect)?
+    /// Asks the manager at `address` for a session. If it is not the leader, the connection is kept for the next try.
+    async fn open(&self, address: &str) -> Result<OpenSession, SessionEnd> {
+        let existing_channel = self.follower_channels.lock().remove(address);
+        let channel = match existing_channel {
+            Some(channel) => channel,
+            None => connect(&*self.net, &self.tls, address).await.map_err(SessionError::Connect)?,
         };
-        let opened = self.open_over(channel.clone()).await;
-        if let Err(SessionEnd::NotLeader(_)) = opened {
-            self.followers.lock().insert(address.to_owned(), channel);
+        let result = self.open_over(channel.clone()).await;
+        if let Err(SessionEnd::NotLeader(_)) = result {
+            self.follower_channels.lock().insert(address.to_owned(), channel);
         }
-        opened
+        result
     }
 
-    async fn open_over(&self, channel: Channel) -> Result<Opened, SessionEnd> {
+    /// Opens the stream of instructions, and then the stream of assignments.
+    async fn open_over(&self, channel: Channel) -> Result<OpenSession, SessionEnd> {
         let mut client = dispatcher(channel).max_decoding_message_size(ASSIGNMENT_BYTES_MAX);
         let request = SessionRequest {
             hostname: self.config.hostname.clone(),
             version: self.config.version.clone(),
-            facts: self.facts().await,
+            facts: self.node_facts().await,
         };
         let mut messages = with_timeout(CALL_DEADLINE, client.session(request)).await?.into_inner();
-        let first = with_timeout(CALL_DEADLINE, messages.message()).await?;
-        let first = first.ok_or(SessionError::EndedAtOnce)?;
-        let session_id = first.session_id.clone();
+        let first_message = with_timeout(CALL_DEADLINE, messages.message()).await?.ok_or(SessionError::EndedAtOnce)?;
+
         let (reader, transit_key) = AssignmentsReader::new(&*self.random);
-        let request = AssignmentsRequest { session_id, transit_key };
+        let request = AssignmentsRequest { session_id: first_message.session_id.clone(), transit_key };
         let assignments = with_timeout(CALL_DEADLINE, client.assignments(request)).await?.into_inner();
-        Ok(Opened { client, first, messages, assignments, reader })
+        Ok(OpenSession { client, first_message, messages, assignments, reader })
     }
 
-    /// Facts for placement constraints. If the engine is slow, they are asked for again with the next session.
-    async fn facts(&self) -> BTreeMap<String, String> {
-        let facts = async { Some(self.shared.executors.container.as_ref()?.facts().await) };
-        let facts = timeout(ENGINE_TIMEOUT, facts).await.ok().flatten().unwrap_or_default();
+    /// Collects this node's facts for placement constraints. If the container engine is slow, its facts are missing
+    /// until the next session.
+    async fn node_facts(&self) -> BTreeMap<String, String> {
+        let mut facts = match &self.shared.executors.container {
+            Some(containers) => timeout(ENGINE_TIMEOUT, containers.facts()).await.unwrap_or_default(),
+            None => BTreeMap::new(),
+        };
         let architecture = match std::env::consts::ARCH {
             "x86_64" => "amd64",
             "aarch64" => "arm64",
             other => other,
         };
-        let platform = [("platform.os", std::env::consts::OS), ("platform.arch", architecture)];
-        let platform = platform.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        facts.into_iter().chain(platform).chain(self.config.facts.clone()).collect()
+        facts.insert("platform.os".to_owned(), std::env::consts::OS.to_owned());
+        facts.insert("platform.arch".to_owned(), architecture.to_owned());
+        facts.extend(self.config.facts.clone());
+        facts
     }
 
-    async fn session(&self, opened: Opened, address: &str) -> SessionEnd {
-        let Opened { client, first, messages, assignments, reader } = opened;
-        let id = &first.session_id;
-        self.apply_instructions(&first);
+    /// Runs all parts of a session with the manager at `address`, until one of them ends it.
+    async fn run_session(&self, session: OpenSession, address: &str) -> SessionEnd {
+        let OpenSession { client, first_message, messages, assignments, reader } = session;
+        let session_id = &first_message.session_id;
+        self.apply_instructions(&first_message);
         self.shared.outbox.change(Ledger::begin_session);
         self.served_by.send_replace(Some(address.to_owned()));
-        let period = Duration::from_millis(first.heartbeat_ms);
+
+        let heartbeat_period = Duration::from_millis(first_message.heartbeat_ms);
         let Err(end) = tokio::select! {
             biased;
-            end = self.follow(messages) => end,
-            // Report before anything is received, because the current state fits into one inventory.
-            end = self.report(client.clone(), id, address) => end,
-            end = self.receive(assignments, reader) => end,
-            end = self.send_heartbeats(client.clone(), id, period) => end,
-            never = log_sender::serve(self, &client, id, address) => match never {},
+            end = self.receive_instructions(messages) => end,
+            // Reports come before assignments, so that the inventory is sent before new tasks can make it too large.
+            end = self.send_reports(client.clone(), session_id, address) => end,
+            end = self.receive_assignments(assignments, reader) => end,
+            end = self.send_heartbeats(client.clone(), session_id, heartbeat_period) => end,
+            never = log_sender::serve(self, &client, session_id, address) => match never {},
         };
-        self.closed();
+        self.note_session_closed();
         end
     }
 
-    fn closed(&self) {
+    fn note_session_closed(&self) {
         self.served_by.send_replace(None);
         self.shared.outbox.change(Ledger::requeue_in_flight);
         self.worker.lock().assignments.disconnected();
     }
 
-    /// Cleans up after a panic in the session, which may have interrupted the worker while it applied a message. All of
-    /// the next message is applied.
+    /// Cleans up after a panic in the session. The panic may have left a message half applied, so the assignments are
+    /// forgotten, and every task in the next message counts as changed.
     pub(crate) fn recover(&self) {
-        self.closed();
+        self.note_session_closed();
         self.worker.lock().assignments = Assignments::default();
     }
 
-    /// Receives instructions for this node. The manager ends the stream when it no longer leads.
-    async fn follow(&self, mut sessions: Streaming<SessionMessage>) -> Result<Infallible, SessionEnd> {
+    /// Receives instructions for this node. The manager ends the stream when it is no longer the leader.
+    async fn receive_instructions(&self, mut messages: Streaming<SessionMessage>) -> Result<Infallible, SessionEnd> {
         loop {
-            let message = sessions.message().await?;
-            self.apply_instructions(&message.ok_or(SessionError::Ended)?);
+            let message = messages.message().await?.ok_or(SessionError::Ended)?;
+            self.apply_instructions(&message);
         }
     }
 
     fn apply_instructions(&self, message: &SessionMessage) {
-        self.managers.lock().learn(&message.managers);
+        self.managers.lock().set_addresses(&message.managers);
         let role = self.tls.identity().role;
-        self.instructions.send_if_modified(|instructions| instructions.take(message, role));
+        self.instructions.send_if_modified(|instructions| instructions.apply(message, role));
     }
 
-    async fn receive(
+    /// Decrypts each message of assignments and passes it to the worker. Ends the session if a lease has expired.
+    async fn receive_assignments(
         &self,
         mut assignments: Streaming<AssignmentsMessage>,
         mut reader: AssignmentsReader,
@@ -333,42 +345,57 @@ impl SessionKeeper {
                 }
             };
             let message = message.ok_or(SessionError::AssignmentsEnded)?;
-            let incoming = reader.read(message).map_err(SessionError::Transit)?;
-            self.worker.lock().apply(incoming).map_err(SessionError::Gap)?;
+            let update = reader.read(message).map_err(SessionError::Transit)?;
+            self.worker.lock().apply(update).map_err(SessionError::Gap)?;
         }
     }
 
-    async fn report(&self, mut client: Client, id: &str, address: &str) -> Result<Infallible, SessionEnd> {
+    /// Sends the reports from the outbox, one at a time. Each answer also renews the leases.
+    async fn send_reports(
+        &self,
+        mut client: Client,
+        session_id: &str,
+        address: &str,
+    ) -> Result<Infallible, SessionEnd> {
         loop {
-            let report = self.shared.outbox.next(id).await;
+            let report = self.shared.outbox.next(session_id).await;
             let sent_at = Instant::now();
             with_timeout(CALL_DEADLINE, client.report(request(report, CALL_DEADLINE))).await?;
             self.shared.values.renew_leases(sent_at);
-            self.managers.lock().served(address);
+            self.managers.lock().note_report_accepted(address);
             self.shared.outbox.change(Ledger::acknowledge);
             sleep(REPORT_PAUSE).await;
         }
     }
 
-    async fn send_heartbeats(&self, mut client: Client, id: &str, first: Duration) -> Result<Infallible, SessionEnd> {
+    /// Sends a heartbeat every `period`, which the manager can change. Each answer also renews the leases.
+    async fn send_heartbeats(
+        &self,
+        mut client: Client,
+        session_id: &str,
+        mut period: Duration,
+    ) -> Result<Infallible, SessionEnd> {
         let mut leases = self.worker.lock().leases.subscribe();
-        let mut period = first;
-        let mut last = Instant::now();
+        let mut last_sent_at = Instant::now();
         loop {
-            // Send more heartbeats than the manager asks for if a lease is short: three must fit into the shortest one.
-            let pause = leases.borrow_and_update().shortest.map_or(period, |lease| period.min(lease / 3));
+            // Three heartbeats must fit into the shortest lease, even if that is more than the manager asks for.
+            let pause = match leases.borrow_and_update().shortest {
+                Some(lease) => period.min(lease / 3),
+                None => period,
+            };
             tokio::select! {
                 biased;
-                () = sleep_until(last + pause.max(HEARTBEAT_MIN)) => {}
+                () = sleep_until(last_sent_at + pause.max(HEARTBEAT_MIN)) => {}
                 Ok(()) = leases.changed() => continue,
             }
-            last = Instant::now();
-            // The manager marks this node as down after three missed heartbeats. Here, one unanswered heartbeat ends
-            // the session.
+
+            last_sent_at = Instant::now();
+            // One unanswered heartbeat ends the session, so that this worker can find another manager before it has
+            // missed the three heartbeats after which it is marked as down.
             let deadline = period.max(Duration::from_secs(1));
-            let heartbeat = request(HeartbeatRequest { session_id: id.to_owned() }, deadline);
+            let heartbeat = request(HeartbeatRequest { session_id: session_id.to_owned() }, deadline);
             let response = with_timeout(deadline, client.heartbeat(heartbeat)).await?.into_inner();
-            self.shared.values.renew_leases(last);
+            self.shared.values.renew_leases(last_sent_at);
             if response.period_ms > 0 {
                 period = Duration::from_millis(response.period_ms);
             }
@@ -380,10 +407,10 @@ async fn with_timeout<T>(limit: Duration, call: impl Future<Output = Result<T, S
     timeout(limit, call).await.map_err(|_elapsed| SessionError::Timeout)?.map_err(SessionEnd::from)
 }
 
-/// Returns the first attempt that ends. Waits forever if there are none.
-async fn first<F: Future>(attempts: &mut FuturesUnordered<F>) -> F::Output {
+/// Returns the result of the first attempt that finishes. Waits forever if there are no attempts.
+async fn first_to_finish<F: Future>(attempts: &mut FuturesUnordered<F>) -> F::Output {
     match attempts.next().await {
-        Some(ended) => ended,
+        Some(result) => result,
         None => std::future::pending().await,
     }
 }
@@ -396,13 +423,13 @@ mod tests {
     fn a_role_is_requested_only_if_it_differs_from_the_certificate() {
         let mut instructions = Instructions::default();
         let message = |role: v1::Role| SessionMessage { desired_role: role as i32, ..Default::default() };
-        assert!(instructions.take(&message(v1::Role::Manager), Role::Worker));
+        assert!(instructions.apply(&message(v1::Role::Manager), Role::Worker));
         assert_eq!(instructions.desired_role, Some(Role::Manager));
-        assert!(!instructions.take(&message(v1::Role::Manager), Role::Worker), "no news");
-        assert!(instructions.take(&message(v1::Role::Manager), Role::Manager));
+        assert!(!instructions.apply(&message(v1::Role::Manager), Role::Worker), "no news");
+        assert!(instructions.apply(&message(v1::Role::Manager), Role::Manager));
         assert_eq!(instructions.desired_role, None);
         let newer = SessionMessage { desired_role: 77, ..Default::default() };
-        assert!(!instructions.take(&newer, Role::Manager), "a newer manager's word");
+        assert!(!instructions.apply(&newer, Role::Manager), "a newer manager's word");
     }
 
     #[test]
@@ -414,8 +441,8 @@ mod tests {
             renew: true,
             ..Default::default()
         };
-        assert!(instructions.take(&full, Role::Worker));
-        assert!(instructions.take(&SessionMessage::default(), Role::Worker));
+        assert!(instructions.apply(&full, Role::Worker));
+        assert!(instructions.apply(&SessionMessage::default(), Role::Worker));
         let expected =
             Instructions { roots_pem: "root".into(), managers: vec!["m1:2377".into()], ..Default::default() };
         assert_eq!(instructions, expected, "only the wish for a new certificate is over");

@@ -1,6 +1,7 @@
 //! Converts the dispatcher's messages into this worker's types, and decrypts the values in them. No other file decrypts
 //! them, so values stay encrypted in messages and network buffers.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,14 +9,13 @@ use wardroom_api::v1;
 use wardroom_api::v1::assignment_change::Change as Wire;
 use wardroom_keys::{Random, TransitDecryptor, TransitError, TransitOffer};
 
-use crate::assignments::ServiceInfo;
-use crate::assignments::{AssignedFile, AssignedTask, Desired, FileKey, Update};
+use crate::assignments::{AssignedFile, AssignedTask, Desired, FileKey, ServiceInfo, Update};
 use crate::ids::{SecretId, TaskId, VersionId};
 use crate::values::{Driver, Value};
 
 /// Reads one stream of assignments, whose values are encrypted for this stream only.
 pub(crate) struct AssignmentsReader {
-    /// Set until the first message has brought the leader's half of the key agreement.
+    /// This worker's half of the key agreement. It is used up when the first message brings the leader's half.
     offer: Option<TransitOffer>,
     decryptor: Option<TransitDecryptor>,
 }
@@ -28,72 +28,76 @@ impl AssignmentsReader {
         (Self { offer: Some(offer), decryptor: None }, transit_key)
     }
 
-    /// Whether the first message was read, which is the complete one.
+    /// Whether the first message has been read. That message lists all assignments.
     pub(crate) fn is_complete(&self) -> bool {
         self.decryptor.is_some()
     }
 
-    /// Splits a message into its parts. Ignores empty changes, which only a newer manager could send. After an error
-    /// the stream must be closed, because its keys are out of step.
+    /// Decrypts and converts a message. Changes of an unknown kind, which only a newer manager could send, are ignored.
+    /// After an error the stream must be closed, because its keys are out of sync.
     pub(crate) fn read(&mut self, message: v1::AssignmentsMessage) -> Result<Update, TransitError> {
         if let Some(offer) = self.offer.take() {
             self.decryptor = Some(offer.decryptor(&message.transit_key)?);
         }
-        let transit = self.decryptor.as_mut().ok_or(TransitError::Key)?;
+        let decryptor = self.decryptor.as_mut().ok_or(TransitError::Key)?;
+
         let v1::AssignmentsMessage { complete, applies_to, results_in, started, changes, .. } = message;
         let started = started.into_iter().map(TaskId::new).collect();
         let mut update = Update { complete, applies_to, results_in, started, ..Update::default() };
-        // The last change of each value or task counts.
         for change in changes.into_iter().filter_map(|change| change.change) {
-            match change {
-                Wire::Secret(secret) => {
-                    let opened = transit.open(&secret.version_id, &secret.encrypted)?;
-                    let value = Value {
-                        bytes: opened.value,
-                        digest_key: opened.digest_key,
-                        driver: Driver::from_name(&secret.template_driver),
-                        lease: (secret.lease_ms > 0).then(|| Duration::from_millis(secret.lease_ms)),
-                    };
-                    update.values.insert(VersionId::new(secret.version_id), Some(value));
-                }
-                Wire::Task(mut task) => {
-                    let encrypted = std::mem::take(&mut task.registry_credentials);
-                    if !encrypted.is_empty() {
-                        let opened = transit.open(&task.id, &encrypted)?;
-                        let credentials = Value { bytes: opened.value, ..Value::default() };
-                        update.values.insert(credentials_id(&task.id), Some(credentials));
-                    }
-                    let wanted = wanted(task, !encrypted.is_empty());
-                    update.tasks.insert(wanted.id.clone(), Some(wanted));
-                }
-                Wire::SecretRemoved(version) => _ = update.values.insert(VersionId::new(version), None),
-                Wire::TaskRemoved(task) => _ = update.tasks.insert(TaskId::new(task), None),
-                Wire::TaskForgotten(task) => update.forgotten.push(TaskId::new(task)),
-            }
+            add_change(&mut update, change, decryptor)?;
         }
         Ok(update)
     }
 }
 
-/// The id under which a task's registry login is stored with the values, for as long as the task is assigned.
+/// Adds one change to `update`, where it replaces an earlier change of the same value or task.
+fn add_change(update: &mut Update, change: Wire, decryptor: &mut TransitDecryptor) -> Result<(), TransitError> {
+    match change {
+        Wire::Secret(secret) => {
+            let decrypted = decryptor.open(&secret.version_id, &secret.encrypted)?;
+            let value = Value {
+                bytes: decrypted.value,
+                digest_key: decrypted.digest_key,
+                driver: Driver::from_name(&secret.template_driver),
+                lease: if secret.lease_ms > 0 { Some(Duration::from_millis(secret.lease_ms)) } else { None },
+            };
+            update.values.insert(VersionId::new(secret.version_id), Some(value));
+        }
+        Wire::Task(task) => {
+            if !task.registry_credentials.is_empty() {
+                let decrypted = decryptor.open(&task.id, &task.registry_credentials)?;
+                let credentials = Value { bytes: decrypted.value, ..Value::default() };
+                update.values.insert(credentials_id(&task.id), Some(credentials));
+            }
+            let task = to_assigned_task(task);
+            update.tasks.insert(task.id.clone(), Some(task));
+        }
+        Wire::SecretRemoved(version) => {
+            update.values.insert(VersionId::new(version), None);
+        }
+        Wire::TaskRemoved(task) => {
+            update.tasks.insert(TaskId::new(task), None);
+        }
+        Wire::TaskForgotten(task) => update.forgotten.push(TaskId::new(task)),
+    }
+    Ok(())
+}
+
+/// The id under which a task's registry credentials are stored with the values, for as long as the task is assigned.
 fn credentials_id(task: &str) -> VersionId {
     VersionId::new(format!("login-{task}"))
 }
 
-fn wanted(task: v1::TaskAssignment, has_credentials: bool) -> AssignedTask {
-    // Swarm's states are ordered: below RUNNING a task is prepared and waits, above RUNNING it ends.
-    let desired = match task.desired {
-        state if state < v1::TaskState::Running as i32 => Desired::Ready,
-        state if state == v1::TaskState::Running as i32 => Desired::Running,
-        _ => Desired::Stopped,
+fn to_assigned_task(task: v1::TaskAssignment) -> AssignedTask {
+    // Task states are ordered: below RUNNING a task is prepared and waits, and above RUNNING it ends.
+    let desired = match task.desired.cmp(&(v1::TaskState::Running as i32)) {
+        Ordering::Less => Desired::Ready,
+        Ordering::Equal => Desired::Running,
+        Ordering::Greater => Desired::Stopped,
     };
-    let replaced = |file: v1::ReplacedFile| FileKey {
-        secret: SecretId::new(file.secret_id),
-        version: file.version,
-        target: file.target,
-    };
+    let credentials = if task.registry_credentials.is_empty() { None } else { Some(credentials_id(&task.id)) };
     AssignedTask {
-        credentials: has_credentials.then(|| credentials_id(&task.id)),
         id: TaskId::new(task.id),
         name: task.name,
         service: Arc::new(ServiceInfo {
@@ -104,18 +108,23 @@ fn wanted(task: v1::TaskAssignment, has_credentials: bool) -> AssignedTask {
         slot: task.slot,
         run: Arc::new(task.run.unwrap_or_default()),
         desired,
-        files: task.files.into_iter().map(wanted_file).collect(),
+        files: task.files.into_iter().map(to_assigned_file).collect(),
         expired: Vec::new(),
-        withdrawn: task.withdrawn.into_iter().map(replaced).collect(),
+        withdrawn: task.withdrawn.into_iter().map(to_file_key).collect(),
+        credentials,
         swarm_values: task.swarm_values,
     }
 }
 
-/// The prefix of config ids, which distinguishes configs from secrets.
+fn to_file_key(file: v1::ReplacedFile) -> FileKey {
+    FileKey { secret: SecretId::new(file.secret_id), version: file.version, target: file.target }
+}
+
+/// The prefix that distinguishes the name of a config from that of a secret.
 const CONFIG: &str = "config/";
 
-fn wanted_file(file: v1::SecretFile) -> AssignedFile {
-    let signal = (file.on_change() == v1::OnChange::Signal).then_some(file.signal);
+fn to_assigned_file(file: v1::SecretFile) -> AssignedFile {
+    let signal = if file.on_change() == v1::OnChange::Signal { Some(file.signal) } else { None };
     AssignedFile {
         target: file.target,
         secret: SecretId::new(file.secret_id),
@@ -199,7 +208,7 @@ mod tests {
     fn swarm_states_are_converted_to_desired_states() {
         let desired = |state: v1::TaskState| {
             let task = v1::TaskAssignment { desired: state as i32, ..Default::default() };
-            wanted(task, false).desired
+            to_assigned_task(task).desired
         };
         assert_eq!(desired(v1::TaskState::Ready), Desired::Ready);
         assert_eq!(desired(v1::TaskState::Running), Desired::Running);
@@ -210,8 +219,8 @@ mod tests {
     #[test]
     fn an_empty_signal_means_that_none_is_sent() {
         let file = |on_change: v1::OnChange| {
-            wanted_file(v1::SecretFile { on_change: on_change as i32, signal: "SIGHUP".into(), ..Default::default() })
-                .signal
+            let file = v1::SecretFile { on_change: on_change as i32, signal: "SIGHUP".into(), ..Default::default() };
+            to_assigned_file(file).signal
         };
         assert_eq!(file(v1::OnChange::Signal).as_deref(), Some("SIGHUP"));
         assert_eq!(file(v1::OnChange::Swap), None);

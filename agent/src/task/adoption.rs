@@ -1,8 +1,8 @@
-//! Leaves a running task to the next run of the worker, and takes one over from the run before.
+//! Writes and removes the record with which the next run of the worker adopts a running task.
 //!
-//! A task has a record only while nothing is left to do for it: its files are the assigned ones, and its program was
-//! told of them. So an adopted task needs no values, and goes on like one whose worker was only cut off. A task with a
-//! lease has no record, because nobody would erase its files in time.
+//! A task has a record only while it has no pending work: its files are the assigned ones, and its program has been
+//! notified of them. An adopted task therefore needs no values, and continues as it would after a network partition. A
+//! task with a lease never has a record, because nobody would erase its files in time while the worker is down.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use super::file_keeper::FileKeeper;
 use super::record::Record;
 use crate::executor::Executor;
 
-/// What the supervision of an adopted task goes on with.
+/// The saved state with which the supervision of an adopted task continues.
 pub(super) struct Resumed {
     pub(super) report: TaskReport,
+    /// The targets whose files have changed while their grants had no signal.
     pub(super) unsignalled: BTreeSet<String>,
 }
 
 pub(super) struct RecordKeeper {
     context: Arc<TaskContext>,
-    /// Whether the next run of the worker can adopt the task.
-    pub(super) exists: bool,
+    exists: bool,
 }
 
 impl RecordKeeper {
@@ -31,7 +31,17 @@ impl RecordKeeper {
         Self { context, exists: false }
     }
 
-    /// Writes the record of a task that has nothing left to do, if it can be adopted.
+    /// Whether the task has a record, so that the next run of the worker can adopt it.
+    pub(super) fn exists(&self) -> bool {
+        self.exists
+    }
+
+    /// Takes over the record that an earlier run of the worker has written.
+    pub(super) fn adopt(&mut self) {
+        self.exists = true;
+    }
+
+    /// Writes the record of a task that has no pending work, or removes it if the task can no longer be adopted.
     pub(super) fn save(
         &mut self,
         files: &FileKeeper,
@@ -39,52 +49,65 @@ impl RecordKeeper {
         report: &TaskReport,
         unsignalled: &BTreeSet<String>,
     ) {
-        // A worker that ends has dropped its values, and with them what it knew of their leases.
-        if !self.context.shared.files.keeps_records()
-            || !executor.can_adopt()
-            || self.context.shared.restart.is_cancelled()
-        {
+        let TaskContext { task, shared, .. } = &*self.context;
+        if !shared.files.keeps_records() || !executor.can_adopt() {
             return;
         }
-        let Some(record) = self.record(files, report, unsignalled) else {
-            return self.remove();
+        // A worker that is shutting down has dropped its values, so it can no longer tell whether they have leases.
+        if shared.restart.is_cancelled() {
+            return;
+        }
+        let Some(record) = self.build_record(files, report, unsignalled) else {
+            self.remove();
+            return;
         };
-        // Set before the attempt, so that what a failed one leaves is removed.
+
+        // Set this first, so that `remove` also cleans up after a failed write.
         self.exists = true;
-        if let Err(error) = self.context.shared.files.write_record(&self.context.task.id, &record.encode()) {
-            tracing::warn!(task = %self.context.task.id, %error, "this task would not survive a restart of its worker");
+        if let Err(error) = shared.files.write_record(&task.id, &record.encode()) {
+            tracing::warn!(task = %task.id, %error, "this task would not survive a restart of its worker");
             self.remove();
         }
     }
 
     pub(super) fn remove(&mut self) {
-        if std::mem::take(&mut self.exists)
-            && let Err(error) = self.context.shared.files.remove_record(&self.context.task.id)
-        {
-            tracing::debug!(task = %self.context.task.id, %error, "a record stays until the task's files are erased");
+        if !self.exists {
+            return;
+        }
+        self.exists = false;
+        let TaskContext { task, shared, .. } = &*self.context;
+        if let Err(error) = shared.files.remove_record(&task.id) {
+            tracing::debug!(task = %task.id, %error, "a record stays until the task's files are erased");
         }
     }
 
-    fn record(&self, files: &FileKeeper, report: &TaskReport, unsignalled: &BTreeSet<String>) -> Option<Record> {
-        let held = files.file_sets.existing_files();
-        if !files.receipts.expired.is_empty()
-            || held.iter().any(|file| self.context.shared.values.has_lease(&file.version_id))
-        {
+    /// Returns `None` if the task must not be adopted, because one of its files has a lease, could not be erased, or is
+    /// not reported as present.
+    fn build_record(&self, files: &FileKeeper, report: &TaskReport, unsignalled: &BTreeSet<String>) -> Option<Record> {
+        let TaskContext { task, shared, reads, log } = &*self.context;
+        let existing_files = files.sets().existing_files();
+        if files.has_expired_files() || existing_files.iter().any(|file| shared.values.has_lease(&file.version_id)) {
             return None;
         }
-        let proof = |file| files.receipts.digest(&file).map(|digest| (file, digest));
+        let sets = files.sets().save()?;
+        let mut digests = Vec::new();
+        for file in existing_files {
+            let digest = files.receipts().present_digest(&file)?;
+            digests.push((file, digest));
+        }
+
         Some(Record {
-            task: self.context.task.id.clone(),
-            name: self.context.task.name.clone(),
-            service: (*self.context.task.service).clone(),
-            slot: self.context.task.slot,
-            run: (*self.context.task.run).clone(),
+            task: task.id.clone(),
+            name: task.name.clone(),
+            service: (*task.service).clone(),
+            slot: task.slot,
+            run: (*task.run).clone(),
             report: report.clone(),
-            sets: files.file_sets.save()?,
-            proofs: held.into_iter().map(proof).collect::<Option<_>>()?,
+            sets,
+            proofs: digests,
             unsignalled: unsignalled.clone(),
-            mask: self.context.log.save_mask(),
-            reads: self.context.reads.save(),
+            mask: log.save_mask(),
+            reads: reads.save(),
         })
     }
 }

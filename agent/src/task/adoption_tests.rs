@@ -58,10 +58,10 @@ async fn the_first_inventory_proves_the_adopted_files_and_an_unchanged_task_is_l
     let before = files.find(&t1(), &Target::parse("a").unwrap()).unwrap();
     let mut next = start(files).await;
     let inventory = &next.received.reports[0];
-    let listed: Vec<_> = inventory.receipts.iter().map(|it| (it.state(), it.digest.clone())).collect();
+    let listed: Vec<_> = inventory.receipts.iter().map(|receipt| (receipt.state(), receipt.digest.clone())).collect();
     assert_eq!((inventory.inventory, listed), (true, vec![(Present, receipt_digest(KEY, &value(1)).to_vec())]));
 
-    next.bring(Desired::Running, vec![signalled("a", 1)]);
+    next.assign(Desired::Running, vec![signalled("a", 1)]);
     sleep(Duration::from_secs(5)).await;
     next.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     assert_eq!(next.files.find(&t1(), &Target::parse("a").unwrap()).unwrap(), before);
@@ -73,8 +73,11 @@ async fn a_rotation_and_a_revoke_of_the_gap_are_carried_out() {
     let other = AssignedFile { secret: SecretId::new("other"), ..file("b", 5) };
     let mut next = start(stop(running(vec![signalled("a", 1), other]).await).await).await;
     assert_eq!(next.received.file_record("t1", 5, "b"), Some(Present));
-    next.bring(Desired::Running, vec![signalled("a", 2)]);
-    next.until(|it| [it.file_record("t1", 1, "a"), it.file_record("t1", 5, "b")] == [Some(Erased); 2]).await;
+    next.assign(Desired::Running, vec![signalled("a", 2)]);
+    next.until(|received| {
+        [received.file_record("t1", 1, "a"), received.file_record("t1", 5, "b")] == [Some(Erased); 2]
+    })
+    .await;
     assert_eq!([1, 2, 5].map(|version| next.files.contains(&value(version))), [false, true, false]);
     assert_eq!((next.workloads.running(), next.workloads.signals()), (1, 1));
 }
@@ -91,7 +94,7 @@ async fn a_task_that_is_no_longer_assigned_ends() {
 async fn a_replaced_file_that_a_program_has_open_is_adopted_and_erased_later() {
     let mut test = running(vec![file("a", 1)]).await;
     test.files.keep_open(true);
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(Present)).await;
     let mut next = start(stop(test).await).await;
     assert_eq!(next.received.file_record("t1", 1, "a"), Some(Present));
@@ -103,7 +106,7 @@ async fn a_replaced_file_that_a_program_has_open_is_adopted_and_erased_later() {
 #[tokio::test(start_paused = true)]
 async fn present_and_earlier_values_stay_masked_through_two_restarts() {
     let mut test = running(vec![file("a", 1)]).await;
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| received.file_record("t1", 1, "a") == Some(Erased)).await;
     let mut next = start(stop(test).await).await;
     assert_eq!(next.received.file_record("t1", 1, "a"), None, "it was erased after the record was written");
@@ -132,7 +135,7 @@ async fn a_task_has_no_record_while_one_of_its_values_has_a_lease() {
 async fn a_task_whose_program_was_not_told_of_a_change_has_no_record() {
     let mut test = running(vec![signalled("a", 1)]).await;
     test.workloads.refuse_signals(u32::MAX);
-    test.bring(Desired::Running, vec![signalled("a", 2)]);
+    test.assign(Desired::Running, vec![signalled("a", 2)]);
     test.until(|received| !received.tasks["t1"].error.is_empty()).await;
     assert_eq!(test.files.leftovers().len(), 0);
     test.workloads.refuse_signals(0);
@@ -171,7 +174,7 @@ async fn a_bad_record_erases_the_files_and_ends_the_task_with_the_reason() {
         spoil(&files, String::from_utf8(files.leftovers().remove(0).record).unwrap());
         let mut next = start(files).await;
         assert!(!next.files.contains(&value(1)) && next.received.receipts.is_empty(), "{reason}");
-        next.bring(Desired::Running, vec![file("a", 1)]);
+        next.assign(Desired::Running, vec![file("a", 1)]);
         next.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
         assert_eq!(next.received.tasks["t1"].error, format!("the worker was restarted, and {reason}"));
     }

@@ -1,4 +1,4 @@
-//! Finds what each file of a task has to contain: its value, or the expansion of its template.
+//! Computes what each file of a task must contain: its value, or the expansion of its template.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,28 +12,31 @@ use crate::files::FilesError;
 use crate::template::{ExpandError, Expanded, TemplateContext};
 use crate::values::{Driver, Value, Values};
 
+/// A file or an insertion, with the digest for its receipt.
+pub(super) type FileDigest = (AssignedFile, [u8; 32]);
+
 /// Why a set was not published.
 #[derive(Debug, Error)]
 pub(super) enum PublishError {
     #[error("a secret value is missing; the manager sends it again with the next session")]
-    Missing,
+    MissingValue,
     #[error(transparent)]
     Template(#[from] ExpandError),
     #[error(transparent)]
     Files(#[from] FilesError),
 }
 
-/// What one file has to contain.
+/// What one file must contain.
 pub(super) struct Content {
     pub(super) file: AssignedFile,
     value: Arc<Value>,
-    /// The expanded text of a template.
+    /// The expanded text, if the value is a template.
     expanded: Option<Arc<Value>>,
-    /// The files whose values the template has inserted.
+    /// The files that the template has inserted, with their values.
     inputs: Vec<(AssignedFile, Arc<Value>)>,
 }
 
-/// A template that is left out, because the task has lost a file whose value it inserts.
+/// A template that is not written, because the task has lost `input`, a target whose value the template inserts.
 #[derive(Clone, Debug, Error, serde::Serialize, serde::Deserialize)]
 #[error("the template of {} needs {input}, which the task no longer has", file.target)]
 pub(super) struct Withheld {
@@ -49,49 +52,61 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// A template that asks for a target that the task does not have is a mistake, which fails the whole set. But if
-    /// the target is among those that the task `had`, its value was taken away, and only that template is left out.
-    pub(super) fn of(
-        wanted: &[AssignedFile],
-        had: &BTreeSet<String>,
+    /// Looks up the value of each assigned file, and expands the templates among them.
+    ///
+    /// A template that asks for a target that the task does not have fails the whole set. If that target is one of the
+    /// `former_inputs`, however, its value was revoked or has expired, and only that template is withheld.
+    pub(super) fn build(
+        assigned: &[AssignedFile],
+        former_inputs: &BTreeSet<String>,
         values: &Values,
-        context: &TemplateContext,
+        template_context: &TemplateContext,
         budget: &Budget,
     ) -> Result<Self, PublishError> {
-        let mut by_target = BTreeMap::new();
-        for file in wanted {
-            by_target.insert(file.target.clone(), values.find(&file.version_id).ok_or(PublishError::Missing)?);
+        let mut values_by_target = BTreeMap::new();
+        for file in assigned {
+            let value = values.find(&file.version_id).ok_or(PublishError::MissingValue)?;
+            values_by_target.insert(file.target.clone(), value);
         }
+
         let mut contents = Self::default();
-        for file in wanted {
-            let value = Arc::clone(&by_target[&file.target]);
-            let mut made = Content { file: file.clone(), value, expanded: None, inputs: Vec::new() };
-            match &made.value.driver {
+        for file in assigned {
+            let value = Arc::clone(&values_by_target[&file.target]);
+            let mut content = Content { file: file.clone(), value, expanded: None, inputs: Vec::new() };
+            match &content.value.driver {
                 Driver::Plain => {}
                 Driver::Unknown(name) => return Err(ExpandError::Driver(name.clone()).into()),
                 Driver::Golang => {
-                    let Expanded { text, inputs } = context.expand(&file.target, &made.value.bytes, &by_target, budget);
-                    if let Some(lost) = inputs.intersection(had).find(|input| !by_target.contains_key(*input)) {
-                        contents.withheld.push(Withheld { file: file.clone(), input: lost.clone() });
+                    let Expanded { text, inputs } =
+                        template_context.expand(&file.target, &content.value.bytes, &values_by_target, budget);
+                    let lost_input =
+                        inputs.intersection(former_inputs).find(|input| !values_by_target.contains_key(*input));
+                    if let Some(input) = lost_input {
+                        contents.withheld.push(Withheld { file: file.clone(), input: input.clone() });
                         continue;
                     }
-                    made.expanded = Some(Arc::new(Value { bytes: text?, ..Value::default() }));
-                    let inputs = wanted.iter().filter(|input| inputs.contains(&input.target));
-                    made.inputs = inputs.map(|input| (input.clone(), Arc::clone(&by_target[&input.target]))).collect();
+                    content.expanded = Some(Arc::new(Value { bytes: text?, ..Value::default() }));
+                    for input in assigned.iter().filter(|input| inputs.contains(&input.target)) {
+                        content.inputs.push((input.clone(), Arc::clone(&values_by_target[&input.target])));
+                    }
                 }
             }
-            contents.files.push(made);
+            contents.files.push(content);
         }
         Ok(contents)
     }
 }
 
 impl Content {
+    /// The bytes to write: the expanded text of a template, or else the value itself.
     pub(super) fn bytes(&self) -> &SecretBytes {
-        &self.expanded.as_ref().unwrap_or(&self.value).bytes
+        match &self.expanded {
+            Some(expanded) => &expanded.bytes,
+            None => &self.value.bytes,
+        }
     }
 
-    /// The digest of some bytes, with the key of the file's version.
+    /// Computes the digest of `bytes` with the digest key of this file's version.
     pub(super) fn digest(&self, bytes: &SecretBytes) -> [u8; 32] {
         receipt_digest(self.value.digest_key.expose(), bytes.expose())
     }
@@ -100,27 +115,45 @@ impl Content {
         self.inputs.iter().map(|(input, _)| input.clone()).collect()
     }
 
-    /// The digests for the receipts of the file and of each value in it. `read_back` is that of the written file.
-    pub(super) fn proofs(&self, read_back: [u8; 32]) -> Vec<(AssignedFile, [u8; 32])> {
-        // The managers do not know an expanded text. So if the file is right, each receipt has the digest of its value.
-        let is_right = read_back == self.digest(self.bytes());
-        let proof = |value: &Value| {
-            if is_right { receipt_digest(value.digest_key.expose(), value.bytes.expose()) } else { read_back }
-        };
-        let mut proofs = vec![(self.file.clone(), proof(&self.value))];
-        proofs.extend(self.inputs.iter().map(|(input, value)| (input.inserted_into(&self.file), proof(value))));
-        proofs
+    /// Returns the digests for the receipts of the file and of each value inserted into it.
+    ///
+    /// The managers do not know the expanded text of a template. So if the file was written correctly, each receipt has
+    /// the digest of the original value. Otherwise each has `read_back_digest`, which the managers will not accept.
+    pub(super) fn receipt_digests(&self, read_back_digest: [u8; 32]) -> Vec<FileDigest> {
+        let mut digests = vec![(self.file.clone(), value_digest(&self.value))];
+        for (input, value) in &self.inputs {
+            digests.push((input.inserted_into(&self.file), value_digest(value)));
+        }
+
+        let was_written_correctly = read_back_digest == self.digest(self.bytes());
+        if !was_written_correctly {
+            for (_, digest) in &mut digests {
+                *digest = read_back_digest;
+            }
+        }
+        digests
     }
 
-    /// The expanded text, if the task's output must not show it. A config is not secret, and a value that it has
-    /// inserted unchanged is masked anyway.
+    /// Returns the expanded text of a template, if the task's log must mask it. A config is masked only if it has
+    /// transformed a secret, for example by encoding it, because the log masks the unchanged secret anyway.
     pub(super) fn text_to_mask(&self) -> Option<Arc<Value>> {
         let expanded = self.expanded.as_ref()?;
-        let is_disguised = |(input, value): &(AssignedFile, Arc<Value>)| {
-            let plain = value.bytes.expose().trim_ascii_end();
-            !input.is_config && memchr::memmem::find(expanded.bytes.expose(), plain).is_none()
-        };
-        let is_secret = !self.file.is_config || self.inputs.iter().any(is_disguised);
-        is_secret.then(|| Arc::clone(expanded))
+        if self.file.is_config && !self.has_transformed_secret(expanded) {
+            return None;
+        }
+        Some(Arc::clone(expanded))
     }
+
+    /// Whether the template has used a secret whose value does not appear literally in the `expanded` text.
+    fn has_transformed_secret(&self, expanded: &Value) -> bool {
+        let mut secrets = self.inputs.iter().filter(|(input, _)| !input.is_config);
+        secrets.any(|(_, value)| {
+            let literal = value.bytes.expose().trim_ascii_end();
+            memchr::memmem::find(expanded.bytes.expose(), literal).is_none()
+        })
+    }
+}
+
+fn value_digest(value: &Value) -> [u8; 32] {
+    receipt_digest(value.digest_key.expose(), value.bytes.expose())
 }

@@ -1,14 +1,16 @@
-//! Holds what all parts of one task share, and what does not change while the task exists.
+//! Holds what all parts of one task use: its first assignment, its log, and its access to the worker.
 
 use std::sync::Arc;
 
-use super::Shared;
+use wardroom_api::v1::{TaskReport, TaskState};
+
+use super::{Shared, task_report};
 use crate::assignments::AssignedTask;
 use crate::output::Log;
 use crate::reads::TaskReads;
 
 pub(super) struct TaskContext {
-    /// The first assignment. Its run spec never changes.
+    /// The task's first assignment. Later orders change its files and its desired state, but never its run spec.
     pub(super) task: AssignedTask,
     pub(super) shared: Shared,
     pub(super) reads: Arc<TaskReads>,
@@ -20,5 +22,13 @@ impl TaskContext {
         let reads = Arc::new(TaskReads::new(&shared.reads, &task.id, task.run.executor()));
         let log = shared.logs.open(&task.id);
         Self { task, shared, reads, log }
+    }
+
+    pub(super) fn report_state(&self, state: TaskState, message: &str) {
+        self.send_report(task_report(&self.task.id, state, message));
+    }
+
+    pub(super) fn send_report(&self, report: TaskReport) {
+        self.shared.outbox.change(|ledger| ledger.queue_task_report(report));
     }
 }

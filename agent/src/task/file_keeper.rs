@@ -1,6 +1,9 @@
-//! Changes the files of a task as its orders say, and sends the receipt of each change.
+//! Receives the orders of a task, changes its files to match them, and sends a receipt for each change.
+//!
+//! The other parts of a task wait through [`FileKeeper::wait_for_order`] and [`FileKeeper::run_to_completion`], so that
+//! files are erased on time whatever the task is waiting for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -8,192 +11,111 @@ use tokio::time::Instant;
 use wardroom_api::v1::TaskState;
 use wardroom_keys::failpoint::reach;
 
-use super::contents::PublishError;
+use super::contents::{FileDigest, PublishError};
 use super::context::TaskContext;
-use super::file_sets::FileSets;
+use super::file_sets::{Erasure, FileSets};
 use super::receipts::Receipts;
+use super::record::SavedSets;
 use super::{FAILPOINT, Order, TaskEnd, Withdrawn, sleep_until_due};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::Executor;
+use crate::files::{FilesError, SetName};
 
-/// Whether publishing this set has failed before.
+/// Whether a change of the files is tried for the first time. Failures are reported only then, because retries fail in
+/// the same way.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Attempt {
     First,
-    Again,
+    Retry,
 }
 
 pub(super) enum PublishOutcome {
-    /// The files that were replaced, about which the workload must be notified.
+    /// The files are visible. The workload must be notified of the `changed` ones.
     Done {
         changed: Vec<AssignedFile>,
     },
-    Overtaken,
+    /// A value is missing because a newer order has removed it. The caller continues with that order.
+    Superseded,
     Failed(PublishError),
 }
 
 pub(super) struct FileKeeper {
-    pub(super) orders: watch::Receiver<Order>,
+    orders: watch::Receiver<Order>,
     context: Arc<TaskContext>,
-    pub(super) file_sets: FileSets,
-    pub(super) receipts: Receipts,
+    sets: FileSets,
+    receipts: Receipts,
 }
 
 impl FileKeeper {
     pub(super) fn new(context: Arc<TaskContext>, orders: watch::Receiver<Order>, withdrawn: Withdrawn) -> Self {
         let TaskContext { task, shared, reads, .. } = &*context;
-        let file_sets = FileSets::new(task, Arc::clone(reads), shared);
+        let sets = FileSets::new(task, Arc::clone(reads), shared);
         let receipts = Receipts::new(task.id.clone(), Arc::clone(&shared.outbox), withdrawn);
-        Self { orders, context, file_sets, receipts }
+        Self { orders, context, sets, receipts }
     }
 
-    /// Publishes `files` and sends their receipts, or reports the failure. In both cases, unwanted files are erased.
-    pub(super) fn publish(
-        &mut self,
-        executor: &dyn Executor,
-        files: &[AssignedFile],
-        attempt: Attempt,
-    ) -> PublishOutcome {
-        let mut changed = self.file_sets.changed(files);
-        let inserted_before = self.file_sets.insertions();
-        self.receipts.begin_file_change();
-        reach(FAILPOINT);
-        self.file_sets.id_offsets = executor.id_offsets();
-        self.file_sets.note_expired(&self.receipts.expired);
-        let placed = match self.file_sets.publish(executor.reach(), files, &self.context.shared) {
-            Ok(proofs) => {
-                reach(FAILPOINT);
-                self.update_mask();
-                for (file, digest) in proofs {
-                    self.receipts.present(&file, digest);
-                }
-                // After a restore, another value can have the same version number.
-                let is_same = |a: &AssignedFile, b: &AssignedFile| a.target == b.target && a.version_id == b.version_id;
-                let is_new = |now: &AssignedFile| !inserted_before.iter().any(|before| is_same(before, now));
-                changed.extend(self.file_sets.insertions().into_iter().filter(is_new));
-                PublishOutcome::Done { changed }
+    /// Takes over the files from an earlier run of the worker, and sends the saved receipts of those that still exist.
+    pub(super) fn adopt(&mut self, saved: SavedSets, existing_sets: Vec<SetName>, digests: &[FileDigest]) {
+        self.sets.restore(saved, existing_sets);
+        let existing_keys: BTreeSet<_> = self.sets.existing_files().iter().map(AssignedFile::key).collect();
+        for (file, digest) in digests {
+            if existing_keys.contains(&file.key()) {
+                self.receipts.send_present(file, *digest);
             }
-            Err(PublishError::Missing) if self.orders.has_changed().unwrap_or(false) => PublishOutcome::Overtaken,
-            Err(error) => {
-                self.failed(&changed, &error.to_string(), attempt);
-                self.erase_unwanted(files, attempt);
-                if self.file_sets.is_published(files) {
-                    // The new set only lacked some files, and those are erased now.
-                    PublishOutcome::Done { changed: Vec::new() }
-                } else {
-                    PublishOutcome::Failed(error)
-                }
-            }
-        };
-        self.erase_due();
-        // After the receipts of their erasure, so that the managers keep the reason.
-        self.report_withheld(files);
-        self.receipts.end_file_change();
-        placed
-    }
-
-    /// Reports the templates among `files` that are left out.
-    pub(super) fn report_withheld(&mut self, files: &[AssignedFile]) {
-        for withheld in self.file_sets.withheld().iter().filter(|withheld| files.contains(&withheld.file)) {
-            self.receipts.failed(std::slice::from_ref(&withheld.file), &withheld.to_string());
         }
+        self.report_withheld_templates(&self.context.task.files.clone());
     }
 
-    /// Erases unwanted files from the visible set, so that a revocation succeeds even if no new set can be written.
-    pub(super) fn erase_unwanted(&mut self, files: &[AssignedFile], attempt: Attempt) {
-        let (gone, failure) = self.file_sets.erase_unwanted(files);
-        self.erased(&gone);
-        if let Some(error) = failure {
-            let unerased_files = self.file_sets.unerased_files();
-            self.failed(&unerased_files, &error.to_string(), attempt);
-        }
+    pub(super) fn sets(&self) -> &FileSets {
+        &self.sets
     }
 
-    /// Sends receipts for erased files. From now on, the task's output masks their values by fingerprint only.
-    pub(super) fn erased(&mut self, gone: &[AssignedFile]) {
-        reach(FAILPOINT);
-        self.update_mask();
-        for file in gone {
-            self.context.reads.forget_file(file);
-        }
-        self.receipts.erased(gone);
+    pub(super) fn receipts(&self) -> &Receipts {
+        &self.receipts
     }
 
-    /// Masks the values of files that are gone by fingerprint from now on.
-    fn update_mask(&self) {
-        let known = self.context.log.masked_values();
-        let held = self.file_sets.existing_files();
-        let value = |file: &AssignedFile| {
-            if file.is_config {
+    /// Whether assigned files are missing because their leases have expired.
+    pub(super) fn has_expired_files(&self) -> bool {
+        !self.receipts.expired_files.is_empty()
+    }
+
+    pub(super) fn accept_selinux_labels(&mut self) {
+        self.sets.accept_selinux_labels();
+    }
+
+    /// Takes the latest order and returns its assignment, or `None` if the task must end.
+    pub(super) fn current_assignment(&mut self) -> Option<AssignedTask> {
+        let is_worker_gone = self.orders.has_changed().is_err();
+        let order = self.orders.borrow_and_update().clone();
+        let assignment = match order {
+            Some(assignment) if assignment.desired != Desired::Stopped && !is_worker_gone => assignment,
+            _ => {
+                self.receipts.expired_files = Vec::new();
                 return None;
             }
-            let value = known.get(&file.version_id).cloned();
-            let value = value.or_else(|| self.context.shared.values.find(&file.version_id))?;
-            Some((file.version_id.clone(), value))
         };
-        let values: BTreeMap<_, _> = held.iter().filter_map(value).chain(self.file_sets.texts_to_mask()).collect();
-        if !values.keys().eq(known.keys()) {
-            self.context.log.set_masked_values(values);
+
+        self.receipts.expired_files.clone_from(&assignment.expired);
+        if assignment.run != self.context.task.run {
+            tracing::error!(
+                task = %self.context.task.id,
+                "a manager sent a different run spec for a running task; the task keeps its current spec"
+            );
         }
+        self.sets.set_withdrawn(&assignment.withdrawn);
+        Some(assignment)
     }
 
-    /// Waits for a future that must not be cancelled. Meanwhile no files are published, but files that an order removes
-    /// are erased. The caller has to carry out the rest of the order: [`Self::wait_for_order`] returns it again.
-    pub(super) async fn run_to_completion<T>(&mut self, future: impl Future<Output = T>) -> T {
-        let mut future = std::pin::pin!(future);
-        let mut has_order = false;
-        loop {
-            if self.orders.has_changed().is_err() {
-                return future.await;
-            }
-            tokio::select! {
-                biased;
-                done = &mut future => {
-                    if has_order {
-                        self.orders.mark_changed();
-                    }
-                    return done;
-                }
-                () = self.wait_for_order() => has_order = true,
-            }
-            let order = self.orders.borrow().clone();
-            if let Some(wanted) = order {
-                self.receipts.expired = wanted.expired;
-                self.receipts.begin_file_change();
-                self.file_sets.withdraw(&wanted.withdrawn);
-                self.erase_unwanted(&wanted.files, Attempt::First);
-                self.erase_due();
-                self.receipts.end_file_change();
-            }
-        }
-    }
-
-    /// Reports a failure for each file, but only at the first attempt, because retries fail in the same way.
-    pub(super) fn failed(&mut self, files: &[AssignedFile], error: &str, attempt: Attempt) {
-        if attempt == Attempt::First {
-            self.receipts.failed(files, error);
-        }
-    }
-
-    /// Erases files that are no longer needed, and sends their receipts.
-    pub(super) fn erase_due(&mut self) {
-        let (gone, failure) = self.file_sets.erase_due();
-        self.erased(&gone);
-        if let Some(error) = failure {
-            tracing::warn!(task = %self.context.task.id, %error, "an erasure failed and will be retried");
-        }
-    }
-
-    /// Waits for the manager's next order. Meanwhile, erases old sets when their grace period ends.
+    /// Waits for the next order. Meanwhile, replaced files are erased when their grace period ends.
     pub(super) async fn wait_for_order(&mut self) {
         loop {
             reach(FAILPOINT);
-            let due = self.file_sets.next_due();
+            let next_erasure = self.sets.next_erasure_time();
             tokio::select! {
                 biased;
-                // An error means that the worker was dropped. The next call of `wanted` handles that.
+                // An error means that the worker is gone, which the next call of `current_assignment` handles.
                 _ = self.orders.changed() => return,
-                () = sleep_until_due(due) => {
+                () = sleep_until_due(next_erasure) => {
                     self.receipts.begin_file_change();
                     self.erase_due();
                     self.receipts.end_file_change();
@@ -202,89 +124,239 @@ impl FileKeeper {
         }
     }
 
-    /// Erases the files, then reports the task's end, then sends the receipts.
-    pub(super) fn finish(&mut self, end: &TaskEnd) {
-        self.receipts.expired = Vec::new();
+    /// Returns a second receiver of the orders, with which the caller can wait for an order without taking it.
+    pub(super) fn watch_orders(&self) -> watch::Receiver<Order> {
+        self.orders.clone()
+    }
+
+    /// Waits for a future that must not be cancelled. If an order arrives meanwhile, the files that it removes are
+    /// erased at once. The rest of that order is left to the caller, whose next [`Self::wait_for_order`] returns
+    /// immediately.
+    pub(super) async fn run_to_completion<T>(&mut self, future: impl Future<Output = T>) -> T {
+        let mut future = std::pin::pin!(future);
+        let mut has_new_order = false;
+        loop {
+            let is_worker_gone = self.orders.has_changed().is_err();
+            if is_worker_gone {
+                return future.await;
+            }
+            tokio::select! {
+                biased;
+                output = &mut future => {
+                    if has_new_order {
+                        self.orders.mark_changed();
+                    }
+                    return output;
+                }
+                () = self.wait_for_order() => has_new_order = true,
+            }
+            self.erase_files_removed_by_order();
+        }
+    }
+
+    /// Carries out only the erasures of the latest order, without publishing any new file.
+    fn erase_files_removed_by_order(&mut self) {
+        let order = self.orders.borrow().clone();
+        let Some(assignment) = order else { return };
+        self.receipts.expired_files = assignment.expired;
         self.receipts.begin_file_change();
-        let erased = self.file_sets.erase_all();
+        self.sets.set_withdrawn(&assignment.withdrawn);
+        self.erase_unassigned(&assignment.files, Attempt::First);
+        self.erase_due();
+        self.receipts.end_file_change();
+    }
+
+    /// Publishes `files` and sends their receipts, or reports the failure. In both cases, files that are no longer
+    /// assigned are erased.
+    pub(super) fn publish(
+        &mut self,
+        executor: &dyn Executor,
+        files: &[AssignedFile],
+        attempt: Attempt,
+    ) -> PublishOutcome {
+        let mut changed = self.sets.changed_files(files);
+        let previous_insertions = self.sets.insertions();
+        self.receipts.begin_file_change();
         reach(FAILPOINT);
-        let mut report = end.report(&self.context.task.id);
-        if erased.is_err() && !self.file_sets.existing_files().is_empty() {
-            self.context.shared.outbox.change(|ledger| ledger.repeat_present_receipts(&self.context.task.id));
-            if end.state == TaskState::Rejected {
-                // The manager takes a rejected task for one that never had files.
-                report.set_state(TaskState::Failed);
+        self.sets.id_offsets = executor.id_offsets();
+        self.sets.note_expired(&self.receipts.expired_files);
+
+        let outcome = match self.sets.publish(executor.reach(), files, &self.context.shared) {
+            Ok(digests) => {
+                reach(FAILPOINT);
+                self.update_log_mask();
+                for (file, digest) in digests {
+                    self.receipts.send_present(&file, digest);
+                }
+                let insertions = self.sets.insertions().into_iter();
+                changed.extend(insertions.filter(|insertion| !insertion.has_same_version_in(&previous_insertions)));
+                PublishOutcome::Done { changed }
             }
-        }
-        self.context.shared.outbox.change(|ledger| ledger.queue_task_report(report));
-        match erased {
-            Ok(gone) => self.erased(&gone),
+            Err(PublishError::MissingValue) if self.orders.has_changed().unwrap_or(false) => PublishOutcome::Superseded,
             Err(error) => {
-                let held = self.file_sets.existing_files();
-                self.failed(&held, &error.to_string(), Attempt::First);
+                self.report_failure(&changed, &error.to_string(), attempt);
+                self.erase_unassigned(files, attempt);
+                if self.sets.is_published(files) {
+                    // The order only removed files, so erasing them was enough.
+                    PublishOutcome::Done { changed: Vec::new() }
+                } else {
+                    PublishOutcome::Failed(error)
+                }
             }
-        }
+        };
+
+        self.erase_due();
+        // A withheld template is reported after its erasure, so that the managers keep the receipt with the reason.
+        self.report_withheld_templates(files);
+        self.receipts.end_file_change();
+        outcome
+    }
+
+    /// Sends the receipts that are still due for the latest order, and allows an inventory again.
+    pub(super) fn finish_order(&mut self) {
         self.send_withdrawn_receipts();
         self.receipts.end_file_change();
     }
 
-    /// Sends receipts for withdrawn files, and repeats the receipts of those that are assigned again.
-    pub(super) fn send_withdrawn_receipts(&mut self) {
-        self.receipts.send_withdrawn_receipts(&self.file_sets.existing_files());
-        if let Some(wanted) = &*self.orders.borrow()
-            && self.file_sets.is_published(&wanted.files)
-        {
-            self.receipts.repeat_present_receipts(&wanted.files);
+    /// Sends a failed receipt for each of the `files`, unless this attempt is a retry.
+    pub(super) fn report_failure(&mut self, files: &[AssignedFile], error: &str, attempt: Attempt) {
+        if attempt == Attempt::First {
+            self.receipts.send_failed(files, error);
         }
     }
 
-    /// Sends receipts for an ended task, until the task is no longer assigned and all its files are erased.
-    pub(super) async fn send_receipts_until_forgotten(&mut self) {
+    /// Sends a failed receipt for each template among `files` that was not written because it lacks a value.
+    fn report_withheld_templates(&mut self, files: &[AssignedFile]) {
+        for withheld in self.sets.withheld() {
+            if files.contains(&withheld.file) {
+                self.receipts.send_failed(std::slice::from_ref(&withheld.file), &withheld.to_string());
+            }
+        }
+    }
+
+    /// Sends the receipts of withdrawn files, and repeats the receipts of those that are assigned again.
+    fn send_withdrawn_receipts(&mut self) {
+        self.receipts.send_for_withdrawn_files(&self.sets.existing_files());
+        if let Some(assignment) = &*self.orders.borrow()
+            && self.sets.is_published(&assignment.files)
+        {
+            self.receipts.repeat_present_receipts(&assignment.files);
+        }
+    }
+
+    /// Erases the files that are no longer assigned from the visible set itself, so that a revocation succeeds even if
+    /// no new set can be written.
+    fn erase_unassigned(&mut self, assigned: &[AssignedFile], attempt: Attempt) {
+        let Erasure { erased_files, error } = self.sets.erase_unassigned(assigned);
+        self.report_erased(&erased_files);
+        if let Some(error) = error {
+            let unerased_files = self.sets.unerased_files();
+            self.report_failure(&unerased_files, &error.to_string(), attempt);
+        }
+    }
+
+    /// Erases the files whose erasure is due, and sends their receipts.
+    fn erase_due(&mut self) {
+        let Erasure { erased_files, error } = self.sets.erase_due();
+        self.report_erased(&erased_files);
+        if let Some(error) = error {
+            tracing::warn!(task = %self.context.task.id, %error, "an erasure failed and will be retried");
+        }
+    }
+
+    /// Sends the receipts of erased files, after the log has dropped its own copy of their values.
+    fn report_erased(&mut self, erased_files: &[AssignedFile]) {
+        reach(FAILPOINT);
+        self.update_log_mask();
+        for file in erased_files {
+            self.context.reads.forget_file(file);
+        }
+        self.receipts.send_erased(erased_files);
+    }
+
+    /// Gives the log the values of the existing files to mask. The log keeps only fingerprints of all other values.
+    fn update_log_mask(&self) {
+        let masked_values = self.context.log.masked_values();
+        let mut values = BTreeMap::new();
+        for file in self.sets.existing_files().into_iter().filter(|file| !file.is_config) {
+            // The value of a replaced file may be left only in the log, because the worker drops unassigned values.
+            let value = match masked_values.get(&file.version_id) {
+                Some(value) => Some(Arc::clone(value)),
+                None => self.context.shared.values.find(&file.version_id),
+            };
+            if let Some(value) = value {
+                values.insert(file.version_id, value);
+            }
+        }
+        values.extend(self.sets.texts_to_mask());
+
+        if !values.keys().eq(masked_values.keys()) {
+            self.context.log.set_masked_values(values);
+        }
+    }
+
+    /// Erases all files, then reports the end of the task, and then sends the receipts of the files.
+    pub(super) fn erase_all_and_report_end(&mut self, end: &TaskEnd) {
+        self.receipts.expired_files = Vec::new();
+        self.receipts.begin_file_change();
+        let erasure = self.sets.erase_all();
+        reach(FAILPOINT);
+
+        let TaskContext { task, shared, .. } = &*self.context;
+        let mut report = end.to_report(&task.id);
+        let files_remain = erasure.is_err() && !self.sets.existing_files().is_empty();
+        if files_remain {
+            shared.outbox.change(|ledger| ledger.repeat_present_receipts(&task.id));
+            if end.state == TaskState::Rejected {
+                // The managers assume that a rejected task never had any files.
+                report.set_state(TaskState::Failed);
+            }
+        }
+        self.context.send_report(report);
+
+        match erasure {
+            Ok(erased_files) => self.report_erased(&erased_files),
+            Err(error) => self.receipts.send_failed(&self.sets.existing_files(), &error.to_string()),
+        }
+        self.finish_order();
+    }
+
+    /// Erases all files when the worker is gone, and nobody is left to send receipts.
+    pub(super) fn erase_all_without_receipts(&mut self) -> Result<(), FilesError> {
+        self.sets.erase_all().map(drop)
+    }
+
+    /// Keeps answering the orders of an ended task with receipts, and retries its erasure if that has failed. Returns
+    /// when the task is no longer assigned and has no files, or when the worker is gone.
+    pub(super) async fn send_receipts_until_unassigned(&mut self) {
         loop {
-            let held = !self.file_sets.existing_files().is_empty();
+            let has_files = !self.sets.existing_files().is_empty();
             let order = self.orders.borrow_and_update().clone();
-            match order {
-                None if !held => {
-                    self.receipts.send_erased_receipts();
+            if !has_files {
+                self.receipts.send_all_erased();
+                let Some(assignment) = order else {
                     self.send_withdrawn_receipts();
                     return;
-                }
-                Some(wanted) if !held => {
-                    self.receipts.send_erased_receipts();
-                    self.receipts.send_never_held_receipts(&wanted);
-                }
-                _ => {}
+                };
+                self.receipts.send_for_unwritten_files(&assignment);
             }
             self.send_withdrawn_receipts();
+
+            let retry_delay = self.context.shared.timings.erase_retry;
+            let retry_at = if has_files { Some(Instant::now() + retry_delay) } else { None };
             tokio::select! {
                 biased;
-                changed = self.orders.changed() => if changed.is_err() {
-                    return;
-                },
-                () = sleep_until_due(held.then(|| Instant::now() + self.context.shared.timings.erase_retry)) => {
-                    if let Ok(gone) = self.file_sets.erase_all() {
-                        self.erased(&gone);
+                change = self.orders.changed() => {
+                    if change.is_err() {
+                        return;
+                    }
+                }
+                () = sleep_until_due(retry_at) => {
+                    if let Ok(erased_files) = self.sets.erase_all() {
+                        self.report_erased(&erased_files);
                     }
                 }
             }
         }
-    }
-
-    /// Returns the current assignment, or `None` if the task must end.
-    pub(super) fn current_assignment(&mut self) -> Option<AssignedTask> {
-        let is_orphan = self.orders.has_changed().is_err();
-        let order = self.orders.borrow_and_update().clone();
-        let wanted = order.filter(|wanted| wanted.desired != Desired::Stopped && !is_orphan);
-        self.receipts.expired = wanted.iter().flat_map(|wanted| wanted.expired.clone()).collect();
-        if let Some(wanted) = &wanted {
-            if wanted.run != self.context.task.run {
-                tracing::error!(
-                    task = %self.context.task.id,
-                    "a manager sent a different run spec for a running task; the task keeps its current spec"
-                );
-            }
-            self.file_sets.withdraw(&wanted.withdrawn);
-        }
-        wanted
     }
 }

@@ -1,14 +1,14 @@
-//! Publishes the sets of files of one task, reads them back, and erases what is no longer wanted.
+//! Publishes the sets of files of one task, reads them back, and erases the files that are no longer assigned.
 //!
 //! A replaced set stays for a short grace period, because programs may be about to open its files. A file that a
 //! program has open or mapped into memory stays until the program has closed it or the managers withdraw the file,
 //! because an erasure changes the bytes that the program reads.
 //!
 //! A removed target is erased from every set at once, even from the visible set if no new one can be published. A file
-//! counts as erased when no set contains it any more, and then its receipt is sent.
+//! counts as erased when no set contains it any more, and only then is its receipt sent.
 //!
-//! The file of a template is a copy of each value that it has inserted. It is erased with any of them, and the file of
-//! such a value counts as existing for as long as the template's does.
+//! An expanded template is a copy of each value that it has inserted, its *inputs*. The template is therefore erased
+//! together with any of its inputs, and an input counts as existing for as long as the template exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -18,7 +18,7 @@ use rustix::fd::AsFd;
 use tokio::time::Instant;
 use wardroom_keys::hex;
 
-use super::contents::{Content, Contents, PublishError, Withheld};
+use super::contents::{Content, Contents, FileDigest, PublishError, Withheld};
 use super::record::{SavedFile, SavedSets};
 use super::{Shared, TaskTimings};
 use crate::assignments::{AssignedFile, AssignedTask, FileKey};
@@ -29,39 +29,40 @@ use crate::reads::TaskReads;
 use crate::template::TemplateContext;
 use crate::values::Value;
 
-/// A file whose bytes exist.
+/// A file whose bytes exist in one of the task's sets.
 #[derive(Clone)]
-struct Stored {
+struct StoredFile {
     file: AssignedFile,
     target: Target,
-    /// The set whose directory contains the bytes.
-    home: SetName,
+    /// The set whose directory contains the bytes. Later sets only link to them.
+    home_set: SetName,
     /// The state of the file when it was read back. As long as the state is the same, so are the bytes.
     state: FileState,
-    /// The digest of those bytes, with the key of its version.
-    content: [u8; 32],
-    /// The files whose values its template has inserted.
+    /// The digest of the bytes that were read back, computed with the digest key of the file's version.
+    digest: [u8; 32],
+    /// If the file is a template, the files whose values it has inserted.
     inputs: Vec<AssignedFile>,
+    /// If the file is a template, its expanded text, unless the log may show that text.
     text_to_mask: Option<Arc<Value>>,
     stage: Stage,
 }
 
 #[derive(Clone, Copy)]
 enum Stage {
-    /// The visible set has the file.
+    /// The file belongs to the visible set.
     Visible,
-    /// The file is erased from `erase_at` on, once no program has it open.
-    Replaced { at: Instant, erase_at: Instant },
-    /// The file is to be erased. If that has failed, it is retried.
-    Unwanted { retry_at: Instant },
+    /// A newer file has taken the target. This one is erased from `erase_at` on, once no program has it open.
+    Replaced { replaced_at: Instant, erase_at: Instant },
+    /// The file must be erased, even if a program has it open. The next attempt is due at `retry_at`.
+    Erasing { retry_at: Instant },
 }
 
-impl Stored {
+impl StoredFile {
     fn is_visible(&self) -> bool {
         matches!(self.stage, Stage::Visible)
     }
 
-    /// The file, and the files whose values it contains.
+    /// The files whose values this file contains: itself, and the inputs of its template.
     fn sources(&self) -> impl Iterator<Item = &AssignedFile> {
         std::iter::once(&self.file).chain(&self.inputs)
     }
@@ -69,24 +70,54 @@ impl Stored {
     fn insertions(&self) -> impl Iterator<Item = AssignedFile> {
         self.inputs.iter().map(|input| input.inserted_into(&self.file))
     }
+
+    fn has_same_version_owner_and_mode(&self, file: &AssignedFile) -> bool {
+        self.file.version_id == file.version_id
+            && self.file.uid == file.uid
+            && self.file.gid == file.gid
+            && self.file.mode == file.mode
+    }
+
+    fn to_saved(&self) -> SavedFile {
+        SavedFile {
+            file: self.file.clone(),
+            home: self.home_set.clone(),
+            state: self.state,
+            content: self.digest,
+            inputs: self.inputs.clone(),
+            is_visible: self.is_visible(),
+        }
+    }
 }
 
-/// A file that is to be visible.
-struct Planned {
+/// A file of the set that is being published.
+struct PlannedFile {
     target: Target,
     content: Content,
-    /// `None` until it was written.
-    stored: Option<Stored>,
+    /// The file with these bytes: either an unchanged file of the visible set, or the new file once it is written.
+    stored: Option<StoredFile>,
 }
 
-impl Planned {
-    fn written(&self, home: &SetName, result: FileState, content: [u8; 32], stage: Stage) -> Stored {
-        Stored {
+impl PlannedFile {
+    fn to_new_file(&self, id_offsets: IdOffsets) -> NewFile<'_> {
+        let file = &self.content.file;
+        NewFile {
+            target: &self.target,
+            uid: file.uid.saturating_add(id_offsets.uid),
+            gid: file.gid.saturating_add(id_offsets.gid),
+            mode: file.mode,
+            value: self.content.bytes(),
+            kept_in: self.stored.as_ref().map(|stored| &stored.home_set),
+        }
+    }
+
+    fn to_stored(&self, home_set: &SetName, file_state: FileState, digest: [u8; 32], stage: Stage) -> StoredFile {
+        StoredFile {
             file: self.content.file.clone(),
             target: self.target.clone(),
-            home: home.clone(),
-            state: result,
-            content,
+            home_set: home_set.clone(),
+            state: file_state,
+            digest,
             inputs: self.content.inputs(),
             text_to_mask: self.content.text_to_mask(),
             stage,
@@ -94,34 +125,41 @@ impl Planned {
     }
 }
 
-/// A new file, as it was read back.
+/// The result of reading a newly written file back.
 struct ReadBack {
-    /// Its index among the planned files.
-    place: usize,
+    /// The index of the file among the planned files.
+    index: usize,
     state: FileState,
-    /// The digest of its bytes.
-    content: [u8; 32],
+    digest: [u8; 32],
+}
+
+/// The result of erasing several files, some of which may have failed.
+pub(super) struct Erasure {
+    /// The files and insertions of which no copy is left.
+    pub(super) erased_files: Vec<AssignedFile>,
+    pub(super) error: Option<FilesError>,
 }
 
 pub(super) struct FileSets {
     task: TaskId,
     files: Arc<dyn Files>,
     timings: TaskTimings,
-    /// Every file whose bytes exist. The visible ones are in the order of their assignment.
-    stored: Vec<Stored>,
+    /// Every file whose bytes exist. The visible ones are in the order in which the assignment lists them.
+    stored: Vec<StoredFile>,
     visible_set: Option<SetName>,
-    /// The replaced sets, and when their directories are erased. Those that contain files stay until these are erased.
+    /// The replaced sets, each with the earliest time to remove its directory. A set stays while it contains a file.
     replaced_sets: Vec<(SetName, Instant)>,
-    /// Replaced files that do not wait for programs.
+    /// The replaced files that the managers want erased even if a program has them open.
     withdrawn: Vec<FileKey>,
-    /// The files of the last set that was read back completely. If it differs from the visible set, the visible set is
-    /// not trusted.
+    /// The assigned files of the last set that was read back completely. The visible set is trusted only if it has
+    /// exactly these files.
     verified: Vec<AssignedFile>,
-    /// The templates among those files that were left out.
+    /// The templates among the `verified` files that were not written, because they lack a value.
     withheld: Vec<Withheld>,
-    /// The targets that templates have inserted so far, and those whose lease has expired.
-    known_inputs: BTreeSet<String>,
-    pub(super) context: TemplateContext,
+    /// The targets that templates have inserted so far, and those whose lease has expired. If such a target is missing,
+    /// the task has lost it, and the template that asks for it is not at fault.
+    former_inputs: BTreeSet<String>,
+    template_context: TemplateContext,
     /// Detects whether the task's program reads its files.
     reads: Arc<TaskReads>,
     /// The first user id and group id of the task's user namespace on this host.
@@ -132,7 +170,7 @@ impl FileSets {
     pub(super) fn new(task: &AssignedTask, reads: Arc<TaskReads>, shared: &Shared) -> Self {
         Self {
             task: task.id.clone(),
-            context: TemplateContext::new(task, &shared.node),
+            template_context: TemplateContext::new(task, &shared.node),
             files: Arc::clone(&shared.files),
             timings: shared.timings,
             stored: Vec::new(),
@@ -141,321 +179,389 @@ impl FileSets {
             withdrawn: Vec::new(),
             verified: Vec::new(),
             withheld: Vec::new(),
-            known_inputs: BTreeSet::new(),
+            former_inputs: BTreeSet::new(),
             reads,
             id_offsets: IdOffsets::default(),
         }
     }
 
-    /// `None` while a file is to be erased.
+    /// Returns the sets for the task's record, or `None` while a file is waiting to be erased.
     pub(super) fn save(&self) -> Option<SavedSets> {
-        let saved = |stored: &Stored| SavedFile {
-            file: stored.file.clone(),
-            home: stored.home.clone(),
-            state: stored.state,
-            content: stored.content,
-            inputs: stored.inputs.clone(),
-            is_visible: stored.is_visible(),
-        };
-        self.unerased_files().is_empty().then(|| SavedSets {
+        if !self.unerased_files().is_empty() {
+            return None;
+        }
+        Some(SavedSets {
             assigned: self.verified.clone(),
             visible_set: self.visible_set.clone(),
-            files: self.stored.iter().map(saved).collect(),
+            files: self.stored.iter().map(StoredFile::to_saved).collect(),
             withheld: self.withheld.clone(),
-            known_inputs: self.known_inputs.clone(),
+            known_inputs: self.former_inputs.clone(),
         })
     }
 
-    /// Takes over the files of an earlier run of the worker, and watches the visible ones. `sets` are all that exist.
-    pub(super) fn restore(&mut self, saved: SavedSets, sets: Vec<SetName>) {
-        let at = Instant::now();
-        let erase_at = at + self.timings.swap_grace;
-        for SavedFile { file, home, state, content, inputs, is_visible } in saved.files {
+    /// Takes over the files from an earlier run of the worker, and watches the visible ones for reads. Replaced files
+    /// and sets get a new grace period.
+    pub(super) fn restore(&mut self, saved: SavedSets, existing_sets: Vec<SetName>) {
+        let now = Instant::now();
+        let erase_at = now + self.timings.swap_grace;
+        for SavedFile { file, home: home_set, state, content: digest, inputs, is_visible } in saved.files {
             let target = Target::parse(&file.target).expect("the record was checked");
             if is_visible {
-                self.reads.watch_adopted_file(
-                    &file,
-                    &inputs,
-                    self.files.handle(&self.task, &target).as_ref().map(AsFd::as_fd),
-                );
+                let handle = self.files.handle(&self.task, &target);
+                self.reads.watch_adopted_file(&file, &inputs, handle.as_ref().map(AsFd::as_fd));
             }
-            let stage = if is_visible { Stage::Visible } else { Stage::Replaced { at, erase_at } };
-            self.stored.push(Stored { file, target, home, state, content, inputs, text_to_mask: None, stage });
+            let stage = if is_visible { Stage::Visible } else { Stage::Replaced { replaced_at: now, erase_at } };
+            self.stored.push(StoredFile { file, target, home_set, state, digest, inputs, text_to_mask: None, stage });
         }
-        let replaced = sets.into_iter().filter(|set| Some(set) != saved.visible_set.as_ref());
-        self.replaced_sets = replaced.map(|set| (set, erase_at)).collect();
+
+        let replaced_sets = existing_sets.into_iter().filter(|set| Some(set) != saved.visible_set.as_ref());
+        self.replaced_sets = replaced_sets.map(|set| (set, erase_at)).collect();
         self.visible_set = saved.visible_set;
         self.verified = saved.assigned;
         self.withheld = saved.withheld;
-        self.known_inputs = saved.known_inputs;
+        self.former_inputs = saved.known_inputs;
     }
 
-    /// Accepts the present state of the visible files. With `SELinux`, an engine labels them when it starts their
-    /// container, which would otherwise count as a change.
-    pub(super) fn accept_labels(&mut self) {
+    /// Accepts the current change times of the visible files. With `SELinux`, the engine labels the files when it
+    /// starts their container, which would otherwise look as if they had been modified.
+    pub(super) fn accept_selinux_labels(&mut self) {
         for stored in self.stored.iter_mut().filter(|stored| stored.is_visible()) {
-            let found = self.files.find(&self.task, &stored.target);
-            stored.state = found.ok().filter(|found| found.inode == stored.state.inode).unwrap_or(stored.state);
+            if let Ok(state) = self.files.find(&self.task, &stored.target)
+                && state.inode == stored.state.inode
+            {
+                stored.state = state;
+            }
         }
     }
 
-    /// Whether exactly the files of `wanted` are visible and were read back, except for withheld templates.
-    pub(super) fn is_published(&self, wanted: &[AssignedFile]) -> bool {
-        let expected = wanted.iter().filter(|file| self.withheld.iter().all(|withheld| withheld.file != **file));
-        self.visible_set.is_some() && self.verified == wanted && self.visible().map(|stored| &stored.file).eq(expected)
+    /// Whether exactly the `assigned` files are visible and were read back, except for withheld templates.
+    pub(super) fn is_published(&self, assigned: &[AssignedFile]) -> bool {
+        if self.visible_set.is_none() || self.verified != assigned {
+            return false;
+        }
+        let visible_files = self.visible().map(|stored| &stored.file);
+        let expected_files = assigned.iter().filter(|file| !self.is_withheld(file));
+        visible_files.eq(expected_files)
+    }
+
+    fn is_withheld(&self, file: &AssignedFile) -> bool {
+        self.withheld.iter().any(|withheld| withheld.file == *file)
     }
 
     pub(super) fn withheld(&self) -> &[Withheld] {
         &self.withheld
     }
 
-    /// The values that the visible templates have inserted.
-    pub(super) fn insertions(&self) -> Vec<AssignedFile> {
-        self.visible().flat_map(Stored::insertions).collect()
+    pub(super) fn template_context(&self) -> &TemplateContext {
+        &self.template_context
     }
 
-    /// The expanded texts of all existing files that the task's output must not show, each under an id of its own.
+    /// The values that the visible templates have inserted.
+    pub(super) fn insertions(&self) -> Vec<AssignedFile> {
+        self.visible().flat_map(StoredFile::insertions).collect()
+    }
+
+    /// The expanded templates that the task's log must mask. They have no version id, so their digest serves as one.
     pub(super) fn texts_to_mask(&self) -> impl Iterator<Item = (VersionId, Arc<Value>)> {
         self.stored.iter().filter_map(|stored| {
             let text = stored.text_to_mask.clone()?;
-            Some((VersionId::new(hex(&stored.content)), text))
+            Some((VersionId::new(hex(&stored.digest)), text))
         })
     }
 
-    /// Notes files that are missing because of their lease. Templates that need them wait for them, too.
+    /// Notes that the leases of these files have expired, so that a template that needs one is withheld instead of
+    /// failing the whole set.
     pub(super) fn note_expired(&mut self, files: &[AssignedFile]) {
-        self.known_inputs.extend(files.iter().map(|file| file.target.clone()));
+        self.former_inputs.extend(files.iter().map(|file| file.target.clone()));
     }
 
-    /// Returns the files of `wanted` whose version differs from the last one that was read back at the same target.
-    pub(super) fn changed(&self, wanted: &[AssignedFile]) -> Vec<AssignedFile> {
-        let is_new = |file: &&AssignedFile| {
-            !self.verified.iter().any(|held| held.target == file.target && held.version_id == file.version_id)
-        };
-        wanted.iter().filter(is_new).cloned().collect()
+    /// Returns the `assigned` files whose version differs from the last one that was read back at the same target.
+    pub(super) fn changed_files(&self, assigned: &[AssignedFile]) -> Vec<AssignedFile> {
+        assigned.iter().filter(|file| !file.has_same_version_in(&self.verified)).cloned().collect()
     }
 
-    pub(super) fn contents(&self, wanted: &[AssignedFile], shared: &Shared) -> Result<Contents, PublishError> {
-        shared.templates.spend(|budget| Contents::of(wanted, &self.known_inputs, &shared.values, &self.context, budget))
+    /// Computes the bytes of the `assigned` files, within the worker's budget for templates.
+    pub(super) fn contents(&self, assigned: &[AssignedFile], shared: &Shared) -> Result<Contents, PublishError> {
+        shared.templates.spend(|budget| {
+            Contents::build(assigned, &self.former_inputs, &shared.values, &self.template_context, budget)
+        })
     }
 
-    /// Publishes `wanted` in one step, and reads the files back. Returns the digests for the receipts of the files, and
-    /// of the values that templates have inserted.
+    /// Makes the `assigned` files visible in one step, and checks that the task finds them. Returns the digests for the
+    /// receipts of the files, and of the values that templates have inserted.
     pub(super) fn publish(
         &mut self,
         reach: Reach,
-        wanted: &[AssignedFile],
+        assigned: &[AssignedFile],
         shared: &Shared,
-    ) -> Result<Vec<(AssignedFile, [u8; 32])>, PublishError> {
-        let Contents { files, withheld } = self.contents(wanted, shared)?;
-        let mut files = files.into_iter().map(|content| self.plan(reach, content)).collect::<Result<Vec<_>, _>>()?;
-        let new = files.iter().map(|Planned { target, content, stored }| NewFile {
-            target,
-            uid: content.file.uid.saturating_add(self.id_offsets.uid),
-            gid: content.file.gid.saturating_add(self.id_offsets.gid),
-            mode: content.file.mode,
-            value: content.bytes(),
-            kept_in: stored.as_ref().map(|stored| &stored.home),
-        });
-        let new: Vec<NewFile<'_>> = new.collect();
-        // Read the files back before they are visible, so that every later read is by another program.
-        let mut written = Vec::new();
-        let published = self.files.publish_and(&self.task, reach, &new, &mut |file| {
-            let content = &files[file.place].content;
-            self.reads.watch_new_file(&content.file, &content.inputs(), file.handle);
-            written.push(ReadBack { place: file.place, state: file.state, content: content.digest(&file.read_back) });
-        });
-        if let Err(FilesError::Abandoned { set, .. }) = &published {
-            self.abandon(set, &files);
+    ) -> Result<Vec<FileDigest>, PublishError> {
+        let Contents { files: contents, withheld } = self.contents(assigned, shared)?;
+        let mut planned_files = Vec::new();
+        for content in contents {
+            planned_files.push(self.plan_file(reach, content)?);
         }
-        let name = published?;
-        for ReadBack { place, state, content } in written {
-            files[place].stored = Some(files[place].written(&name, state, content, Stage::Visible));
-        }
-        self.replace(name, files.iter().filter_map(|planned| planned.stored.clone()).collect());
-        let mut proofs = Vec::new();
-        for planned in &files {
+
+        let set = self.write_set(reach, &mut planned_files)?;
+        let new_files = planned_files.iter().filter_map(|planned| planned.stored.clone()).collect();
+        self.replace_visible_set(set, new_files);
+
+        let mut digests = Vec::new();
+        for planned in &planned_files {
             let Some(stored) = &planned.stored else { continue };
-            self.known_inputs.extend(stored.inputs.iter().map(|input| input.target.clone()));
+            self.former_inputs.extend(stored.inputs.iter().map(|input| input.target.clone()));
             self.files.check_visible(&self.task, &planned.target, stored.state)?;
-            proofs.extend(planned.content.proofs(stored.content));
+            digests.extend(planned.content.receipt_digests(stored.digest));
         }
-        self.verified = wanted.to_vec();
+        self.verified = assigned.to_vec();
         self.withheld = withheld;
-        Ok(proofs)
+        Ok(digests)
     }
 
-    /// Counts the new files of a set that was left half written as existing, until they are erased.
-    fn abandon(&mut self, set: &SetName, files: &[Planned]) {
+    /// Checks the target of a file, and finds out whether the visible file at that target can be reused.
+    fn plan_file(&self, reach: Reach, content: Content) -> Result<PlannedFile, FilesError> {
+        let target = Target::parse(&content.file.target)?;
+        target.check(reach)?;
+        let stored = self.find_unchanged_file(&target, &content);
+        Ok(PlannedFile { target, content, stored })
+    }
+
+    /// Returns the visible file at `target` if it needs no change: it has the right version, owner, mode, bytes and
+    /// inputs, and nobody has modified it.
+    fn find_unchanged_file(&self, target: &Target, content: &Content) -> Option<StoredFile> {
+        let file = &content.file;
+        let inputs = content.inputs();
+        let stored =
+            self.visible().find(|stored| stored.target == *target && stored.has_same_version_owner_and_mode(file))?;
+
+        let is_unmodified = self.files.check_visible(&self.task, target, stored.state).is_ok();
+        let has_same_bytes = content.digest(content.bytes()) == stored.digest;
+        let has_same_inputs = stored.inputs.iter().map(AssignedFile::key).eq(inputs.iter().map(AssignedFile::key));
+        if is_unmodified && has_same_bytes && has_same_inputs {
+            Some(StoredFile { file: file.clone(), inputs, ..stored.clone() })
+        } else {
+            None
+        }
+    }
+
+    /// Writes the planned files as a new set, makes that set visible, and returns its name. Fills in `stored` for each
+    /// file that was written.
+    fn write_set(&mut self, reach: Reach, planned_files: &mut [PlannedFile]) -> Result<SetName, FilesError> {
+        let new_files: Vec<_> = planned_files.iter().map(|planned| planned.to_new_file(self.id_offsets)).collect();
+        // The files are read back before they are visible, so that every later read is by another program.
+        let mut read_backs = Vec::new();
+        let result = self.files.publish_and(&self.task, reach, &new_files, &mut |written| {
+            let content = &planned_files[written.index].content;
+            self.reads.watch_new_file(&content.file, &content.inputs(), written.handle);
+            let digest = content.digest(&written.read_back);
+            read_backs.push(ReadBack { index: written.index, state: written.state, digest });
+        });
+        if let Err(FilesError::Abandoned { set, .. }) = &result {
+            self.track_abandoned_set(set, planned_files);
+        }
+
+        let set = result?;
+        for ReadBack { index, state, digest } in read_backs {
+            let planned = &mut planned_files[index];
+            planned.stored = Some(planned.to_stored(&set, state, digest, Stage::Visible));
+        }
+        Ok(set)
+    }
+
+    /// Schedules the erasure of a half-written set. Until then, each of its new files counts as existing.
+    fn track_abandoned_set(&mut self, set: &SetName, planned_files: &[PlannedFile]) {
         let now = Instant::now();
-        for planned in files.iter().filter(|planned| planned.stored.is_none()) {
-            // The state and the digest are compared only for visible files.
-            self.stored.push(planned.written(set, FileState::default(), [0; 32], Stage::Unwanted { retry_at: now }));
+        for planned in planned_files.iter().filter(|planned| planned.stored.is_none()) {
+            // The state and the digest can be empty, because they are compared only for visible files.
+            self.stored.push(planned.to_stored(set, FileState::default(), [0; 32], Stage::Erasing { retry_at: now }));
         }
         self.replaced_sets.push((set.clone(), now));
     }
 
-    /// Checks the target of a file, and finds out whether the visible file can stay as it is.
-    fn plan(&self, reach: Reach, content: Content) -> Result<Planned, FilesError> {
-        let target = Target::parse(&content.file.target)?;
-        target.check(reach)?;
-        Ok(Planned { stored: self.unchanged(&target, &content), target, content })
-    }
+    /// Records that `set` is now visible with `new_files`, and schedules the erasure of all other files. A file whose
+    /// target or input was removed is due at once. A file that was only replaced gets the grace period.
+    fn replace_visible_set(&mut self, set: SetName, new_files: Vec<StoredFile>) {
+        let now = Instant::now();
+        let erase_at = now + self.timings.swap_grace;
+        // Unchanged files are among `new_files`, so their old entries are dropped.
+        self.stored.retain(|old| !new_files.iter().any(|new| new.home_set == old.home_set && new.target == old.target));
 
-    /// Returns the visible file at the target, if its version, inputs, owner, mode and bytes are the same.
-    fn unchanged(&self, target: &Target, content: &Content) -> Option<Stored> {
-        let file = &content.file;
-        let inputs = content.inputs();
-        let shape = |file: &AssignedFile| (file.version_id.clone(), file.uid, file.gid, file.mode);
-        let same = self.visible().find(|stored| stored.target == *target && shape(&stored.file) == shape(file))?;
-        let is_untouched = self.files.check_visible(&self.task, target, same.state).is_ok();
-        let is_same = content.digest(content.bytes()) == same.content
-            && same.inputs.iter().map(AssignedFile::key).eq(inputs.iter().map(AssignedFile::key));
-        (is_untouched && is_same).then(|| Stored { file: file.clone(), inputs, ..same.clone() })
-    }
-
-    fn replace(&mut self, name: SetName, files: Vec<Stored>) {
-        let at = Instant::now();
-        let erase_at = at + self.timings.swap_grace;
-        self.stored.retain(|stored| !files.iter().any(|new| new.home == stored.home && new.target == stored.target));
-        for stored in &mut self.stored {
-            let is_removed = |source: &AssignedFile| files.iter().all(|new| new.file.target != source.target);
-            if stored.sources().any(is_removed) {
-                stored.stage = Stage::Unwanted { retry_at: at };
-            } else if stored.is_visible() {
-                stored.stage = Stage::Replaced { at, erase_at };
+        for old in &mut self.stored {
+            let has_removed_source =
+                old.sources().any(|source| new_files.iter().all(|new| new.file.target != source.target));
+            if has_removed_source {
+                old.stage = Stage::Erasing { retry_at: now };
+            } else if old.is_visible() {
+                old.stage = Stage::Replaced { replaced_at: now, erase_at };
             }
         }
-        self.stored.extend(files);
-        let before = self.visible_set.replace(name);
-        self.replaced_sets.extend(before.map(|name| (name, erase_at)));
+
+        self.stored.extend(new_files);
+        if let Some(previous_set) = self.visible_set.replace(set) {
+            self.replaced_sets.push((previous_set, erase_at));
+        }
     }
 
-    pub(super) fn next_due(&self) -> Option<Instant> {
-        let files = self.stored.iter().filter_map(|stored| match stored.stage {
+    /// The time at which [`Self::erase_due`] next has something to do.
+    pub(super) fn next_erasure_time(&self) -> Option<Instant> {
+        let file_times = self.stored.iter().filter_map(|stored| match stored.stage {
             Stage::Visible => None,
-            Stage::Replaced { erase_at: due, .. } | Stage::Unwanted { retry_at: due } => Some(due),
+            Stage::Replaced { erase_at, .. } => Some(erase_at),
+            Stage::Erasing { retry_at } => Some(retry_at),
         });
-        let is_empty = |name: &SetName| self.stored.iter().all(|stored| stored.home != *name);
-        let sets = self.replaced_sets.iter().filter(|(name, _)| is_empty(name)).map(|(_, due)| *due);
-        files.chain(sets).min()
+        let empty_sets = self.replaced_sets.iter().filter(|(set, _)| !has_file_in_set(&self.stored, set));
+        let set_times = empty_sets.map(|(_, erase_at)| *erase_at);
+        file_times.chain(set_times).min()
     }
 
-    /// Erases removed targets, and replaced files whose time is over. Returns the files that do not exist any more.
-    pub(super) fn erase_due(&mut self) -> (Vec<AssignedFile>, Option<FilesError>) {
+    /// Erases the files of removed targets, and the replaced files whose grace period has ended. A replaced file that a
+    /// program has open stays, unless the managers have withdrawn it.
+    pub(super) fn erase_due(&mut self) -> Erasure {
         let now = Instant::now();
         for stored in &mut self.stored {
             let is_withdrawn = stored.sources().any(|source| self.withdrawn.contains(&source.key()));
-            let Stage::Replaced { at, erase_at } = &mut stored.stage else { continue };
+            let Stage::Replaced { replaced_at, erase_at } = &mut stored.stage else { continue };
             if *erase_at > now {
                 continue;
             }
-            if is_withdrawn || !self.files.is_open(&self.task, &stored.home, &stored.target) {
-                stored.stage = Stage::Unwanted { retry_at: now };
+            if is_withdrawn || !self.files.is_open(&self.task, &stored.home_set, &stored.target) {
+                stored.stage = Stage::Erasing { retry_at: now };
             } else {
-                // Each look opens the file, so a program that watches it is notified. Therefore, do not look too often.
-                *erase_at = now + (now - *at).clamp(self.timings.erase_retry, 10 * self.timings.erase_retry);
+                // Each check opens the file, which wakes a program that watches it. So the pauses grow with its age.
+                let age = now - *replaced_at;
+                *erase_at = now + age.clamp(self.timings.erase_retry, 10 * self.timings.erase_retry);
             }
         }
-        self.erase()
+        self.erase_marked_files()
     }
 
-    /// Has these replaced files erased after their grace period, even if a program has them open.
-    pub(super) fn withdraw(&mut self, files: &[FileKey]) {
-        if self.withdrawn != files {
-            self.withdrawn = files.to_vec();
-            for stored in &mut self.stored {
-                if let Stage::Replaced { at, erase_at } = &mut stored.stage {
-                    *erase_at = *at + self.timings.swap_grace;
+    /// Sets the replaced files that are erased after their grace period even if a program has them open. If the list
+    /// has changed, all postponed erasures are due again.
+    pub(super) fn set_withdrawn(&mut self, files: &[FileKey]) {
+        if self.withdrawn == files {
+            return;
+        }
+        self.withdrawn = files.to_vec();
+        for stored in &mut self.stored {
+            if let Stage::Replaced { replaced_at, erase_at } = &mut stored.stage {
+                *erase_at = *replaced_at + self.timings.swap_grace;
+            }
+        }
+    }
+
+    /// Erases the files that are no longer assigned, without publishing a new set. If another version of the same
+    /// secret is assigned at a file's target, the file stays until that version can be published.
+    pub(super) fn erase_unassigned(&mut self, assigned: &[AssignedFile]) -> Erasure {
+        self.verified.retain(|file| is_secret_assigned(file, assigned));
+        let removed_targets: Vec<Target> = self
+            .visible()
+            .filter(|stored| stored.sources().any(|source| !is_secret_assigned(source, assigned)))
+            .map(|stored| stored.target.clone())
+            .collect();
+        for stored in &mut self.stored {
+            let has_removed_input = stored.inputs.iter().any(|input| !is_secret_assigned(input, assigned));
+            if removed_targets.contains(&stored.target) || has_removed_input {
+                stored.stage = Stage::Erasing { retry_at: Instant::now() };
+            }
+        }
+
+        // The bytes of an unchanged file are in an earlier set, and the visible set has a link that must go as well.
+        let mut unlink_error = None;
+        if let Some(visible_set) = &self.visible_set
+            && !removed_targets.is_empty()
+        {
+            unlink_error = self.files.erase_files(&self.task, visible_set, &removed_targets).err();
+        }
+        let mut erasure = self.erase_marked_files();
+        if erasure.error.is_none() {
+            erasure.error = unlink_error;
+        }
+        erasure
+    }
+
+    /// The files that must be erased, but still exist.
+    pub(super) fn unerased_files(&self) -> Vec<AssignedFile> {
+        let unerased = self.stored.iter().filter(|stored| matches!(stored.stage, Stage::Erasing { .. }));
+        unerased.map(|stored| stored.file.clone()).collect()
+    }
+
+    /// Erases the files in [`Stage::Erasing`] whose attempt is due, and then the replaced sets that are empty and due.
+    /// Whatever cannot be erased stays listed, and is retried later.
+    fn erase_marked_files(&mut self) -> Erasure {
+        let files_before = self.existing_files_by_key();
+        let now = Instant::now();
+        let next_retry = now + self.timings.erase_retry;
+        let mut last_error = None;
+
+        self.stored.retain_mut(|stored| {
+            let is_due = matches!(stored.stage, Stage::Erasing { retry_at } if retry_at <= now);
+            if !is_due {
+                return true;
+            }
+            stored.stage = Stage::Erasing { retry_at: next_retry };
+            match self.files.erase_files(&self.task, &stored.home_set, slice::from_ref(&stored.target)) {
+                Ok(()) => false,
+                Err(error) => {
+                    last_error = Some(error);
+                    true
                 }
             }
-        }
-    }
-
-    /// Erases files that are not in `wanted` from the visible set, which could not be replaced. If `wanted` has another
-    /// version of a file's secret, the file stays until the new version can be published. Returns the files that do not
-    /// exist any more.
-    pub(super) fn erase_unwanted(&mut self, wanted: &[AssignedFile]) -> (Vec<AssignedFile>, Option<FilesError>) {
-        self.verified.retain(|file| is_of_use(file, wanted));
-        let is_unwanted = |stored: &Stored| stored.sources().any(|source| !is_of_use(source, wanted));
-        let unwanted = self.visible().filter(|stored| is_unwanted(stored));
-        let targets: Vec<Target> = unwanted.map(|stored| stored.target.clone()).collect();
-        let has_unwanted_input = |stored: &Stored| stored.inputs.iter().any(|input| !is_of_use(input, wanted));
-        for stored in self.stored.iter_mut().filter(|it| targets.contains(&it.target) || has_unwanted_input(it)) {
-            stored.stage = Stage::Unwanted { retry_at: Instant::now() };
-        }
-        // The visible set may contain only a link to a file.
-        let visible = self.visible_set.iter().filter(|_| !targets.is_empty());
-        let unlinked = visible.map(|set| self.files.erase_files(&self.task, set, &targets)).find_map(Result::err);
-        let (gone, failure) = self.erase();
-        (gone, failure.or(unlinked))
-    }
-
-    /// The files that could not be erased.
-    pub(super) fn unerased_files(&self) -> Vec<AssignedFile> {
-        let is_stuck = |stored: &&Stored| matches!(stored.stage, Stage::Unwanted { .. });
-        self.stored.iter().filter(is_stuck).map(|stored| stored.file.clone()).collect()
-    }
-
-    /// Erases unwanted files, and directories that are no longer needed.
-    fn erase(&mut self) -> (Vec<AssignedFile>, Option<FilesError>) {
-        let before = self.all();
-        let now = Instant::now();
-        let retry_at = now + self.timings.erase_retry;
-        let mut failure = None;
-        self.stored.retain_mut(|stored| {
-            if !matches!(stored.stage, Stage::Unwanted { retry_at } if retry_at <= now) {
+        });
+        self.replaced_sets.retain_mut(|(set, erase_at)| {
+            if *erase_at > now || has_file_in_set(&self.stored, set) {
                 return true;
             }
-            stored.stage = Stage::Unwanted { retry_at };
-            let erased = self.files.erase_files(&self.task, &stored.home, slice::from_ref(&stored.target));
-            erased.map_err(|error| failure = Some(error)).is_err()
-        });
-        self.replaced_sets.retain_mut(|(name, due)| {
-            if *due > now || self.stored.iter().any(|stored| stored.home == *name) {
-                return true;
+            *erase_at = next_retry;
+            match self.files.erase_set(&self.task, set) {
+                Ok(()) => false,
+                Err(error) => {
+                    last_error = Some(error);
+                    true
+                }
             }
-            *due = retry_at;
-            self.files.erase_set(&self.task, name).map_err(|error| failure = Some(error)).is_err()
         });
-        let left = self.all();
-        let gone = before.into_iter().filter(|(key, _)| !left.contains_key(key));
-        (gone.map(|(_, file)| file).collect(), failure)
+
+        let files_after = self.existing_files_by_key();
+        let erased = files_before.into_iter().filter(|(key, _)| !files_after.contains_key(key));
+        Erasure { erased_files: erased.map(|(_, file)| file).collect(), error: last_error }
     }
 
     /// Erases all files of the task, and returns those that existed.
     pub(super) fn erase_all(&mut self) -> Result<Vec<AssignedFile>, FilesError> {
         self.files.erase_task(&self.task)?;
-        let all = self.all();
+        let erased_files = self.existing_files();
         self.stored.clear();
         self.visible_set = None;
         self.replaced_sets.clear();
         self.verified.clear();
         self.withheld.clear();
-        Ok(all.into_values().collect())
+        Ok(erased_files)
     }
 
-    /// The absolute paths outside the secrets directory at which a container has files of the visible set.
+    /// The targets of the visible files that are outside a container's secrets directory.
     pub(super) fn absolute_paths(&self) -> Vec<String> {
         self.visible().filter_map(|stored| stored.target.absolute().map(ToOwned::to_owned)).collect()
     }
 
-    /// The files whose values exist, visible or not, and the values that templates have inserted.
+    /// The files whose values exist in any set, visible or not, and the insertions of the templates among them.
     pub(super) fn existing_files(&self) -> Vec<AssignedFile> {
-        self.all().into_values().collect()
+        self.existing_files_by_key().into_values().collect()
     }
 
-    fn all(&self) -> BTreeMap<FileKey, AssignedFile> {
+    fn existing_files_by_key(&self) -> BTreeMap<FileKey, AssignedFile> {
         let files = self.stored.iter().flat_map(|stored| stored.sources().cloned().chain(stored.insertions()));
         files.map(|file| (file.key(), file)).collect()
     }
 
-    fn visible(&self) -> impl Iterator<Item = &Stored> {
+    fn visible(&self) -> impl Iterator<Item = &StoredFile> {
         self.stored.iter().filter(|stored| stored.is_visible())
     }
 }
 
-/// Whether `wanted` has any version of this file's secret at the same target.
-fn is_of_use(file: &AssignedFile, wanted: &[AssignedFile]) -> bool {
-    wanted.iter().any(|other| other.target == file.target && other.secret == file.secret)
+fn has_file_in_set(stored_files: &[StoredFile], set: &SetName) -> bool {
+    stored_files.iter().any(|stored| stored.home_set == *set)
+}
+
+/// Whether any version of the secret of `file` is assigned at the same target.
+fn is_secret_assigned(file: &AssignedFile, assigned: &[AssignedFile]) -> bool {
+    assigned.iter().any(|other| other.target == file.target && other.secret == file.secret)
 }

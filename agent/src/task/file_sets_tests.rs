@@ -38,7 +38,7 @@ async fn a_rotation_does_not_touch_the_other_files() {
         assert_eq!(digests.unwrap().len(), 2, "both are read back and proven");
         assert_eq!(identity("tls/a"), a, "not written, not linked, not moved");
         tokio::time::advance(shared.timings.swap_grace).await;
-        assert!(sets.erase_due().1.is_none());
+        assert!(sets.erase_due().error.is_none());
         assert_eq!(held(&sets), [1, version]);
     }
     assert_ne!(identity("b"), b);
@@ -50,8 +50,8 @@ async fn a_rotation_does_not_touch_the_other_files() {
     assert_eq!(names, ["tls"]);
 
     // The file is removed while no new set can be published: its bytes and the link to it are erased.
-    let (gone, failure) = sets.erase_unwanted(&[file("b", 6)]);
-    assert!(failure.is_none() && gone == [file("tls/a", 1)], "{gone:?}");
+    let file_sets::Erasure { erased_files, error } = sets.erase_unassigned(&[file("b", 6)]);
+    assert!(error.is_none() && erased_files == [file("tls/a", 1)], "{erased_files:?}");
     assert!(!directory.join("tls").exists());
     sets.publish(Reach::Task, &[file("tls/a", 7), file("b", 6)], &shared).unwrap();
     assert_ne!(identity("tls/a").0, a.0, "another version is another inode");

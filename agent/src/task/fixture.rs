@@ -87,14 +87,14 @@ pub(super) fn start_worker(
         values: values.clone(),
         outbox: outbox.clone(),
         logs: logs.clone(),
-        reads: Reads::start(Watcher::Nobody, Arc::new(|_, _| ())),
+        reads: Reads::start(Watcher::Disabled, Arc::new(|_, _| ())),
         node: Arc::default(),
         timings: TaskTimings::default(),
         restart: CancellationToken::new(),
     };
     let worker = Arc::new(Mutex::new(Worker::new(shared.clone(), leftovers)));
-    let timed = Arc::clone(&worker);
-    tokio::spawn(async move { erase_expired_values(&timed).await });
+    let expiring = Arc::clone(&worker);
+    tokio::spawn(async move { erase_expired_values(&expiring).await });
     TestWorker {
         worker,
         shared,
@@ -201,14 +201,14 @@ impl TestWorker {
     }
 
     /// Assigns task t1, with the values that its files list.
-    pub(super) fn bring(&mut self, desired: Desired, files: Vec<AssignedFile>) {
+    pub(super) fn assign(&mut self, desired: Desired, files: Vec<AssignedFile>) {
         self.send(assigned(desired, files));
     }
 
-    /// Takes reports until `enough` is true of them.
-    pub(super) async fn until(&mut self, enough: impl Fn(&Received) -> bool) {
+    /// Receives and acknowledges reports until they satisfy `condition`.
+    pub(super) async fn until(&mut self, condition: impl Fn(&Received) -> bool) {
         let listening = async {
-            while !enough(&self.received) {
+            while !condition(&self.received) {
                 let report = self.outbox.next("session").await;
                 self.received.reports.push(report.clone());
                 for task in report.tasks {
@@ -225,7 +225,7 @@ impl TestWorker {
     }
 
     pub(super) async fn running(&mut self, files: Vec<AssignedFile>) {
-        self.bring(Desired::Running, files);
+        self.assign(Desired::Running, files);
         self.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     }
 }

@@ -134,7 +134,7 @@ async fn i6_a_secret_revoked_while_disconnected_is_erased_when_its_lease_expires
 async fn i5_a_task_does_not_start_without_its_expired_files() {
     let mut test = test_worker();
     test.leases.insert(version_id(1), LEASE);
-    test.bring(Desired::Running, vec![file("a", 1), file("b", 2)]);
+    test.assign(Desired::Running, vec![file("a", 1), file("b", 2)]);
     // The lease expires before the task has handled its first order.
     advance(LEASE).await;
     sleep(LEASE).await;
@@ -148,7 +148,7 @@ async fn i5_a_task_does_not_start_without_its_expired_files() {
 async fn a_prepared_task_waits_for_its_expired_file_and_then_reports_ready() {
     let mut test = test_worker();
     test.leases.insert(version_id(1), LEASE);
-    test.bring(Desired::Ready, vec![file("a", 1)]);
+    test.assign(Desired::Ready, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Ready)).await;
     sleep(2 * LEASE).await;
     assert!(!test.files.contains(&value(1)));
@@ -186,7 +186,7 @@ async fn an_old_version_is_erased_when_the_lease_of_its_replacement_expires() {
     let mut test = leased().await;
     test.files.fail_publish(u32::MAX);
     test.leases.insert(version_id(3), LEASE);
-    test.bring(Desired::Running, vec![file("a", 3), file("b", 2)]);
+    test.assign(Desired::Running, vec![file("a", 3), file("b", 2)]);
     test.until(|received| received.file_record("t1", 3, "a") == Some(FileRecordState::Failed)).await;
     assert_eq!(targets(&test), ["a", "b"]);
     sleep(LEASE + TICK).await;

@@ -1,17 +1,16 @@
 //! Runs one task through its states: completes its files, runs its workload, erases the files and reports the end.
 //!
 //! The files are always erased and reported, however the workload ended. After a panic, the workload is removed, and
-//! erasing and reporting are retried until they succeed. If the runner is dropped because the runtime ends, it erases
-//! the files as well, unless the next run of the worker can adopt the task.
+//! erasing and reporting are retried until they succeed. If the runner is dropped because the runtime shuts down, it
+//! erases the files as well, unless the next run of the worker can adopt the task.
 
 use std::any::Any;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::DropGuard;
-use wardroom_api::v1::{Executor as Kind, TaskState};
+use wardroom_api::v1::{Executor as ExecutorKind, TaskState};
 use wardroom_keys::failpoint::reach;
 
 use super::adoption::{RecordKeeper, Resumed};
@@ -20,75 +19,32 @@ use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
 use super::record::{Adoptable, Record};
 use super::supervise::Supervisor;
 use super::swarm::SwarmTask;
-use super::{FAILPOINT, Order, Predecessor, Shared, TaskEnd, Withdrawn, report};
-use crate::assignments::{AssignedFile, AssignedTask, Desired};
+use super::{FAILPOINT, Order, Predecessor, Shared, TaskEnd, Withdrawn};
+use crate::assignments::{AssignedTask, Desired};
 use crate::executor::{Executor, Job, RegistryCredentials};
 use crate::files::Reach;
 use crate::panics;
 
-/// How a task comes to this run of the worker.
+/// Whether a task is new, or comes from an earlier run of the worker.
 pub(super) enum Origin {
+    /// The task is new, and starts after these tasks have stopped.
     New(Vec<Predecessor>),
-    /// It has ended with an earlier run, for this reason, which is all that is left to report.
-    Ended(String),
+    /// The task has ended together with an earlier run of the worker. It only reports this reason.
+    AlreadyEnded(String),
+    /// The workload was started by an earlier run of the worker, and may still be running.
     Adopted(Box<Resumed>),
-}
-
-pub(super) async fn run(mut runner: TaskRunner, origin: Origin) {
-    let end = match panics::catch(runner.run_workload(origin)).await {
-        Ok(Ok(None)) => return,
-        Ok(Ok(Some(end)) | Err(end)) => {
-            runner.started = None;
-            end
-        }
-        Err(panic) => {
-            tracing::error!(
-                task = %runner.context.task.id,
-                "the supervision of a task panicked; the task is stopped and its files are erased"
-            );
-            let message = runner.context.log.excerpt(panic_message(&*panic).as_bytes());
-            let error =
-                format!("the worker had an internal error and stopped this task; please report this: {message}");
-            TaskEnd::failed("failed", error)
-        }
-    };
-    while panics::catch(runner.end(&end)).await.is_err() {
-        tracing::error!(task = %runner.context.task.id, "stopping a task panicked and will be retried");
-        sleep(runner.context.shared.timings.erase_retry).await;
-    }
-}
-
-/// Empty for a panic without a text.
-fn panic_message(panic: &(dyn Any + Send)) -> &str {
-    let formatted = panic.downcast_ref::<String>().map(String::as_str);
-    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default()
 }
 
 pub(super) struct TaskRunner {
     files: FileKeeper,
     record: RecordKeeper,
     context: Arc<TaskContext>,
-    /// The workload, from before its start until it is known to be gone.
-    started: Option<(Arc<dyn Executor>, Job)>,
-    /// Dropped once no workload of this task can run any more, which lets its successor start.
+    /// What is needed to remove the workload after a panic. It is set from just before the workload starts until the
+    /// workload is known to be gone.
+    workload: Option<(Arc<dyn Executor>, Job)>,
+    /// Dropping this guard lets the task's successor start. It is dropped once the workload can no longer run.
     workload_ended: Option<DropGuard>,
-    is_over: bool,
-}
-
-impl Drop for TaskRunner {
-    fn drop(&mut self) {
-        self.context.reads.end();
-        if !self.is_over && !self.record.exists {
-            self.context.log.end("its worker has ended");
-            if let Err(error) = self.files.file_sets.erase_all() {
-                tracing::warn!(
-                    task = %self.context.task.id,
-                    %error,
-                    "an erasure failed; this worker erases the files when it starts again"
-                );
-            }
-        }
-    }
+    is_cleaned_up: bool,
 }
 
 impl TaskRunner {
@@ -104,172 +60,234 @@ impl TaskRunner {
             files: FileKeeper::new(Arc::clone(&context), orders, withdrawn),
             record: RecordKeeper::new(Arc::clone(&context)),
             context,
-            started: None,
+            workload: None,
             workload_ended: Some(workload_ended),
-            is_over: false,
+            is_cleaned_up: false,
         }
     }
 
-    /// Takes over the files, and queues their receipts. This must happen before the worker's first inventory, because
-    /// the managers count what that leaves out as erased.
+    /// Takes over the files of an adopted task, and queues their receipts. This must happen before the worker's first
+    /// inventory, because the managers count every file that the inventory omits as erased.
     pub(super) fn adopt_files(&mut self, Adoptable { record, sets }: Adoptable) -> Resumed {
-        let Record { report, sets: saved, proofs, unsignalled, mask, reads, .. } = record;
-        self.record.exists = true;
+        let Record { report, sets: saved_sets, proofs: digests, unsignalled, mask, reads, .. } = record;
+        self.record.adopt();
         self.context.log.restore_mask(mask);
         self.context.reads.restore(reads);
         self.context.reads.set_first_process(report.pid);
-        self.files.file_sets.restore(saved, sets);
-        let held: BTreeSet<_> = self.files.file_sets.existing_files().iter().map(AssignedFile::key).collect();
-        for (file, digest) in proofs.iter().filter(|(file, _)| held.contains(&file.key())) {
-            self.files.receipts.present(file, *digest);
-        }
-        self.files.report_withheld(&self.context.task.files.clone());
+        self.files.adopt(saved_sets, sets, &digests);
         Resumed { report, unsignalled }
     }
 
-    /// Takes over the workload, and supervises it. The results are those of a task that was started here.
-    pub(super) async fn adopt_workload(&mut self, resumed: Resumed) -> Result<Option<TaskEnd>, TaskEnd> {
-        let failed = |end: TaskEnd| TaskEnd::failed("adoption failed", end.error);
-        let (executor, job) = self.job().map_err(failed)?;
-        self.started = Some((Arc::clone(&executor), job.clone()));
-        // Not `complete`, which would erase a revoked file before the copy of a unit is gone.
-        let adopted = executor.adopt(&job, &self.files.file_sets.absolute_paths()).await;
-        let running = adopted.map_err(|error| failed(TaskEnd::rejected(error)))?;
-        Ok(self.supervisor().supervise(&*executor, &job, running, Some(resumed)).await)
+    /// Runs the workload to its end, and then cleans up, even after a panic.
+    pub(super) async fn run(mut self, origin: Origin) {
+        let end = match panics::catch(self.run_workload(origin)).await {
+            // The workload keeps running, for the next run of the worker to adopt.
+            Ok(Ok(None)) => return,
+            Ok(Ok(Some(end)) | Err(end)) => {
+                self.workload = None;
+                end
+            }
+            Err(panic) => self.end_after_panic(&*panic),
+        };
+        while panics::catch(self.clean_up(&end)).await.is_err() {
+            tracing::error!(task = %self.context.task.id, "stopping a task panicked and will be retried");
+            sleep(self.context.shared.timings.erase_retry).await;
+        }
     }
 
-    /// Runs the task from its acceptance to the end of the workload. Does not erase the files. An error is an end
-    /// before the workload has started, and `None` means that it is left to the next run of the worker.
+    /// Logs a panic, and turns it into the failure of the task. Secret values in the panic's message are masked.
+    fn end_after_panic(&self, panic: &(dyn Any + Send)) -> TaskEnd {
+        tracing::error!(
+            task = %self.context.task.id,
+            "the supervision of a task panicked; the task is stopped and its files are erased"
+        );
+        let message = self.context.log.excerpt(panic_message(panic).as_bytes());
+        let error = format!("the worker had an internal error and stopped this task; please report this: {message}");
+        TaskEnd::failed("failed", error)
+    }
+
+    /// Runs the task from its acceptance to the end of its workload, but does not erase the files. Returns an error if
+    /// the task ends before its workload runs, and `None` if the workload is left to the next run of the worker.
     async fn run_workload(&mut self, origin: Origin) -> Result<Option<TaskEnd>, TaskEnd> {
         reach(FAILPOINT);
-        let predecessors = match origin {
-            // Even if the task is to end, because its workload still runs.
-            Origin::Adopted(resumed) => return self.adopt_workload(*resumed).await,
-            _ if self.files.current_assignment().is_none() => return Err(TaskEnd::shutdown(0)),
-            Origin::Ended(error) => return Err(TaskEnd { error, ..TaskEnd::shutdown(0) }),
-            Origin::New(predecessors) => predecessors,
-        };
-        self.report_state(TaskState::Accepted, "accepted");
-        let (executor, job) = self.job()?;
-        if job.run.executor() == Kind::Swarm {
-            return SwarmTask { context: &self.context, files: &mut self.files }
-                .sync_swarm(&*executor, &job)
-                .await
-                .map(Some);
+        match origin {
+            // A workload is adopted even if the task was told to end, because it has to be stopped.
+            Origin::Adopted(resumed) => self.adopt_workload(*resumed).await,
+            _ if self.files.current_assignment().is_none() => Err(TaskEnd::shutdown(0)),
+            Origin::AlreadyEnded(error) => Err(TaskEnd { error, ..TaskEnd::shutdown(0) }),
+            Origin::New(predecessors) => self.start_workload(&predecessors).await,
         }
-        self.prepare(&*executor, &job).await?;
-        self.report_state(TaskState::Preparing, "preparing");
-        self.until_startable(&*executor, &predecessors).await?;
-        self.report_state(TaskState::Starting, "starting");
-        let absolute = self.files.file_sets.absolute_paths();
-        self.started = Some((Arc::clone(&executor), job.clone()));
-        let started = self.files.run_to_completion(executor.start(&job, &absolute)).await;
-        let running = started.map_err(|error| TaskEnd::failed("starting failed", error.to_string()))?;
-        self.context.reads.set_first_process(running.pid());
-        if executor.reach() == Reach::Container {
-            self.files.file_sets.accept_labels();
-        }
-        Ok(self.supervisor().supervise(&*executor, &job, running, None).await)
     }
 
-    pub(super) fn job(&self) -> Result<(Arc<dyn Executor>, Job), TaskEnd> {
-        let AssignedTask { id, name, service, run, credentials, .. } = &self.context.task;
-        let executor = self.context.shared.executors.select(run).map_err(TaskEnd::rejected)?;
-        let run = self.context.shared.templates.spend(|budget| self.files.file_sets.context.expand_run(run, budget));
+    /// Prepares, starts and supervises the workload of a new task. The result is that of [`Self::run_workload`].
+    async fn start_workload(&mut self, predecessors: &[Predecessor]) -> Result<Option<TaskEnd>, TaskEnd> {
+        self.context.report_state(TaskState::Accepted, "accepted");
+        let (executor, job) = self.executor_and_job()?;
+        if job.run.executor() == ExecutorKind::Swarm {
+            let end = SwarmTask::new(&self.context, &mut self.files).run(&*executor, &job).await?;
+            return Ok(Some(end));
+        }
+
+        self.prepare(&*executor, &job).await?;
+        self.context.report_state(TaskState::Preparing, "preparing");
+        self.wait_until_startable(&*executor, predecessors).await?;
+
+        self.context.report_state(TaskState::Starting, "starting");
+        let absolute_paths = self.files.sets().absolute_paths();
+        self.workload = Some((Arc::clone(&executor), job.clone()));
+        let start_result = self.files.run_to_completion(executor.start(&job, &absolute_paths)).await;
+        let running = start_result.map_err(|error| TaskEnd::failed("starting failed", error.to_string()))?;
+        self.context.reads.set_first_process(running.pid());
+        if executor.reach() == Reach::Container {
+            self.files.accept_selinux_labels();
+        }
+
+        let supervisor = Supervisor::new(&self.context, &mut self.files, &mut self.record, &*executor, &job, running);
+        Ok(supervisor.run().await)
+    }
+
+    /// Takes over and supervises the workload of an adopted task. The result is that of [`Self::run_workload`].
+    async fn adopt_workload(&mut self, resumed: Resumed) -> Result<Option<TaskEnd>, TaskEnd> {
+        let (executor, job) = self.executor_and_job().map_err(|end| adoption_failure(end.error))?;
+        self.workload = Some((Arc::clone(&executor), job.clone()));
+        // `run_to_completion` is not used here, because it would erase a revoked file while a systemd unit may still
+        // have a copy of it.
+        let adoption = executor.adopt(&job, &self.files.sets().absolute_paths()).await;
+        let running = adoption.map_err(|error| adoption_failure(error.to_string()))?;
+
+        let supervisor = Supervisor::new(&self.context, &mut self.files, &mut self.record, &*executor, &job, running);
+        Ok(supervisor.resuming(resumed).run().await)
+    }
+
+    /// Selects the task's executor, and describes the workload for it, with the templates in the run spec expanded.
+    fn executor_and_job(&self) -> Result<(Arc<dyn Executor>, Job), TaskEnd> {
+        let TaskContext { task, shared, reads, log } = &*self.context;
+        let executor = shared.executors.select(&task.run).map_err(TaskEnd::rejected)?;
+        let template_context = self.files.sets().template_context();
+        let run = shared.templates.spend(|budget| template_context.expand_run(&task.run, budget));
+        let run = run.map_err(TaskEnd::rejected)?;
+        let credentials = task.credentials.as_ref().and_then(|id| shared.values.find(id));
         let job = Job {
-            task: id.clone(),
-            name: name.clone(),
-            service: Arc::clone(service),
-            run: run.map_err(TaskEnd::rejected)?,
-            credentials: RegistryCredentials(
-                credentials.as_ref().and_then(|credentials| self.context.shared.values.find(credentials)),
-            ),
+            task: task.id.clone(),
+            name: task.name.clone(),
+            service: Arc::clone(&task.service),
+            run,
+            credentials: RegistryCredentials(credentials),
             progress: Arc::default(),
-            secrets_dir: self.context.shared.files.directory(id),
-            hidden: self.context.shared.files.hidden(),
-            log: Arc::clone(&self.context.log),
-            reads: Arc::clone(&self.context.reads),
+            secrets_dir: shared.files.directory(&task.id),
+            hidden: shared.files.hidden(),
+            log: Arc::clone(log),
+            reads: Arc::clone(reads),
         };
         Ok((executor, job))
     }
 
-    /// Prepares the workload, reports the progress, and stops if the task is to end.
+    /// Has the executor prepare the workload, and reports its progress. Gives up if the task is told to end.
     async fn prepare(&mut self, executor: &dyn Executor, job: &Job) -> Result<(), TaskEnd> {
         let mut progress = job.progress.subscribe();
-        let mut preparing = executor.prepare(job);
+        let mut preparation = executor.prepare(job);
         loop {
             tokio::select! {
                 biased;
-                prepared = &mut preparing => return prepared.map_err(TaskEnd::rejected),
+                result = &mut preparation => return result.map_err(TaskEnd::rejected),
                 Ok(()) = progress.changed() => {
                     let message = progress.borrow_and_update().clone();
-                    self.report_state(TaskState::Preparing, &message);
+                    self.context.report_state(TaskState::Preparing, &message);
                 }
-                () = self.files.wait_for_order() => if self.files.current_assignment().is_none() {
-                    return Err(TaskEnd::shutdown(0));
-                },
+                () = self.files.wait_for_order() => {
+                    if self.files.current_assignment().is_none() {
+                        return Err(TaskEnd::shutdown(0));
+                    }
+                }
             }
         }
     }
 
-    /// Completes the files, and waits until the task may start.
-    async fn until_startable(&mut self, executor: &dyn Executor, predecessors: &[Predecessor]) -> Result<(), TaskEnd> {
+    /// Publishes the task's files, and waits until the managers want the task to run, no file is missing because of its
+    /// lease, and all `predecessors` have stopped.
+    async fn wait_until_startable(
+        &mut self,
+        executor: &dyn Executor,
+        predecessors: &[Predecessor],
+    ) -> Result<(), TaskEnd> {
         loop {
-            let Some(wanted) = self.files.current_assignment() else {
+            let Some(assignment) = self.files.current_assignment() else {
                 return Err(TaskEnd::shutdown(0));
             };
-            let is_whole = self.files.receipts.expired.is_empty();
-            if !self.files.file_sets.is_published(&wanted.files) {
-                match self.files.publish(executor, &wanted.files, Attempt::First) {
-                    PublishOutcome::Done { .. } if is_whole => self.report_state(TaskState::Ready, "ready"),
+            let has_all_values = !self.files.has_expired_files();
+            if !self.files.sets().is_published(&assignment.files) {
+                match self.files.publish(executor, &assignment.files, Attempt::First) {
+                    PublishOutcome::Done { .. } if has_all_values => {
+                        self.context.report_state(TaskState::Ready, "ready");
+                    }
                     PublishOutcome::Done { .. } => {}
-                    // A newer order has removed the value. Continue with that order.
-                    PublishOutcome::Overtaken => continue,
+                    PublishOutcome::Superseded => continue,
                     PublishOutcome::Failed(error) => return Err(TaskEnd::rejected(error)),
                 }
             }
-            self.files.send_withdrawn_receipts();
-            self.files.receipts.end_file_change();
-            if wanted.desired != Desired::Running || !is_whole {
+            self.files.finish_order();
+
+            if assignment.desired != Desired::Running || !has_all_values {
                 self.files.wait_for_order().await;
                 continue;
             }
-            let Some(stopping) = predecessors.iter().find(|task| !task.workload_ended.is_cancelled()) else {
+            let Some(predecessor) = predecessors.iter().find(|task| !task.workload_ended.is_cancelled()) else {
                 return Ok(());
             };
-            self.report_state(TaskState::Ready, &format!("waiting for task {} to stop", stopping.id));
+            self.context.report_state(TaskState::Ready, &format!("waiting for task {} to stop", predecessor.id));
             tokio::select! {
                 biased;
-                () = stopping.workload_ended.cancelled() => {}
+                () = predecessor.workload_ended.cancelled() => {}
                 () = self.files.wait_for_order() => {}
             }
         }
     }
 
-    /// Does everything that follows the workload. If it is called again after a panic, it continues where it stopped.
-    async fn end(&mut self, end: &TaskEnd) {
+    /// Removes the workload if it may still exist, erases the files, and reports the end of the task. Every step can be
+    /// repeated, because this is called again after a panic.
+    async fn clean_up(&mut self, end: &TaskEnd) {
         self.record.remove();
-        if let Some((executor, job)) = self.started.clone() {
+        if let Some((executor, job)) = self.workload.clone() {
             self.files.run_to_completion(executor.remove(&job)).await;
-            self.started = None;
+            self.workload = None;
         }
         self.workload_ended = None;
+
+        let TaskContext { task, shared, log, .. } = &*self.context;
         // End the log before the files are erased, because it can no longer mask their values afterwards.
-        self.context.shared.logs.end(&self.context.log, &self.context.task.service.id, &end.summary());
-        self.files.finish(end);
-        self.files.send_receipts_until_forgotten().await;
-        self.context.shared.outbox.change(|ledger| ledger.forget(&self.context.task.id));
-        self.is_over = true;
+        shared.logs.end(log, &task.service.id, &end.summary());
+        self.files.erase_all_and_report_end(end);
+        self.files.send_receipts_until_unassigned().await;
+        shared.outbox.change(|ledger| ledger.forget(&task.id));
+        self.is_cleaned_up = true;
     }
+}
 
-    fn report_state(&self, state: TaskState, message: &str) {
-        self.context
-            .shared
-            .outbox
-            .change(|ledger| ledger.queue_task_report(report(&self.context.task.id, state, message)));
+impl Drop for TaskRunner {
+    fn drop(&mut self) {
+        self.context.reads.end();
+        if self.is_cleaned_up || self.record.exists() {
+            return;
+        }
+        self.context.log.end("its worker has ended");
+        if let Err(error) = self.files.erase_all_without_receipts() {
+            tracing::warn!(
+                task = %self.context.task.id,
+                %error,
+                "an erasure failed; this worker erases the files when it starts again"
+            );
+        }
     }
+}
 
-    fn supervisor(&mut self) -> Supervisor<'_> {
-        Supervisor { context: &self.context, files: &mut self.files, record: &mut self.record }
+fn adoption_failure(error: String) -> TaskEnd {
+    TaskEnd::failed("adoption failed", error)
+}
+
+/// Returns the text of a panic, or an empty string if it has none.
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    if let Some(message) = panic.downcast_ref::<String>() {
+        return message;
     }
+    panic.downcast_ref::<&str>().copied().unwrap_or_default()
 }

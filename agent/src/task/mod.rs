@@ -7,10 +7,47 @@
 //!          (else REJECTED)
 //! ```
 //!
-//! A task starts only when its files are complete, and its files are erased when it has ended (I5). When a file's lease
-//! expires, the file is removed from a running task, and restored when its value is received again. A task that has not
-//! started waits for the value. It also waits in READY until its [`Predecessor`]s have ended. A task that an earlier
-//! run of the worker has left with a `record` begins as RUNNING.
+//! # Guarantees
+//!
+//! The managers never see a task's files. They finish a rotation or confirm a revocation because of the receipts that
+//! this module sends, so a receipt must never claim more than has happened.
+//!
+//! - **The workload starts only after its files are complete** (I5), and after the workloads of its [`Predecessor`]s
+//!   have ended. A program that started earlier could miss a secret, or share its data with the program it replaces.
+//! - **A file is reported as present only after it was read back and made visible.** If the bytes are wrong, so is the
+//!   digest in the receipt, and the managers do not count the file as verified.
+//! - **A file is reported as erased only when the task has no copy of it** (I6), in any set of files or in any expanded
+//!   template. An erasure that fails is retried until it succeeds.
+//! - **A revoked file is erased even if the rest of the order fails or has to wait**, for example because the memory is
+//!   full or a reload hook is slow. The exception is a systemd unit that has copied the files. The unit must be stopped
+//!   first, because the receipt also covers its copy. For the same reason, erasures wait while a workload is adopted.
+//! - **When a lease expires, the file is erased** while the workload keeps running. The file is written again when its
+//!   value arrives again. A task that has not started waits for the value.
+//! - **All files are erased after the workload has ended** (I5), even after a panic. If the worker only restarts, a
+//!   task with a record keeps its workload and its files, and the next run adopts it as RUNNING.
+//! - **No inventory is sent while the task's files change**, because the managers count every file that an inventory
+//!   omits as erased.
+//!
+//! # Assumptions
+//!
+//! - The worker stores a value before it sends the order that lists the value. Unless it is shutting down, it drops a
+//!   value only after it has sent the order that removes it. If a value is missing and a newer order waits, the task
+//!   can therefore skip to that order.
+//! - Only the latest [`Order`] matters, so a task may skip orders. [`Withdrawn`] lists the files of skipped orders.
+//! - [`Files`] and the executors keep their own contracts: a successful erasure leaves no bytes, and a workload is
+//!   reported as ended only after it has stopped.
+//! - What a program has read into its own memory is beyond this module. `crate::reads` tracks that.
+//!
+//! # Parts
+//!
+//! [`Task`] is the worker's handle. Behind it, a `TaskRunner` (in `lifecycle`) takes the task through its states:
+//!
+//! | type | responsibility |
+//! |---|---|
+//! | `FileKeeper` | receives the orders, changes the `FileSets` to match them, and sends the `Receipts` |
+//! | `Supervisor` | watches the running workload, and notifies it when its files change |
+//! | `SwarmTask` | replaces the `Supervisor` for a task that syncs its files into a Docker Swarm |
+//! | `RecordKeeper` | writes and removes the record with which the next run of the worker adopts the task |
 
 mod adoption;
 mod contents;
@@ -47,7 +84,7 @@ use crate::report::Outbox;
 use crate::template::Node;
 use crate::values::Values;
 
-/// The failpoint at which tests make a task panic. Every step passes it.
+/// The failpoint at which tests make a task panic. It is reached between the steps of a task.
 const FAILPOINT: &str = "agent.task";
 
 /// The grace periods and retry interval of this worker's tasks.
@@ -57,6 +94,7 @@ pub struct TaskTimings {
     pub stop_grace: Duration,
     /// How long a replaced set of files stays for programs that are about to open one of them.
     pub swap_grace: Duration,
+    /// The pause before a failed erasure is retried.
     pub erase_retry: Duration,
 }
 
@@ -70,6 +108,7 @@ impl Default for TaskTimings {
     }
 }
 
+/// The parts of the worker that all of its tasks use.
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub files: Arc<dyn Files>,
@@ -81,102 +120,131 @@ pub(crate) struct Shared {
     pub node: Arc<Node>,
     pub templates: Arc<TemplateReserve>,
     pub timings: TaskTimings,
-    /// Cancelled before the worker ends for a restart. A task with a record is then left running.
+    /// Cancelled when the worker shuts down in order to restart. Tasks that have a record are then left running.
     pub restart: CancellationToken,
 }
 
-/// The latest order to a task: the assignment that it should reach now. `None` ends and forgets the task, because it is
-/// no longer assigned or the worker shuts down.
+/// What the worker tells a task to do: its current assignment. `None` tells the task to end, because it is no longer
+/// assigned or the worker is shutting down.
 pub(crate) type Order = Option<AssignedTask>;
 
-/// Files that an order withdrew. The manager waits for a receipt for each, even if the runner never saw the order that
-/// assigned them.
+/// The files that orders have removed from the task, and that have not been handled yet. The managers wait for a
+/// receipt for each of them, even if the task skipped the order that assigned the file.
 pub(crate) type Withdrawn = Arc<Mutex<Vec<AssignedFile>>>;
 
+/// The worker's handle to a task, which runs in the background.
 pub(crate) struct Task {
-    /// The name of its slot, such as `web.1`. A service that was removed and created again has the same names.
+    /// The name of the task's slot, such as `web.1`. Slots are compared by name, because a service that is removed and
+    /// created again gets a new id, but keeps its names.
     name: String,
     orders: watch::Sender<Order>,
-    pub(crate) grace: Option<Duration>,
+    /// The time that the workload gets to stop, if its service sets one.
+    pub(crate) stop_grace: Option<Duration>,
     withdrawn: Withdrawn,
     workload_ended: CancellationToken,
 }
 
-/// A task of the same slot that was told to end. Managers wait for its end only while they can reach this worker and
-/// know the task, so the worker has to wait, too. Otherwise two programs could share one data directory.
+/// A task of the same slot that was told to stop. Its successor waits for it, or else two programs could share one data
+/// directory. The managers also wait, but only while they can reach this worker and still know the old task.
 pub(crate) struct Predecessor {
     id: TaskId,
     workload_ended: CancellationToken,
 }
 
-/// What a task has to know of the tasks before it.
+/// The earlier tasks that a new task must wait for or report on.
 pub(crate) struct EarlierTasks {
-    /// An earlier instance of the same task, which may still be erasing its files.
+    /// An earlier instance with the same task id, which may still be erasing its files.
     pub(crate) instance: Option<Task>,
-    /// Why the task has ended with an earlier run of this worker. It then only reports that.
-    pub(crate) ended: Option<String>,
+    /// Set if the task has already ended together with an earlier run of this worker. The task then only reports this
+    /// reason, and does not start again.
+    pub(crate) end_reason: Option<String>,
     pub(crate) predecessors: Vec<Predecessor>,
 }
 
 impl Task {
-    pub(crate) fn spawn(wanted: AssignedTask, earlier: EarlierTasks, shared: Shared) -> Self {
-        let (task, orders) = Self::with_order(&wanted);
+    /// Starts a newly assigned task in the background.
+    pub(crate) fn spawn(assignment: AssignedTask, earlier: EarlierTasks, shared: Shared) -> Self {
+        let (task, orders) = Self::with_first_order(&assignment);
         let withdrawn = Arc::clone(&task.withdrawn);
         let workload_ended = task.workload_ended.clone().drop_guard();
         tokio::spawn(async move {
-            let EarlierTasks { instance, ended, predecessors } = earlier;
+            let EarlierTasks { instance, end_reason, predecessors } = earlier;
             if let Some(instance) = instance {
                 instance.finished().await;
             }
-            let runner = TaskRunner::new(wanted, orders, withdrawn, workload_ended, shared);
-            lifecycle::run(runner, ended.map_or(Origin::New(predecessors), Origin::Ended)).await;
+            let origin = match end_reason {
+                Some(reason) => Origin::AlreadyEnded(reason),
+                None => Origin::New(predecessors),
+            };
+            TaskRunner::new(assignment, orders, withdrawn, workload_ended, shared).run(origin).await;
         });
         task
     }
 
-    /// Takes over a task of an earlier run of this worker. The receipts of its files are queued on return.
+    /// Takes over a task from an earlier run of this worker. The receipts of its files are queued before this returns.
     pub(crate) fn adopt(adoptable: Adoptable, shared: Shared) -> (TaskId, Self) {
-        let wanted = adoptable.record.assignment();
-        let id = wanted.id.clone();
-        let (task, orders) = Self::with_order(&wanted);
+        let assignment = adoptable.record.assignment();
+        let id = assignment.id.clone();
+        let (task, orders) = Self::with_first_order(&assignment);
         let workload_ended = task.workload_ended.clone().drop_guard();
-        let mut runner = TaskRunner::new(wanted, orders, Arc::clone(&task.withdrawn), workload_ended, shared);
+        let mut runner = TaskRunner::new(assignment, orders, Arc::clone(&task.withdrawn), workload_ended, shared);
+
         if is_planted("agent.reports-before-adoption") {
+            // A deliberate bug for the simulation to find: the receipts are queued too late.
             tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 let resumed = runner.adopt_files(adoptable);
-                lifecycle::run(runner, Origin::Adopted(Box::new(resumed))).await;
+                runner.run(Origin::Adopted(Box::new(resumed))).await;
             });
         } else {
             let resumed = runner.adopt_files(adoptable);
-            tokio::spawn(lifecycle::run(runner, Origin::Adopted(Box::new(resumed))));
+            tokio::spawn(runner.run(Origin::Adopted(Box::new(resumed))));
         }
         (id, task)
     }
 
-    fn with_order(wanted: &AssignedTask) -> (Self, watch::Receiver<Order>) {
-        let grace = wanted.run.stop_grace_ms.map(Duration::from_millis);
-        let (orders, received) = watch::channel(Some(wanted.clone()));
-        let name = wanted.name.clone();
-        (
-            Self { name, orders, grace, withdrawn: Withdrawn::default(), workload_ended: CancellationToken::new() },
-            received,
-        )
+    /// Creates the handle, and the receiver through which the task gets its orders.
+    fn with_first_order(assignment: &AssignedTask) -> (Self, watch::Receiver<Order>) {
+        let (sender, receiver) = watch::channel(Some(assignment.clone()));
+        let task = Self {
+            name: assignment.name.clone(),
+            orders: sender,
+            stop_grace: assignment.run.stop_grace_ms.map(Duration::from_millis),
+            withdrawn: Withdrawn::default(),
+            workload_ended: CancellationToken::new(),
+        };
+        (task, receiver)
     }
 
-    /// This task, if `next` has to wait for it. A task that is meant to go on, as with `start-first`, is none.
-    pub(crate) fn as_predecessor(&self, id: &TaskId, next: &AssignedTask) -> Option<Predecessor> {
-        let must_end = || self.orders.borrow().as_ref().is_none_or(|wanted| wanted.desired == Desired::Stopped);
-        (self.name == next.name && must_end() && !is_planted("agent.starts-beside-predecessor"))
-            .then(|| Predecessor { id: id.clone(), workload_ended: self.workload_ended.clone() })
+    /// Returns this task, whose id is `id`, if `successor` has to wait for it to stop. A task that is meant to keep
+    /// running, as in a `start-first` update, is not a predecessor.
+    pub(crate) fn as_predecessor(&self, id: &TaskId, successor: &AssignedTask) -> Option<Predecessor> {
+        let is_predecessor = self.name == successor.name && self.was_told_to_stop();
+        if !is_predecessor || is_planted("agent.starts-beside-predecessor") {
+            return None;
+        }
+        Some(Predecessor { id: id.clone(), workload_ended: self.workload_ended.clone() })
     }
 
-    /// Replaces the previous order, even if the task has not begun to carry it out.
+    fn was_told_to_stop(&self) -> bool {
+        match &*self.orders.borrow() {
+            Some(assignment) => assignment.desired == Desired::Stopped,
+            None => true,
+        }
+    }
+
+    /// Replaces the previous order, even if the task has not seen it yet. Files that only the previous order had are
+    /// recorded as withdrawn, so that they still get a receipt.
     pub(crate) fn send_order(&mut self, order: Order) {
-        let kept: Vec<FileKey> = order.iter().flat_map(|wanted| &wanted.files).map(AssignedFile::key).collect();
-        let before = self.orders.borrow().clone();
-        let gone = before.into_iter().flat_map(|wanted| wanted.files).filter(|file| !kept.contains(&file.key()));
-        self.withdrawn.lock().extend(gone);
+        let assigned_keys: Vec<FileKey> = match &order {
+            Some(assignment) => assignment.files.iter().map(AssignedFile::key).collect(),
+            None => Vec::new(),
+        };
+        let previous_order = self.orders.borrow().clone();
+        if let Some(previous) = previous_order {
+            let removed_files = previous.files.into_iter().filter(|file| !assigned_keys.contains(&file.key()));
+            self.withdrawn.lock().extend(removed_files);
+        }
         self.orders.send_replace(order);
     }
 
@@ -185,14 +253,15 @@ impl Task {
         self.orders.is_closed()
     }
 
-    /// Waits until all files are erased and all receipts are queued. Also completes for a task that panicked, whose
-    /// files are erased with the worker's.
+    /// Waits until the task has erased its files and queued its receipts, or has left them to the next run of the
+    /// worker. The future also completes if the task was aborted. The worker then erases what is left.
     pub(crate) fn finished(&self) -> impl Future<Output = ()> + use<> {
         let orders = self.orders.clone();
         async move { orders.closed().await }
     }
 }
 
+/// How a task has ended, for its last report.
 struct TaskEnd {
     state: TaskState,
     message: &'static str,
@@ -209,7 +278,7 @@ impl TaskEnd {
         Self { state: TaskState::Rejected, message: "preparing failed", error: error.to_string(), exit_code: 0 }
     }
 
-    /// The task failed for another reason than its workload's exit code.
+    /// The task has failed for a reason other than the exit code of its workload.
     fn failed(message: &'static str, error: String) -> Self {
         Self { state: TaskState::Failed, message, error, exit_code: 0 }
     }
@@ -221,25 +290,27 @@ impl TaskEnd {
         }
     }
 
-    /// The text for readers of the task's output.
+    /// The last line of the task's log, which tells its readers how the task has ended.
     fn summary(&self) -> String {
-        match (self.state, self.error.as_str()) {
-            (TaskState::Complete, _) => "exit code 0".to_owned(),
-            (TaskState::Rejected, error) => format!("could not start: {error}"),
-            (_, "") => self.message.to_owned(),
-            (_, error) => error.to_owned(),
+        match self.state {
+            TaskState::Complete => "exit code 0".to_owned(),
+            TaskState::Rejected => format!("could not start: {}", self.error),
+            _ if self.error.is_empty() => self.message.to_owned(),
+            _ => self.error.clone(),
         }
     }
 
-    fn report(&self, task: &TaskId) -> TaskReport {
-        TaskReport { error: self.error.clone(), exit_code: self.exit_code, ..report(task, self.state, self.message) }
+    fn to_report(&self, task: &TaskId) -> TaskReport {
+        let report = task_report(task, self.state, self.message);
+        TaskReport { error: self.error.clone(), exit_code: self.exit_code, ..report }
     }
 }
 
-fn report(task: &TaskId, state: TaskState, message: &str) -> TaskReport {
+fn task_report(task: &TaskId, state: TaskState, message: &str) -> TaskReport {
     TaskReport { task_id: task.to_string(), state: state.into(), message: message.to_owned(), ..Default::default() }
 }
 
+/// Sleeps until `due`, or forever if nothing is due.
 async fn sleep_until_due(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep_until(due).await,

@@ -121,7 +121,7 @@ async fn i6_a_revocation_completes_despite_panics() {
             let a = 1 + 2 * versions.len();
             let b = 2 + 2 * versions.len();
             let both = [a, b].map(|version| u32::try_from(version).unwrap());
-            test.bring(Desired::Running, vec![file("a", both[0]), file("b", both[1])]);
+            test.assign(Desired::Running, vec![file("a", both[0]), file("b", both[1])]);
             versions.extend(both);
             tokio::time::sleep(Duration::from_millis(seeded.below(700))).await;
         }
@@ -162,7 +162,7 @@ async fn a_dropped_runner_erases_its_files() {
     let task = wanted(Desired::Running, vec![file("a", 1)]);
     let (_orders, received) = watch::channel(Some(task.clone()));
     let workload_ended = CancellationToken::new().drop_guard();
-    let runner = tokio::spawn(lifecycle::run(
+    let runner = tokio::spawn(lifecycle::TaskRunner::run(
         TaskRunner::new(task, received, Withdrawn::default(), workload_ended, test.shared.clone()),
         Origin::New(Vec::new()),
     ));
@@ -180,7 +180,7 @@ async fn a_dropped_runner_erases_its_files() {
 async fn tasks_of_an_earlier_run_of_the_worker_are_reported_as_ended() {
     let mut test = test_worker();
     test.started = [crate::ids::TaskId::new("t1")].into();
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
     assert_eq!(test.received.tasks["t1"].error, "the worker was restarted");
     assert_eq!(test.workloads.running(), 0);
@@ -189,7 +189,7 @@ async fn tasks_of_an_earlier_run_of_the_worker_are_reported_as_ended() {
 #[tokio::test(start_paused = true)]
 async fn a_new_session_ends_no_running_task() {
     let mut test = test_worker();
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     test.started = [crate::ids::TaskId::new("t1")].into();
     test.reconnect_with(assigned(Desired::Running, vec![file("a", 2)]));

@@ -33,8 +33,10 @@ async fn a_task_waits_for_one_that_was_stopped_or_forgotten_during_a_cut() {
         let mut test = worker().await;
         // The new task's id sorts first.
         test.reconnect_with(old.into_iter().chain([task("t0", "web.1", Desired::Running)]).collect());
-        test.until(|received| received.tasks.get("t0").is_some_and(|it| it.message == "waiting for task t1 to stop"))
-            .await;
+        test.until(|received| {
+            received.tasks.get("t0").is_some_and(|task| task.message == "waiting for task t1 to stop")
+        })
+        .await;
         assert_eq!(time_to_start(&mut test, "t0").await, STOP_TIME);
         assert_eq!(test.workloads.running(), 1);
     }

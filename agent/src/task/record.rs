@@ -1,7 +1,8 @@
-//! Defines the record with which the next run of the worker adopts a task, and checks one against the task's files.
+//! Defines the record with which the next run of the worker adopts a task, and checks it against the task's files.
 //!
-//! A record contains no value. It is in memory beside the files, so a reboot leaves neither. Later releases read it
-//! after an upgrade: a field that is added needs a default, and any other change a new [`FORMAT`].
+//! A record contains no secret value. It is kept in memory next to the files, so a reboot removes both. Later releases
+//! read it after an upgrade, so the names of its fields must stay. A new field needs a default, and any other change
+//! needs a new [`FORMAT`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use wardroom_api::v1::{RunSpec, TaskReport};
 use wardroom_keys::{hex, receipt_digest};
 
-use super::contents::Withheld;
+use super::contents::{FileDigest, Withheld};
 use crate::assignments::{AssignedFile, AssignedTask, Desired, ServiceInfo};
 use crate::files::{FileState, Files, FilesError, Leftover, SetName, Target};
 use crate::ids::TaskId;
@@ -33,27 +34,33 @@ pub(super) struct Record {
     pub(super) report: TaskReport,
     pub(super) sets: SavedSets,
     /// The digest in the receipt of each file and of each inserted value.
-    pub(super) proofs: Vec<(AssignedFile, [u8; 32])>,
+    pub(super) proofs: Vec<FileDigest>,
     /// The targets whose files have changed while their grants had no signal.
     pub(super) unsignalled: BTreeSet<String>,
+    /// The fingerprints of the values that the task's log masks.
     pub(super) mask: SavedFingerprints,
+    /// Which processes have read which versions, by target.
     pub(super) reads: BTreeMap<String, SavedReads>,
 }
 
+/// The stored form of a task's `FileSets`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedSets {
     pub(super) assigned: Vec<AssignedFile>,
     pub(super) visible_set: Option<SetName>,
     pub(super) files: Vec<SavedFile>,
     pub(super) withheld: Vec<Withheld>,
+    /// The targets that templates have inserted so far, and those whose lease has expired.
     pub(super) known_inputs: BTreeSet<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedFile {
     pub(super) file: AssignedFile,
+    /// The set whose directory contains the bytes.
     pub(super) home: SetName,
     pub(super) state: FileState,
+    /// The digest of the bytes, not the bytes themselves.
     pub(super) content: [u8; 32],
     pub(super) inputs: Vec<AssignedFile>,
     pub(super) is_visible: bool,
@@ -73,11 +80,11 @@ pub(crate) enum RecordError {
 /// A record that matches the files of its task.
 pub(crate) struct Adoptable {
     pub(super) record: Record,
-    /// All sets that exist, also those without files.
+    /// All sets of the task that exist, including empty ones.
     pub(super) sets: Vec<SetName>,
 }
 
-/// The tasks with records that an earlier run has left.
+/// The tasks for which an earlier run of the worker has left a record.
 #[derive(Default)]
 pub(crate) struct Leftovers {
     pub(crate) adoptable: Vec<Adoptable>,
@@ -85,28 +92,33 @@ pub(crate) struct Leftovers {
 }
 
 impl Leftovers {
+    /// Reads the record of every task, and checks it against the task's files.
     pub(crate) fn find(files: &dyn Files) -> Self {
-        let mut found = Self::default();
-        for leftover in files.leftovers().into_iter().filter(|_| files.keeps_records()) {
-            match check(&leftover, files) {
-                Ok(record) => found.adoptable.push(Adoptable { record, sets: leftover.sets.into_keys().collect() }),
-                Err(error) => _ = found.refused.insert(leftover.task, error),
+        let mut leftovers = Self::default();
+        if !files.keeps_records() {
+            return leftovers;
+        }
+        for leftover in files.leftovers() {
+            match read_matching_record(&leftover, files) {
+                Ok(record) => leftovers.adoptable.push(Adoptable { record, sets: leftover.sets.into_keys().collect() }),
+                Err(error) => {
+                    leftovers.refused.insert(leftover.task, error);
+                }
             }
         }
-        found
+        leftovers
     }
 
-    /// The ids of the adoptable tasks.
     pub(crate) fn adoptable_ids(&self) -> BTreeSet<TaskId> {
         self.adoptable.iter().map(|task| task.record.task.clone()).collect()
     }
 
-    /// The same with those whose record was refused.
+    /// The ids of all tasks that have a record, whether or not they can be adopted.
     pub(crate) fn ids_with_records(&self) -> BTreeSet<TaskId> {
         self.adoptable_ids().into_iter().chain(self.refused.keys().cloned()).collect()
     }
 
-    /// Erases the files of all tasks that are not adoptable.
+    /// Erases the files of all tasks that cannot be adopted, including tasks without a record.
     pub(crate) fn erase_unadoptable(&self, files: &dyn Files) -> Result<(), FilesError> {
         for (task, reason) in &self.refused {
             tracing::warn!(%task, %reason, "a task was not adopted; its files are erased, and a new task replaces it");
@@ -115,27 +127,34 @@ impl Leftovers {
     }
 }
 
-/// Every file that exists must be in the record, because the managers count all others as erased.
-fn check(leftover: &Leftover, files: &dyn Files) -> Result<Record, RecordError> {
+/// Decodes the record of a task, and checks that it matches the task's files: every visible file must be unmodified,
+/// and every file that exists must be in the record, because the managers will count all others as erased.
+fn read_matching_record(leftover: &Leftover, files: &dyn Files) -> Result<Record, RecordError> {
     let mut record = Record::decode(&leftover.record)?;
     if record.task != leftover.task || record.sets.visible_set != leftover.visible_set {
         return Err(RecordError::Mismatch);
     }
-    let mut unknown = leftover.sets.clone();
-    let mut existing = Vec::new();
+
+    // Each recorded file is crossed off, so that only the files that the record does not mention remain.
+    let mut unrecorded_paths = leftover.sets.clone();
+    let mut existing_files = Vec::new();
     for saved in std::mem::take(&mut record.sets.files) {
         let target = Target::parse(&saved.file.target).map_err(|_| RecordError::Damaged)?;
-        let exists = unknown.get_mut(&saved.home).is_some_and(|paths| paths.remove(target.as_str()));
-        if saved.is_visible && !(exists && files.check_visible(&record.task, &target, saved.state).is_ok()) {
+        let exists = unrecorded_paths.get_mut(&saved.home).is_some_and(|paths| paths.remove(target.as_str()));
+        if saved.is_visible && (!exists || files.check_visible(&record.task, &target, saved.state).is_err()) {
             return Err(RecordError::Mismatch);
         }
         // A replaced file may have been erased since the record was written.
         if exists {
-            existing.push(saved);
+            existing_files.push(saved);
         }
     }
-    record.sets.files = existing;
-    if unknown.values().all(BTreeSet::is_empty) { Ok(record) } else { Err(RecordError::Mismatch) }
+    if unrecorded_paths.values().any(|paths| !paths.is_empty()) {
+        return Err(RecordError::Mismatch);
+    }
+
+    record.sets.files = existing_files;
+    Ok(record)
 }
 
 impl Record {
@@ -147,8 +166,10 @@ impl Record {
     fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let header = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
         let json = String::from_utf8_lossy(bytes.get(header.len() + 1..).unwrap_or_default());
-        match String::from_utf8_lossy(header).split(' ').collect::<Vec<_>>()[..] {
-            [MAGIC, FORMAT, sum] if sum == checksum(&json) => {
+        let header = String::from_utf8_lossy(header);
+        let header_fields: Vec<&str> = header.split(' ').collect();
+        match header_fields[..] {
+            [MAGIC, FORMAT, stored_checksum] if stored_checksum == checksum(&json) => {
                 serde_json::from_str(&json).map_err(|_| RecordError::Damaged)
             }
             [MAGIC, format, ..] if format != FORMAT => Err(RecordError::UnknownFormat),
@@ -156,7 +177,7 @@ impl Record {
         }
     }
 
-    /// The assignment that the task had reached. It holds until the leader sends another.
+    /// The assignment that the task had when the record was written. It applies until the leader sends a new one.
     pub(super) fn assignment(&self) -> AssignedTask {
         AssignedTask {
             id: self.task.clone(),
@@ -178,7 +199,7 @@ fn checksum(json: &str) -> String {
     hex(&receipt_digest(MAGIC.as_bytes(), json.as_bytes()))
 }
 
-/// Stores a message of the API in its own encoding, which every release reads.
+/// Stores an API message as protobuf in base64, because every release can read that encoding.
 mod protobuf {
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;

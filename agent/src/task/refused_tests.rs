@@ -35,11 +35,11 @@ async fn i6_a_revocation_during_a_rotation_needs_no_free_memory() {
     let mut test = test_worker();
     test.running(vec![file("a", 1), file("b", 2)]).await;
     // The set from before the rotation still exists, and also contains the file.
-    test.bring(Desired::Running, vec![file("a", 1), file("b", 3)]);
+    test.assign(Desired::Running, vec![file("a", 1), file("b", 3)]);
     test.until(|received| received.file_record("t1", 3, "b") == Some(FileRecordState::Present)).await;
     test.files.fail_publish(ALWAYS);
     let begun = Instant::now();
-    test.bring(Desired::Running, vec![file("b", 3)]);
+    test.assign(Desired::Running, vec![file("b", 3)]);
     test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert_eq!(begun.elapsed(), Duration::ZERO);
     assert!(!test.files.contains(&value(1)), "no set has it any more");
@@ -51,7 +51,7 @@ async fn a_file_is_erased_if_another_secret_gets_its_target() {
     test.running(vec![file("a", 1)]).await;
     test.files.fail_publish(1);
     let other = AssignedFile { secret: SecretId::new("other"), ..file("a", 2) };
-    test.bring(Desired::Running, vec![other]);
+    test.assign(Desired::Running, vec![other]);
     test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert!(!test.files.contains(&value(1)));
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
@@ -62,7 +62,7 @@ async fn publishing_a_set_is_retried_without_a_new_order() {
     let mut test = test_worker();
     test.running(vec![file("a", 1), file("b", 2)]).await;
     test.files.fail_publish(4);
-    test.bring(Desired::Running, vec![file("b", 3)]);
+    test.assign(Desired::Running, vec![file("b", 3)]);
     test.until(|received| {
         received.file_record("t1", 3, "b") == Some(FileRecordState::Failed)
             && received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)
@@ -79,7 +79,7 @@ async fn publishing_a_set_is_retried_without_a_new_order() {
 async fn a_file_that_was_never_written_counts_as_erased_when_its_managers_have_ended_the_task() {
     let mut test = test_worker();
     test.files.fail_publish(1);
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Rejected)).await;
     assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Failed));
     test.reconnect_with(vec![Change::Task(wanted(Desired::Stopped, vec![file("a", 1)]))]);
@@ -91,7 +91,7 @@ async fn a_failure_that_repeats_is_reported_once() {
     let mut test = test_worker();
     test.running(vec![file("a", 1)]).await;
     test.files.fail_publish(ALWAYS);
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| {
         received.file_record("t1", 2, "a") == Some(FileRecordState::Failed) && !received.tasks["t1"].error.is_empty()
     })
@@ -107,7 +107,7 @@ async fn a_value_that_arrives_late_is_used() {
     test.send(vec![Change::Task(wanted(Desired::Running, vec![file("a", 2)]))]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Failed)).await;
     // A new session sends the value again, and the task unchanged.
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
 }
 
@@ -117,7 +117,7 @@ async fn a_failed_erasure_from_the_visible_set_is_reported_and_retried() {
     test.running(vec![file("a", 1), file("b", 2)]).await;
     test.files.fail_publish(ALWAYS);
     test.files.fail_erase(2);
-    test.bring(Desired::Running, vec![file("b", 2)]);
+    test.assign(Desired::Running, vec![file("b", 2)]);
     test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Failed)).await;
     assert!(test.files.contains(&value(1)));
     test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
@@ -130,11 +130,11 @@ async fn i6_a_half_written_set_counts_as_erased_only_when_its_bytes_are_gone() {
     test.running(vec![file("a", 1)]).await;
     test.files.abandon_set(1);
     test.files.fail_erase(ALWAYS);
-    test.bring(Desired::Running, vec![file("a", 1), file("b", 2)]);
+    test.assign(Desired::Running, vec![file("a", 1), file("b", 2)]);
     test.until(|received| received.file_record("t1", 2, "b") == Some(FileRecordState::Failed)).await;
     test.files.fail_publish(ALWAYS);
     test.files.fail_erase(5);
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.file_record("t1", 2, "b") == Some(FileRecordState::Erased)).await;
     assert!(!test.files.contains(&value(2)));
     assert!(test.files.contains(&value(1)));
@@ -146,7 +146,7 @@ async fn a_set_counts_only_after_it_was_read_back() {
     let with_signal = |version| AssignedFile { signal: Some("SIGHUP".into()), ..file("a", version) };
     test.running(vec![with_signal(1)]).await;
     test.files.fail_read(1);
-    test.bring(Desired::Running, vec![with_signal(2)]);
+    test.assign(Desired::Running, vec![with_signal(2)]);
     test.until(|received| {
         received.file_record("t1", 2, "a") == Some(FileRecordState::Failed) && !received.tasks["t1"].error.is_empty()
     })
@@ -164,10 +164,10 @@ async fn an_order_back_to_the_previous_files_is_carried_out() {
     let mut test = test_worker();
     test.running(vec![file("a", 1)]).await;
     test.files.fail_read(ALWAYS);
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Failed)).await;
     test.files.fail_read(0);
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Erased)).await;
     let visible = test.files.read(&TaskId::new("t1"), &Target::parse("a").unwrap());
     assert!(visible.unwrap().equals(&value(1)));
@@ -180,12 +180,12 @@ async fn a_file_that_outlasts_its_task_is_reported_as_present_before_the_end() {
     let cases = [(Desired::Stopped, 1, TaskState::Shutdown), (Desired::Ready, 2, TaskState::Failed)];
     for (desired, version, ends_as) in cases {
         let mut test = test_worker();
-        test.bring(Desired::Ready, vec![file("db", 1)]);
+        test.assign(Desired::Ready, vec![file("db", 1)]);
         // No manager answers meanwhile. The paused clock advances once the task waits.
         tokio::time::sleep(Duration::from_millis(1)).await;
         test.files.fail_publish(1);
         test.files.fail_erase(u32::MAX);
-        test.bring(desired, vec![file("db", version)]);
+        test.assign(desired, vec![file("db", version)]);
         tokio::time::sleep(Duration::from_millis(1)).await;
         test.until(|received| received.file_record("t1", 1, "db").is_some()).await;
         assert_eq!(

@@ -1,9 +1,9 @@
 //! Supervises a running workload: changes its files when the assignment changes, and reports what the workload does.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use wardroom_api::v1::{TaskReport, TaskState};
 use wardroom_api::{Backoff, TaskActivity};
@@ -11,321 +11,387 @@ use wardroom_api::{Backoff, TaskActivity};
 use super::adoption::{RecordKeeper, Resumed};
 use super::context::TaskContext;
 use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
-use super::{TaskEnd, report, sleep_until_due};
+use super::{Order, TaskEnd, sleep_until_due, task_report};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::{Executor, ExecutorError, Job, Running, WorkloadEvent};
 
-/// The wait before publishing a set is retried for a running workload. After the minimum, the set before the last one
-/// has been erased and has freed its memory. The maximum is cheap even on a host that stays full.
+/// The pauses before a failed change of the files is retried. The first pause is long enough for a replaced set to be
+/// erased, which frees memory. The longest pause keeps the retries cheap on a host whose memory stays full.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
-/// How long a new reader waits for others before the record of its task is written again.
-const READERS_PAUSE: Duration = Duration::from_secs(1);
+/// The delay between a process's first read of a file and the update of the task's record, so that one update covers
+/// many readers.
+const RECORD_UPDATE_DELAY: Duration = Duration::from_secs(1);
 
+/// The current problems of a running task. An empty string means that there is no problem of that kind.
 #[derive(Default)]
 struct TaskProblems {
     /// Why the assigned files could not be published.
     files: String,
     /// Why the workload could not be notified of changed files.
     notification: String,
-    /// The changed files, until the workload was notified.
-    unnotified: Option<Vec<AssignedFile>>,
-    /// The targets whose files have changed while their grants had no signal.
-    unsignalled: BTreeSet<String>,
     /// Why the state of the workload is unknown.
-    watching: String,
+    unknown_state: String,
 }
 
 impl TaskProblems {
     fn summary(&self) -> String {
-        let all = [&self.files, &self.notification, &self.watching];
-        let problems: Vec<&str> = all.into_iter().map(String::as_str).filter(|problem| !problem.is_empty()).collect();
+        let mut problems = vec![self.files.as_str(), self.notification.as_str(), self.unknown_state.as_str()];
+        problems.retain(|problem| !problem.is_empty());
         problems.join("; ")
     }
+}
 
-    /// Notes the `changed` files among the `present` ones. A grant may get its signal only after its file has changed,
-    /// as in a deployment that changes both. The program needs that signal, too.
-    fn note_changes(&mut self, changed: Vec<AssignedFile>, present: &[AssignedFile]) {
-        // The workload may not know of earlier changes yet.
+/// The changes of files that the workload has not been told about.
+#[derive(Default)]
+struct PendingChanges {
+    /// The changed files, if a notification is due. The list may be empty, because a reload hook needs no list.
+    unnotified: Option<Vec<AssignedFile>>,
+    /// The targets whose files have changed while their grants had no signal.
+    unsignalled: BTreeSet<String>,
+}
+
+impl PendingChanges {
+    /// Adds the `changed` files to the next notification. `current_files` are all files that the task has now.
+    fn add(&mut self, changed: Vec<AssignedFile>, current_files: &[AssignedFile]) {
+        // Earlier changes stay in the notification, unless the task no longer has those files.
         let unnotified = self.unnotified.get_or_insert_default();
-        unnotified.retain(|file| present.contains(file));
-        for file in present.iter().filter(|file| file.signal.is_some()) {
-            if self.unsignalled.remove(&file.target) && !changed.contains(file) {
+        unnotified.retain(|file| current_files.contains(file));
+
+        // A deployment can change a file first and add a signal to its grant afterwards. The program still needs that
+        // signal.
+        for file in current_files.iter().filter(|file| file.signal.is_some()) {
+            let has_missed_signal = self.unsignalled.remove(&file.target);
+            if has_missed_signal && !changed.contains(file) {
                 unnotified.push(file.clone());
             }
         }
-        self.unsignalled.extend(changed.iter().filter(|file| file.signal.is_none()).map(|file| file.target.clone()));
+        for file in changed.iter().filter(|file| file.signal.is_none()) {
+            self.unsignalled.insert(file.target.clone());
+        }
         unnotified.extend(changed);
     }
+}
 
-    /// Whether the workload still has to be notified, although nothing has failed.
-    fn is_interrupted(&self) -> bool {
-        self.unnotified.is_some() && self.summary().is_empty()
-    }
+/// The result of telling a workload that its files have changed.
+enum Notification {
+    /// The workload was notified, unless `error` says why that failed.
+    Finished { error: String },
+    /// A new order arrived first. The notification is still due.
+    Interrupted,
 }
 
 pub(super) struct Supervisor<'a> {
-    pub(super) context: &'a TaskContext,
-    pub(super) files: &'a mut FileKeeper,
-    pub(super) record: &'a mut RecordKeeper,
+    context: &'a TaskContext,
+    files: &'a mut FileKeeper,
+    record: &'a mut RecordKeeper,
+    executor: &'a dyn Executor,
+    job: &'a Job,
+    running: Box<dyn Running>,
+    /// The current state of the task, which may not have been sent yet.
+    report: TaskReport,
+    last_sent_report: Option<TaskReport>,
+    problems: TaskProblems,
+    pending: PendingChanges,
 }
 
-impl Supervisor<'_> {
-    /// Keeps the files of a running workload up to date, until the workload ends or must be stopped. Returns `None` if
-    /// it is left to the next run of the worker.
-    pub(super) async fn supervise(
-        &mut self,
-        executor: &dyn Executor,
-        job: &Job,
-        mut running: Box<dyn Running>,
-        resumed: Option<Resumed>,
-    ) -> Option<TaskEnd> {
-        let (mut report, mut problems) = if let Some(Resumed { report, unsignalled }) = resumed {
-            (report, TaskProblems { unsignalled, ..TaskProblems::default() })
-        } else {
-            // Programs of the host may run already.
-            let unnotified = job.run.reload.as_ref().map(|_| Vec::new());
-            (self.first_report(job, &*running), TaskProblems { unnotified, ..TaskProblems::default() })
-        };
-        let mut last_report = None;
+impl<'a> Supervisor<'a> {
+    pub(super) fn new(
+        context: &'a TaskContext,
+        files: &'a mut FileKeeper,
+        record: &'a mut RecordKeeper,
+        executor: &'a dyn Executor,
+        job: &'a Job,
+        running: Box<dyn Running>,
+    ) -> Self {
+        let mut pending = PendingChanges::default();
+        if job.run.reload.is_some() {
+            // The reload hook also runs for the first files, because the host's programs may be running already.
+            pending.unnotified = Some(Vec::new());
+        }
+        Self {
+            context,
+            files,
+            record,
+            executor,
+            job,
+            report: first_report(job, &*running),
+            running,
+            last_sent_report: None,
+            problems: TaskProblems::default(),
+            pending,
+        }
+    }
+
+    /// Continues with the state that an earlier run of the worker has saved, instead of that of a new workload.
+    pub(super) fn resuming(self, Resumed { report, unsignalled }: Resumed) -> Self {
+        Self { report, pending: PendingChanges { unnotified: None, unsignalled }, ..self }
+    }
+
+    /// Keeps the files of the workload up to date until it ends or must be stopped. Returns `None` if the workload is
+    /// left to the next run of the worker.
+    pub(super) async fn run(mut self) -> Option<TaskEnd> {
         let mut attempt = Attempt::First;
         let mut backoff = RETRY_BACKOFF;
         loop {
-            // An order may have arrived while the workload started.
-            let Some(wanted) = self.files.current_assignment() else {
-                return self.detach_or_stop(executor, &mut *running).await;
+            let Some(assignment) = self.files.current_assignment() else {
+                return self.detach_or_stop().await;
             };
-            if !self.files.file_sets.is_published(&wanted.files) {
-                self.record.remove();
-            }
-            let gives_feedback = running.gives_feedback();
-            let has_hook = job.run.reload.is_some() || gives_feedback;
-            let has_work = !self.files.file_sets.is_published(&wanted.files) || problems.unnotified.is_some();
-            if has_hook && attempt == Attempt::First && !self.files.file_sets.is_published(&wanted.files) {
-                // Before the receipts of the new files, so that the leader never takes them for a success of the hook.
-                self.report_if_changed(
-                    TaskReport { message: TaskActivity::Reloading.to_string(), ..report.clone() },
-                    &mut last_report,
-                );
-            }
-            self.change_files(executor, &mut *running, &wanted, attempt, &mut problems).await;
-            report.error = problems.summary();
-            let is_done = self.files.file_sets.is_published(&wanted.files) && problems.unnotified.is_none();
-            if gives_feedback && has_work {
-                report.message = if is_done && running.gives_feedback() {
-                    TaskActivity::Reloaded.to_string()
-                } else {
-                    "started".to_owned()
-                };
-            }
-            if !problems.is_interrupted() {
-                self.report_if_changed(report.clone(), &mut last_report);
-            }
-            self.files.send_withdrawn_receipts();
-            self.files.receipts.end_file_change();
-            if is_done {
-                self.record.save(self.files, executor, &report, &problems.unsignalled);
-            }
-            let reads = Arc::clone(&self.context.reads);
-            let new_readers = async {
-                reads.wait_for_new_reader().await;
-                sleep(READERS_PAUSE).await;
+            let is_up_to_date = self.apply_assignment(&assignment, attempt).await;
+
+            let retry_at = if is_up_to_date { None } else { Some(Instant::now() + backoff.pause()) };
+            let record_is_outdated = async {
+                self.context.reads.wait_for_new_reader().await;
+                sleep(RECORD_UPDATE_DELAY).await;
             };
-            let has_record = self.record.exists;
-            let retry = (!is_done).then(|| Instant::now() + backoff.pause());
             let event = tokio::select! {
                 biased;
-                event = running.next() => event,
+                event = self.running.next() => event,
                 () = self.files.wait_for_order() => {
                     attempt = Attempt::First;
                     backoff.reset();
                     continue;
                 }
-                () = new_readers, if has_record => continue,
-                () = sleep_until_due(retry) => {
-                    attempt = Attempt::Again;
+                () = record_is_outdated, if self.record.exists() => continue,
+                () = sleep_until_due(retry_at) => {
+                    attempt = Attempt::Retry;
                     backoff.fail();
                     continue;
                 }
             };
-            match event {
-                WorkloadEvent::Ended(exit) => return Some(TaskEnd::exited(exit)),
-                WorkloadEvent::Unhealthy(message) => {
-                    self.stop(&mut *running).await;
-                    return Some(TaskEnd::failed("unhealthy", format!("unhealthy: {message}")));
-                }
-                WorkloadEvent::Healthy => {
-                    report.state = TaskState::Running as i32;
-                    "started".clone_into(&mut report.message);
-                    "healthy".clone_into(&mut report.health);
-                }
-                WorkloadEvent::Failing(message) => report.health = message,
-                WorkloadEvent::Unknown(message) => problems.watching = message,
+            if let Some(end) = self.handle_event(event).await {
+                return Some(end);
             }
         }
     }
 
-    /// Sends the report unless it equals the `last` one.
-    fn report_if_changed(&self, report: TaskReport, last: &mut Option<TaskReport>) {
-        if last.as_ref() != Some(&report) {
-            *last = Some(report.clone());
-            self.context.shared.outbox.change(|ledger| ledger.queue_task_report(report));
+    /// Changes the files to those of `assignment`, notifies the workload, and reports the result. Returns whether the
+    /// task is up to date, in which case its record is saved.
+    async fn apply_assignment(&mut self, assignment: &AssignedTask, attempt: Attempt) -> bool {
+        let must_change_files = !self.files.sets().is_published(&assignment.files);
+        if must_change_files {
+            // Without a record, a half-finished change cannot be adopted after a crash.
+            self.record.remove();
         }
+        let gives_feedback = self.running.gives_feedback();
+        let has_reload_hook = self.job.run.reload.is_some() || gives_feedback;
+        let had_pending_work = must_change_files || self.pending.unnotified.is_some();
+        if must_change_files && has_reload_hook && attempt == Attempt::First {
+            // This report precedes the receipts of the new files, or the leader would assume that the hook has
+            // succeeded.
+            self.report_if_changed(TaskReport { message: TaskActivity::Reloading.to_string(), ..self.report.clone() });
+        }
+
+        if self.update_files(assignment, attempt).await {
+            self.send_pending_notification(assignment).await;
+        }
+
+        let is_up_to_date = self.files.sets().is_published(&assignment.files) && self.pending.unnotified.is_none();
+        self.report.error = self.problems.summary();
+        if gives_feedback && had_pending_work {
+            let has_reloaded = is_up_to_date && self.running.gives_feedback();
+            self.report.message = if has_reloaded { TaskActivity::Reloaded.to_string() } else { "started".to_owned() };
+        }
+        // After an interrupted notification, a report without an error would look like a successful reload.
+        let was_interrupted = self.pending.unnotified.is_some() && self.report.error.is_empty();
+        if !was_interrupted {
+            self.report_if_changed(self.report.clone());
+        }
+
+        self.files.finish_order();
+        if is_up_to_date {
+            self.record.save(self.files, self.executor, &self.report, &self.pending.unsignalled);
+        }
+        is_up_to_date
     }
 
-    /// The first report about a workload that has just started.
-    fn first_report(&self, job: &Job, running: &dyn Running) -> TaskReport {
-        let id = &self.context.task.id;
-        let first = if running.is_checked() {
-            TaskReport {
-                health: "starting".to_owned(),
-                ..report(id, TaskState::Starting, "waiting for its health check")
+    /// Publishes the files of `assignment`, unless they are visible already. Returns `false` if that fails. The task
+    /// then keeps those of its old files that are still assigned.
+    async fn update_files(&mut self, assignment: &AssignedTask, attempt: Attempt) -> bool {
+        if !self.files.sets().is_published(&assignment.files) {
+            if self.running.keeps_copies() {
+                // Removing the copies stops the workload, so it must be started again even if no file changes.
+                self.pending.unnotified.get_or_insert_default();
+                if let Err(error) = self.running.remove_copies().await {
+                    self.problems.files = error.to_string();
+                    return false;
+                }
             }
-        } else {
-            report(id, TaskState::Running, "started")
+            match self.files.publish(self.executor, &assignment.files, attempt) {
+                PublishOutcome::Done { changed } => {
+                    self.problems.notification.clear();
+                    let current_files = [assignment.files.clone(), self.files.sets().insertions()].concat();
+                    self.pending.add(changed, &current_files);
+                }
+                PublishOutcome::Superseded => {}
+                PublishOutcome::Failed(error) => {
+                    self.problems.files = error.to_string();
+                    return false;
+                }
+            }
+        }
+        self.problems.files = join_errors(self.files.sets().withheld());
+        true
+    }
+
+    /// Notifies the workload of changed files, if a notification is due. It stays due until it succeeds.
+    async fn send_pending_notification(&mut self, assignment: &AssignedTask) {
+        let Some(changed) = self.pending.unnotified.take() else { return };
+        let is_retry_after_failure = !self.problems.notification.is_empty();
+        let Notification::Finished { error } = self.notify(&changed, &assignment.files).await else {
+            self.pending.unnotified = Some(changed);
+            return;
         };
-        TaskReport { pid: running.pid(), secrets_dir: job.secrets_dir.display().to_string(), ..first }
+        self.problems.notification = error;
+
+        let has_failed = !self.problems.notification.is_empty();
+        if has_failed {
+            if !is_retry_after_failure {
+                // The files are present, but the program does not use them. Report a failure, so that the rotation does
+                // not continue.
+                self.files.report_failure(&changed, &self.problems.notification, Attempt::First);
+            }
+            self.pending.unnotified = Some(changed);
+        } else if is_retry_after_failure {
+            // Publish the same files again, so that new receipts replace the failed ones.
+            let outcome = self.files.publish(self.executor, &assignment.files, Attempt::Retry);
+            if let PublishOutcome::Failed(error) = outcome {
+                self.problems.files = error.to_string();
+            }
+        }
     }
 
-    /// Returns `None` if the workload is left to the next run of the worker.
-    async fn detach_or_stop(&mut self, executor: &dyn Executor, running: &mut dyn Running) -> Option<TaskEnd> {
+    /// Sends the signals of the grants of the `changed` files. If they all succeed, runs the service's reload hook.
+    async fn notify(&mut self, changed: &[AssignedFile], assigned: &[AssignedFile]) -> Notification {
+        let signals: BTreeSet<&String> = changed.iter().filter_map(|file| file.signal.as_ref()).collect();
+        let mut errors = Vec::new();
+        for signal in signals {
+            if let Err(error) = self.files.run_to_completion(self.running.signal(signal)).await {
+                errors.push(error);
+            }
+        }
+        if errors.is_empty() {
+            match self.reload(assigned).await {
+                Some(Ok(())) => {}
+                Some(Err(error)) => errors.push(error),
+                None => return Notification::Interrupted,
+            }
+        }
+        Notification::Finished { error: join_errors(&errors) }
+    }
+
+    /// Has the workload load its changed files. Returns `None` if an order stops the task or changes its files first,
+    /// because a rollback or a revocation must not wait for a slow program.
+    async fn reload(&mut self, assigned: &[AssignedFile]) -> Option<Result<(), ExecutorError>> {
+        let absolute_paths = self.files.sets().absolute_paths();
+        let orders = self.files.watch_orders();
+        if self.running.keeps_copies() {
+            // No file is erased during this wait, because the workload may be copying it.
+            let sets = self.files.sets();
+            tokio::select! {
+                biased;
+                result = self.running.changed(&absolute_paths) => Some(result),
+                () = wait_for_stop_or_other_files(orders, |files| sets.is_published(files)) => None,
+            }
+        } else if self.running.gives_feedback() {
+            let feedback = async {
+                tokio::select! {
+                    biased;
+                    () = wait_for_stop_or_other_files(orders, |files| files == assigned) => None,
+                    result = self.running.changed(&absolute_paths) => Some(result),
+                }
+            };
+            self.files.run_to_completion(feedback).await
+        } else {
+            Some(self.files.run_to_completion(self.running.changed(&absolute_paths)).await)
+        }
+    }
+
+    /// Records an event of the workload for the next report. Returns the end of the task, if the event ends it.
+    async fn handle_event(&mut self, event: WorkloadEvent) -> Option<TaskEnd> {
+        match event {
+            WorkloadEvent::Ended(exit) => return Some(TaskEnd::exited(exit)),
+            WorkloadEvent::Unhealthy(message) => {
+                self.stop().await;
+                return Some(TaskEnd::failed("unhealthy", format!("unhealthy: {message}")));
+            }
+            WorkloadEvent::Healthy => {
+                self.report.set_state(TaskState::Running);
+                self.report.message = "started".into();
+                self.report.health = "healthy".into();
+            }
+            WorkloadEvent::Failing(message) => self.report.health = message,
+            WorkloadEvent::Unknown(message) => self.problems.unknown_state = message,
+        }
+        None
+    }
+
+    fn report_if_changed(&mut self, report: TaskReport) {
+        if self.last_sent_report.as_ref() != Some(&report) {
+            self.last_sent_report = Some(report.clone());
+            self.context.send_report(report);
+        }
+    }
+
+    /// Stops the workload and returns the end of the task. If the worker only restarts and can adopt the task, leaves
+    /// the workload running and returns `None`.
+    async fn detach_or_stop(&mut self) -> Option<TaskEnd> {
         let is_restart = self.context.shared.restart.is_cancelled();
-        if is_restart && self.record.exists {
-            running.detach();
+        if is_restart && self.record.exists() {
+            self.running.detach();
             return None;
         }
-        let mut end = TaskEnd::shutdown(self.stop(running).await);
-        if is_restart && executor.can_adopt() {
+        let exit_code = self.stop().await;
+        let mut end = TaskEnd::shutdown(exit_code);
+        if is_restart && self.executor.can_adopt() {
             end.error = "the worker was restarted, and cannot adopt a task with a lease or an unfinished change".into();
         }
         Some(end)
     }
 
-    async fn stop(&mut self, running: &mut dyn Running) -> i32 {
+    /// Stops the workload, and returns its exit code.
+    async fn stop(&mut self) -> i32 {
         self.record.remove();
-        let grace =
-            self.context.task.run.stop_grace_ms.map_or(self.context.shared.timings.stop_grace, Duration::from_millis);
-        // Files must not be erased, nor their receipts be sent, before the workload's copies are gone.
-        let exit = if running.keeps_copies() {
-            running.stop(grace).await
+        let grace = match self.context.task.run.stop_grace_ms {
+            Some(grace_ms) => Duration::from_millis(grace_ms),
+            None => self.context.shared.timings.stop_grace,
+        };
+        let exit = if self.running.keeps_copies() {
+            // No file may be erased and reported while the workload still has a copy of it.
+            self.running.stop(grace).await
         } else {
-            self.files.run_to_completion(running.stop(grace)).await
+            self.files.run_to_completion(self.running.stop(grace)).await
         };
         exit.code
     }
+}
 
-    /// Waits for `step`, unless an order ends the task or changes its files first. No file is erased meanwhile.
-    async fn unless_files_change<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
-        let mut orders = self.files.orders.clone();
-        let file_sets = &self.files.file_sets;
-        let stays = |wanted: &AssignedTask| wanted.desired != Desired::Stopped && file_sets.is_published(&wanted.files);
-        let changes = async { drop(orders.wait_for(|order| !order.as_ref().is_some_and(stays)).await) };
-        tokio::select! {
-            biased;
-            done = step => Some(done),
-            () = changes => None,
-        }
-    }
+/// The report about a workload that has just started.
+fn first_report(job: &Job, running: &dyn Running) -> TaskReport {
+    let mut report = if running.is_checked() {
+        let starting = task_report(&job.task, TaskState::Starting, "waiting for its health check");
+        TaskReport { health: "starting".to_owned(), ..starting }
+    } else {
+        task_report(&job.task, TaskState::Running, "started")
+    };
+    report.pid = running.pid();
+    report.secrets_dir = job.secrets_dir.display().to_string();
+    report
+}
 
-    /// Waits until the program works with the `files`, unless an order ends the task or changes them first: a rollback
-    /// or a revocation must not wait for a program. Replaced files are erased meanwhile.
-    async fn await_feedback(
-        &mut self,
-        running: &mut dyn Running,
-        files: &[AssignedFile],
-    ) -> Option<Result<(), ExecutorError>> {
-        let mut orders = self.files.orders.clone();
-        let stays = |wanted: &AssignedTask| wanted.desired != Desired::Stopped && wanted.files == files;
-        let changes = async { drop(orders.wait_for(|order| !order.as_ref().is_some_and(stays)).await) };
-        let absolute = self.files.file_sets.absolute_paths();
-        let answer = async {
-            tokio::select! {
-                biased;
-                () = changes => None,
-                answer = running.changed(&absolute) => Some(answer),
-            }
-        };
-        self.files.run_to_completion(answer).await
-    }
+/// Waits for an order that ends the task, or that assigns files for which `are_same_files` returns `false`.
+async fn wait_for_stop_or_other_files(
+    mut orders: watch::Receiver<Order>,
+    are_same_files: impl Fn(&[AssignedFile]) -> bool,
+) {
+    let interruption = orders.wait_for(|order| match order {
+        Some(assignment) => assignment.desired == Desired::Stopped || !are_same_files(&assignment.files),
+        None => true,
+    });
+    // An error means that the worker is gone, which also ends the task.
+    let _ = interruption.await;
+}
 
-    /// Changes the files of a running workload, and notifies it. If the new set cannot be published, the files of the
-    /// old set that are still wanted stay.
-    async fn change_files(
-        &mut self,
-        executor: &dyn Executor,
-        running: &mut dyn Running,
-        wanted: &AssignedTask,
-        attempt: Attempt,
-        problems: &mut TaskProblems,
-    ) {
-        if !self.files.file_sets.is_published(&wanted.files) {
-            if running.keeps_copies() {
-                // The workload has to start again, even if the files stay as they are after all.
-                problems.unnotified.get_or_insert_default();
-                if let Err(error) = running.remove_copies().await {
-                    problems.files = error.to_string();
-                    return;
-                }
-            }
-            match self.files.publish(executor, &wanted.files, attempt) {
-                PublishOutcome::Done { changed } => {
-                    problems.notification.clear();
-                    problems.note_changes(changed, &[wanted.files.clone(), self.files.file_sets.insertions()].concat());
-                }
-                PublishOutcome::Overtaken => {}
-                PublishOutcome::Failed(error) => {
-                    problems.files = error.to_string();
-                    return;
-                }
-            }
-        }
-        problems.files = self.files.file_sets.withheld().iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-        let Some(unnotified) = problems.unnotified.take() else { return };
-        let had_failed = !problems.notification.is_empty();
-        let Some(failure) = self.notify(running, &unnotified, &wanted.files).await else {
-            problems.unnotified = Some(unnotified);
-            return;
-        };
-        problems.notification = failure;
-        if !problems.notification.is_empty() {
-            if !had_failed {
-                // The files are present, but the program does not use them. Report a failure, so that the rotation does
-                // not continue.
-                self.files.failed(&unnotified, &problems.notification, Attempt::First);
-            }
-            problems.unnotified = Some(unnotified);
-        } else if had_failed
-            && let PublishOutcome::Failed(error) = self.files.publish(executor, &wanted.files, Attempt::Again)
-        {
-            // The same files were published again, to replace the receipts of the failure.
-            problems.files = error.to_string();
-        }
-    }
-
-    /// Notifies the program by the signals of the grants, then as the service specifies. Returns why that failed, or
-    /// `None` if a new order has interrupted it.
-    async fn notify(
-        &mut self,
-        running: &mut dyn Running,
-        changed: &[AssignedFile],
-        all: &[AssignedFile],
-    ) -> Option<String> {
-        let signals: BTreeSet<&String> = changed.iter().filter_map(|file| file.signal.as_ref()).collect();
-        let mut failures = Vec::new();
-        for signal in signals {
-            failures.extend(self.files.run_to_completion(running.signal(signal)).await.err());
-        }
-        if failures.is_empty() {
-            let absolute = self.files.file_sets.absolute_paths();
-            let notified = if running.keeps_copies() {
-                self.unless_files_change(running.changed(&absolute)).await?
-            } else if running.gives_feedback() {
-                self.await_feedback(running, all).await?
-            } else {
-                self.files.run_to_completion(running.changed(&absolute)).await
-            };
-            failures.extend(notified.err());
-        }
-        Some(failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
-    }
+fn join_errors(errors: &[impl ToString]) -> String {
+    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }

@@ -1,9 +1,9 @@
 //! Runs a task of the swarm executor. It has files like any task, and passes their contents on to a Docker Swarm.
 //!
-//! The task says that it is syncing before it sends the receipts of new files, and until the Swarm's tasks run with
-//! them. Once it has read the Swarm, it also names the secrets that this concerns, so that the leader can finish the
-//! rotations of the others. A file that the Swarm does not accept gets a failed receipt, which rolls its rotation back.
-//! The end of the task changes nothing in the Swarm, and it is never adopted.
+//! The task reports that it is syncing from before it sends the receipts of new files until the Swarm's tasks run with
+//! them. Once it has read the Swarm's state, it also lists the secrets that are still syncing, so that the leader can
+//! finish the rotations of the others. A file that the Swarm does not accept gets a failed receipt, which rolls its
+//! rotation back. When the task ends, nothing changes in the Swarm. The task is never adopted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wardroom_api::TaskActivity;
-use wardroom_api::v1::{SwarmProgress, SwarmReport, SwarmValue, TaskReport, TaskState};
+use wardroom_api::v1::{SwarmProgress, SwarmReport, TaskReport, TaskState};
 use wardroom_docker::CONFIG;
 use wardroom_docker::sync::{SwarmSync, SyncStatus, SyncedFile, ValueId};
 use wardroom_keys::SecretBytes;
@@ -19,101 +19,113 @@ use wardroom_keys::SecretBytes;
 use super::contents::Content;
 use super::context::TaskContext;
 use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
-use super::{TaskEnd, report, sleep_until_due};
+use super::{TaskEnd, sleep_until_due, task_report};
 use crate::assignments::{AssignedFile, AssignedTask};
 use crate::executor::{Executor, Job};
 
-/// The wait before files that could not be written are tried again.
+/// The pause before the task tries again to write files that it could not write.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 pub(super) struct SwarmTask<'a> {
-    pub(super) context: &'a TaskContext,
-    pub(super) files: &'a mut FileKeeper,
+    context: &'a TaskContext,
+    files: &'a mut FileKeeper,
 }
 
-impl SwarmTask<'_> {
-    /// An error is an end before anything was written to the Swarm.
-    pub(super) async fn sync_swarm(&mut self, executor: &dyn Executor, job: &Job) -> Result<TaskEnd, TaskEnd> {
+impl<'a> SwarmTask<'a> {
+    pub(super) fn new(context: &'a TaskContext, files: &'a mut FileKeeper) -> Self {
+        Self { context, files }
+    }
+
+    /// Keeps the Swarm in sync until the task ends. Returns an error if the task is rejected before anything was
+    /// written to the Swarm.
+    pub(super) async fn run(mut self, executor: &dyn Executor, job: &Job) -> Result<TaskEnd, TaskEnd> {
         let mut swarm = self.files.run_to_completion(executor.swarm(job)).await.map_err(TaskEnd::rejected)?;
         self.files.run_to_completion(swarm.check()).await.map_err(TaskEnd::rejected)?;
-        // It runs even if its files cannot be written, because it may have a revoked value to remove.
-        while let Some(wanted) = self.files.current_assignment() {
-            if let Some(end) = self.sync_files(executor, &mut swarm, &wanted).await {
+        // The task runs even if its files cannot be written, because it may have to remove a revoked value.
+        while let Some(assignment) = self.files.current_assignment() {
+            if let Some(end) = self.sync(executor, &mut swarm, &assignment).await {
                 return Ok(end);
             }
         }
         Ok(TaskEnd::shutdown(0))
     }
 
-    /// Syncs the files of one order. Returns `None` when there is something else to sync.
-    async fn sync_files(
+    /// Publishes the files of `assignment`, and keeps them in sync with the Swarm. Returns the end of the task if
+    /// syncing cannot continue, or `None` if the caller must start again with the latest order.
+    async fn sync(
         &mut self,
         executor: &dyn Executor,
         swarm: &mut SwarmSync,
-        wanted: &AssignedTask,
+        assignment: &AssignedTask,
     ) -> Option<TaskEnd> {
-        self.report_sync(&SyncStatus::default(), &[], "");
-        // Also for the same files, because their receipts may have been replaced by those of a failure.
-        let problem = match self.files.publish(executor, &wanted.files, Attempt::First) {
+        self.report_status(&SyncStatus::default(), &[], None);
+        // Unchanged files are published again too, because their last receipts may be failed ones.
+        let publish_error = match self.files.publish(executor, &assignment.files, Attempt::First) {
             PublishOutcome::Done { .. } => None,
-            PublishOutcome::Overtaken => return None,
+            PublishOutcome::Superseded => return None,
             PublishOutcome::Failed(error) => Some(error.to_string()),
         };
-        self.files.send_withdrawn_receipts();
-        self.files.receipts.end_file_change();
-        let retry = problem.as_ref().map(|_| Instant::now() + RETRY_DELAY);
-        let contents =
-            self.files.file_sets.contents(&wanted.files, &self.context.shared).ok().filter(|_| problem.is_none());
-        let contents = contents.unwrap_or_default().files;
-        let files: Vec<SyncedFile> = contents.iter().map(synced_file).collect();
+        self.files.finish_order();
+        let retry_at = if publish_error.is_some() { Some(Instant::now() + RETRY_DELAY) } else { None };
 
-        let (sender, mut statuses) = watch::channel(SyncStatus::default());
-        let mut syncing = std::pin::pin!(swarm.run(&files, &wanted.swarm_values, &sender));
-        let mut refused: BTreeSet<String> = BTreeSet::new();
+        let contents = match self.files.sets().contents(&assignment.files, &self.context.shared) {
+            Ok(contents) if publish_error.is_none() => contents.files,
+            _ => Vec::new(),
+        };
+        let synced_files: Vec<SyncedFile> = contents.iter().map(to_synced_file).collect();
+        let (status_sender, mut statuses) = watch::channel(SyncStatus::default());
+        let mut syncing = std::pin::pin!(swarm.run(&synced_files, &assignment.swarm_values, &status_sender));
+        let mut refused_names = BTreeSet::new();
         loop {
             tokio::select! {
                 biased;
                 () = self.files.wait_for_order() => {
-                    if self.files.current_assignment().is_none_or(|next| has_other_work(wanted, &next)) {
+                    let next = self.files.current_assignment()?;
+                    if has_new_work(assignment, &next) {
                         return None;
                     }
-                    self.files.send_withdrawn_receipts();
-                    self.files.receipts.end_file_change();
+                    self.files.finish_order();
                 }
                 Ok(()) = statuses.changed() => {
                     let status = statuses.borrow_and_update().clone();
-                    if refused.iter().any(|name| !status.failures.contains_key(name)) {
-                        // The file needs a new receipt.
+                    if refused_names.iter().any(|name| !status.failures.contains_key(name)) {
+                        // A file that the Swarm had refused no longer fails, so it needs a new receipt.
                         return None;
                     }
-                    // Before the report, so that the leader never takes the end of the syncing for a success.
-                    for content in &contents {
-                        let name = docker_name(&content.file);
-                        if let Some(reason) = status.failures.get(&name) && refused.insert(name) {
-                            self.send_failure(content, reason);
-                        }
-                    }
-                    self.report_sync(&status, &wanted.files, problem.as_deref().unwrap_or_default());
+                    // Failures go first, or the leader would take the end of the syncing for a success.
+                    self.report_new_refusals(&contents, &status, &mut refused_names);
+                    self.report_status(&status, &assignment.files, publish_error.as_deref());
                 }
-                () = sleep_until_due(retry) => return None,
+                () = sleep_until_due(retry_at) => return None,
                 error = &mut syncing => return Some(TaskEnd { error: error.to_string(), ..TaskEnd::shutdown(0) }),
             }
         }
     }
 
-    fn send_failure(&mut self, content: &Content, reason: &str) {
-        let mut files: Vec<_> = content.inputs().iter().map(|input| input.inserted_into(&content.file)).collect();
-        files.push(content.file.clone());
-        self.files.failed(&files, reason, Attempt::First);
+    /// Sends failed receipts for each file that the Swarm has refused, and for the values inserted into it.
+    /// `refused_names` collects the Docker names of those files, so that each is reported only once.
+    fn report_new_refusals(&mut self, contents: &[Content], status: &SyncStatus, refused_names: &mut BTreeSet<String>) {
+        for content in contents {
+            let name = docker_name(&content.file);
+            let Some(reason) = status.failures.get(&name) else { continue };
+            let is_new = refused_names.insert(name);
+            if is_new {
+                let mut files: Vec<_> =
+                    content.inputs().iter().map(|input| input.inserted_into(&content.file)).collect();
+                files.push(content.file.clone());
+                self.files.report_failure(&files, reason, Attempt::First);
+            }
+        }
     }
 
-    /// `problem` says why the task's own files could not be written.
-    fn report_sync(&self, status: &SyncStatus, files: &[AssignedFile], problem: &str) {
-        let mut errors = vec![problem.to_owned()];
+    /// Reports how far the syncing has come. `publish_error` says why the task's own files could not be written.
+    fn report_status(&self, status: &SyncStatus, files: &[AssignedFile], publish_error: Option<&str>) {
+        let mut errors = vec![publish_error.unwrap_or_default().to_owned()];
         errors.extend(status.errors.iter().cloned());
-        errors.extend(self.files.file_sets.withheld().iter().map(ToString::to_string));
+        errors.extend(self.files.sets().withheld().iter().map(ToString::to_string));
         errors.extend(status.failures.values().cloned());
         errors.retain(|error| !error.is_empty());
+
         let message = if status.report.is_none() || !status.syncing.is_empty() {
             syncing_message(status, files)
         } else if status.removes_revoked_value {
@@ -123,22 +135,28 @@ impl SwarmTask<'_> {
         } else {
             "not in sync".to_owned()
         };
-        let syncing = status.syncing.iter().map(|(secret_id, progress)| SwarmProgress {
-            secret_id: secret_id.clone(),
-            text: progress.text.clone(),
-            needs_operator: progress.needs_operator,
-        });
-        let swarm = status.report.clone().map(|report| SwarmReport { syncing: syncing.collect(), ..report });
-        let error = errors.join("; ");
-        let report = TaskReport { error, swarm, ..report(&self.context.task.id, TaskState::Running, &message) };
-        self.context.shared.outbox.change(|ledger| ledger.queue_task_report(report));
+        let report = task_report(&self.context.task.id, TaskState::Running, &message);
+        self.context.send_report(TaskReport { error: errors.join("; "), swarm: swarm_report(status), ..report });
     }
 }
 
-/// Says what the first file waits for.
+/// The state of the Swarm with the progress of each secret, or `None` if the Swarm has not been read yet.
+fn swarm_report(status: &SyncStatus) -> Option<SwarmReport> {
+    let report = status.report.clone()?;
+    let syncing = status.syncing.iter().map(|(secret_id, progress)| SwarmProgress {
+        secret_id: secret_id.clone(),
+        text: progress.text.clone(),
+        needs_operator: progress.needs_operator,
+    });
+    Some(SwarmReport { syncing: syncing.collect(), ..report })
+}
+
+/// The message of a task that is syncing. It names the first file that is waiting, and what that file is waiting for.
 fn syncing_message(status: &SyncStatus, files: &[AssignedFile]) -> String {
     for file in files {
-        if let Some(progress) = status.syncing.get(&file.secret.to_string()).filter(|it| !it.text.is_empty()) {
+        if let Some(progress) = status.syncing.get(&file.secret.to_string())
+            && !progress.text.is_empty()
+        {
             let waits_for = format!("{}: {}", file.target, progress.text);
             return TaskActivity::Syncing { waits_for: &waits_for }.to_string();
         }
@@ -146,25 +164,42 @@ fn syncing_message(status: &SyncStatus, files: &[AssignedFile]) -> String {
     TaskActivity::Syncing { waits_for: "" }.to_string()
 }
 
-/// Whether the next order has other files, or other values to remove. The rest of its copies only repeats our reports.
-fn has_other_work(now: &AssignedTask, next: &AssignedTask) -> bool {
-    let to_remove = |task: &AssignedTask| {
-        let destroyed = task.swarm_values.iter().filter(|value| value.destroyed);
-        let key = |it: &SwarmValue| (it.secret_id.clone(), it.version, it.copy.as_ref().is_some_and(|it| it.revoked));
-        destroyed.map(key).collect::<BTreeSet<_>>()
-    };
-    now.files != next.files || !to_remove(next).is_subset(&to_remove(now))
+/// Whether the `next` assignment has different files, or more values to remove from the Swarm. Other changes to its
+/// `swarm_values` only echo what this task has reported.
+fn has_new_work(current: &AssignedTask, next: &AssignedTask) -> bool {
+    current.files != next.files || !values_to_remove(next).is_subset(&values_to_remove(current))
 }
 
+/// A destroyed version that must be removed from the Swarm.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ValueToRemove<'a> {
+    secret_id: &'a str,
+    version: u32,
+    is_revoked: bool,
+}
+
+fn values_to_remove(task: &AssignedTask) -> BTreeSet<ValueToRemove<'_>> {
+    let destroyed_values = task.swarm_values.iter().filter(|value| value.destroyed);
+    destroyed_values
+        .map(|value| ValueToRemove {
+            secret_id: &value.secret_id,
+            version: value.version,
+            is_revoked: value.copy.as_ref().is_some_and(|copy| copy.revoked),
+        })
+        .collect()
+}
+
+/// The name under which a file is synced: its target, with a prefix if it is a config.
 fn docker_name(file: &AssignedFile) -> String {
-    format!("{}{}", if file.is_config { CONFIG } else { "" }, file.target)
+    let prefix = if file.is_config { CONFIG } else { "" };
+    format!("{prefix}{}", file.target)
 }
 
-fn synced_file(content: &Content) -> SyncedFile {
-    let value = |file: AssignedFile| ValueId { secret_id: file.secret.to_string(), version: file.version };
+fn to_synced_file(content: &Content) -> SyncedFile {
+    let sources = std::iter::once(content.file.clone()).chain(content.inputs());
     SyncedFile {
         name: docker_name(&content.file),
         bytes: SecretBytes::new(content.bytes().expose().to_vec()),
-        values: std::iter::once(content.file.clone()).chain(content.inputs()).map(value).collect(),
+        values: sources.map(|file| ValueId { secret_id: file.secret.to_string(), version: file.version }).collect(),
     }
 }

@@ -9,24 +9,30 @@ use wardroom_template::Budget;
 
 /// The time in which the reserve regains one whole budget.
 const REFILL: Duration = Duration::from_secs(2);
-/// The number of whole budgets in a full reserve. All can be spent without a pause, which must not cost an election.
+/// The number of whole budgets in a full reserve. They can all be spent without a pause, so the number is small enough
+/// that a manager in the same process does not miss its Raft heartbeats.
 const BUDGETS: u32 = 2;
 
-/// The time at which the reserve is full again.
+/// The budget for expanding templates that all tasks of a worker share. It refills with time.
 #[derive(Default)]
-pub(crate) struct TemplateReserve(Mutex<Option<Instant>>);
+pub(crate) struct TemplateReserve {
+    /// The time at which the reserve is full again. `None` if nothing was ever taken from it.
+    full_at: Mutex<Option<Instant>>,
+}
 
 impl TemplateReserve {
-    /// Runs expansions with a whole budget, or with a small one while the reserve is empty. Usual templates fit into
-    /// the small one and take nothing from the reserve, so those of other services cannot hold them up.
+    /// Calls `expand` with a whole budget, or with a small one while the reserve is empty. Ordinary templates fit into
+    /// the small budget and take nothing from the reserve, so expensive templates of other services cannot block them.
     pub(crate) fn spend<T>(&self, expand: impl FnOnce(&Budget) -> T) -> T {
         let now = Instant::now();
-        let is_empty = self.0.lock().is_some_and(|full_at| full_at > now + REFILL * (BUDGETS - 1));
-        let budget = if is_empty { Budget::small() } else { Budget::default() };
+        let lacks_whole_budget = self.full_at.lock().is_some_and(|full_at| full_at > now + REFILL * (BUDGETS - 1));
+        let budget = if lacks_whole_budget { Budget::small() } else { Budget::default() };
         let outcome = expand(&budget);
+
         if let Some(percent) = budget.percent_used_beyond_small() {
-            let mut full_at = self.0.lock();
-            *full_at = Some(full_at.unwrap_or(now).max(now) + REFILL * percent / 100);
+            let mut full_at = self.full_at.lock();
+            let refill_start = full_at.unwrap_or(now).max(now);
+            *full_at = Some(refill_start + REFILL * percent / 100);
         }
         outcome
     }

@@ -38,13 +38,13 @@ async fn a_template_is_erased_before_the_receipt_of_its_input_and_returns_with_i
     for failures in [0, u32::MAX] {
         let mut test = with_template().await;
         test.files.fail_publish(failures);
-        test.bring(Desired::Running, vec![url()]);
+        test.assign(Desired::Running, vec![url()]);
         test.until(|received| received.file_record("t1", 1, "pw") == Some(Erased)).await;
         assert!(!test.files.contains(&value(1)), "with {failures} failures of a new set");
         assert_eq!(test.received.file_record("t1", 1, INSERTED), Some(Erased));
 
         test.files.fail_publish(0);
-        test.bring(Desired::Running, vec![file("pw", 2), url()]);
+        test.assign(Desired::Running, vec![file("pw", 2), url()]);
         test.until(|received| received.file_record("t1", 2, INSERTED) == Some(Present)).await;
         assert!(test.files.contains(b"postgres://app:c4n4ry-2@db/shop"));
     }
@@ -53,7 +53,7 @@ async fn a_template_is_erased_before_the_receipt_of_its_input_and_returns_with_i
 #[tokio::test(start_paused = true)]
 async fn a_withheld_template_is_reported_and_holds_up_no_other_file() {
     let mut test = with_template().await;
-    test.bring(Desired::Running, vec![file("other", 3), url()]);
+    test.assign(Desired::Running, vec![file("other", 3), url()]);
     test.until(|received| received.file_record("t1", TEMPLATE, "url") == Some(Failed)).await;
     assert_eq!(targets(&test), ["other"]);
     test.until(|received| !received.tasks["t1"].error.is_empty()).await;
@@ -64,7 +64,7 @@ async fn a_withheld_template_is_reported_and_holds_up_no_other_file() {
 async fn a_new_version_with_a_mistake_leaves_the_previous_one_in_place() {
     let mut test = with_template().await;
     test.contents.insert(10, br#"{{secret "typo"}}"#.to_vec());
-    test.bring(Desired::Running, vec![file("pw", 1), file("url", 10)]);
+    test.assign(Desired::Running, vec![file("pw", 1), file("url", 10)]);
     test.until(|received| received.file_record("t1", 10, "url") == Some(Failed)).await;
     assert!(test.files.contains(b"postgres://app:c4n4ry-1@db/shop"));
 }
@@ -84,7 +84,7 @@ async fn a_template_follows_the_lease_of_its_input() {
 #[tokio::test(start_paused = true)]
 async fn a_new_input_sends_the_signal_of_the_template() {
     let mut test = with_template().await;
-    test.bring(Desired::Running, vec![file("pw", 2), url()]);
+    test.assign(Desired::Running, vec![file("pw", 2), url()]);
     test.until(|received| received.file_record("t1", 1, "pw") == Some(Erased)).await;
     assert!(!test.files.contains(&value(1)));
     assert_eq!(test.workloads.signals(), 1);

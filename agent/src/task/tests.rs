@@ -31,7 +31,7 @@ async fn a_task_runs_with_its_files_and_proves_them() {
 async fn i5_a_task_does_not_start_without_complete_files() {
     let mut test = test_worker();
     test.files.fail_publish(1);
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Rejected)).await;
     assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Failed));
     assert!(test.received.tasks["t1"].error.contains("no space left"), "{}", test.received.tasks["t1"].error);
@@ -50,7 +50,7 @@ async fn a_task_with_a_missing_value_is_rejected_and_gets_no_empty_file() {
 #[tokio::test(start_paused = true)]
 async fn a_target_outside_the_tasks_directory_is_refused() {
     let mut test = test_worker();
-    test.bring(Desired::Running, vec![file("../../etc/passwd", 1)]);
+    test.assign(Desired::Running, vec![file("../../etc/passwd", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Rejected)).await;
     assert_eq!(test.received.file_record("t1", 1, "../../etc/passwd"), Some(FileRecordState::Failed));
 }
@@ -58,7 +58,7 @@ async fn a_target_outside_the_tasks_directory_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_ready_task_has_its_files_and_waits_to_be_started() {
     let mut test = test_worker();
-    test.bring(Desired::Ready, vec![file("a", 1)]);
+    test.assign(Desired::Ready, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Ready)).await;
     assert_eq!(
         (test.workloads.running(), test.received.file_record("t1", 1, "a")),
@@ -73,7 +73,7 @@ async fn a_replaced_file_is_erased_after_the_grace_period() {
     let mut test = test_worker();
     test.running(vec![file("a", 1)]).await;
     let begun = Instant::now();
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
     assert_eq!(begun.elapsed(), Duration::ZERO, "the new version is there at once");
     assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Present));
@@ -89,7 +89,7 @@ async fn a_replaced_file_stays_while_a_program_has_it_open() {
     let mut test = test_worker();
     test.running(vec![file("a", 1)]).await;
     test.files.keep_open(true);
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     sleep(Duration::from_secs(3600)).await;
     assert!(test.files.contains(&value(1)), "the program reads the old bytes until it has closed the file");
     test.files.keep_open(false);
@@ -104,7 +104,7 @@ async fn i6_a_withdrawn_file_is_erased_even_if_a_program_has_it_open() {
         test.running(vec![file("a", 1)]).await;
         test.files.keep_open(true);
         if is_withdrawn_later {
-            test.bring(Desired::Running, vec![file("a", 2)]);
+            test.assign(Desired::Running, vec![file("a", 2)]);
             sleep(Duration::from_secs(60)).await;
         }
         let begun = Instant::now();
@@ -124,7 +124,7 @@ async fn i6_a_removed_file_is_erased_from_every_set_at_once() {
     let mut test = test_worker();
     test.running(vec![file("a", 1), file("b", 2)]).await;
     // Replacing b leaves an old set behind that still contains a.
-    test.bring(Desired::Running, vec![file("a", 1), file("b", 3)]);
+    test.assign(Desired::Running, vec![file("a", 1), file("b", 3)]);
     test.until(|received| received.file_record("t1", 3, "b") == Some(FileRecordState::Present)).await;
     let begun = Instant::now();
     test.send(vec![Change::Task(wanted(Desired::Running, vec![file("b", 3)])), Change::ValueRemoved(version_id(1))]);
@@ -140,18 +140,18 @@ async fn a_failed_replacement_keeps_the_previous_set_and_is_reported() {
     let mut test = test_worker();
     test.running(vec![file("a", 1)]).await;
     test.files.fail_publish(1);
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Failed)).await;
     assert_eq!(test.received.state("t1"), Some(TaskState::Running));
     assert!(test.received.tasks["t1"].error.contains("no space left"));
     assert!(test.files.read(&TaskId::new("t1"), &Target::parse("a").unwrap()).unwrap().equals(&value(1)));
     // The manager rolls back. Version 1 still exists and gets another receipt, and the error is cleared.
     test.received.receipts.clear();
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.tasks["t1"].error.is_empty()).await;
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Erased)).await;
     assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Present));
-    test.bring(Desired::Running, vec![file("a", 3)]);
+    test.assign(Desired::Running, vec![file("a", 3)]);
     test.until(|received| received.file_record("t1", 3, "a") == Some(FileRecordState::Present)).await;
 }
 
@@ -167,7 +167,7 @@ async fn an_ended_task_erases_its_files_then_reports_then_sends_receipts() {
         assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased), "in the same report");
         // The file was assigned before the manager received the report of the end. The receipt says that it does not
         // exist.
-        test.bring(Desired::Running, vec![file("a", 2)]);
+        test.assign(Desired::Running, vec![file("a", 2)]);
         test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Erased)).await;
         assert_eq!(test.workloads.running(), 0);
     }
@@ -177,7 +177,7 @@ async fn an_ended_task_erases_its_files_then_reports_then_sends_receipts() {
 async fn a_workload_that_does_not_start_keeps_no_files() {
     let mut test = test_worker();
     test.workloads.behave(Behaviour::FailToStart);
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Failed)).await;
     assert!(test.received.tasks["t1"].error.contains("told to fail"));
     assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased));
@@ -188,13 +188,13 @@ async fn a_workload_that_does_not_start_keeps_no_files() {
 async fn a_task_to_stop_ends_even_if_it_never_ran_here() {
     let mut test = test_worker();
     test.running(vec![file("a", 1)]).await;
-    test.bring(Desired::Stopped, vec![file("a", 1)]);
+    test.assign(Desired::Stopped, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
     assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased));
     assert_eq!(test.workloads.running(), 0);
 
     let mut test = self::test_worker();
-    test.bring(Desired::Stopped, vec![file("a", 1)]);
+    test.assign(Desired::Stopped, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
     test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
 }
@@ -204,7 +204,7 @@ async fn a_failed_erasure_is_reported_and_retried_until_it_succeeds() {
     let mut test = test_worker();
     test.running(vec![file("a", 1)]).await;
     test.files.fail_erase(3);
-    test.bring(Desired::Stopped, vec![file("a", 1)]);
+    test.assign(Desired::Stopped, vec![file("a", 1)]);
     test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Failed)).await;
     assert!(test.files.contains(&value(1)));
     test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
@@ -217,8 +217,8 @@ async fn a_file_withdrawn_and_assigned_again_gets_a_new_receipt() {
     test.running(vec![file("a", 1)]).await;
     test.received.receipts.clear();
     // Both orders arrive before the task has handled the first. For the manager, version 1 is new again.
-    test.bring(Desired::Running, vec![file("a", 2)]);
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Present)).await;
     assert_eq!(test.received.file_record("t1", 2, "a"), Some(FileRecordState::Erased));
 }
@@ -228,12 +228,12 @@ async fn files_withdrawn_before_they_were_written_get_receipts() {
     let mut test = test_worker();
     test.running(vec![file("a", 1)]).await;
     // Both orders arrive before the task has handled the first.
-    test.bring(Desired::Running, vec![file("a", 1), file("b", 2)]);
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1), file("b", 2)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.file_record("t1", 2, "b") == Some(FileRecordState::Erased)).await;
     assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Present));
     // The same, if only the end of the task follows.
-    test.bring(Desired::Running, vec![file("a", 3)]);
+    test.assign(Desired::Running, vec![file("a", 3)]);
     test.send(vec![Change::TaskRemoved(TaskId::new("t1"))]);
     test.until(|received| received.file_record("t1", 3, "a") == Some(FileRecordState::Erased)).await;
     assert!(!test.files.contains(b"c4n4ry"));
@@ -245,13 +245,13 @@ async fn a_grant_with_a_signal_signals_the_workload_once() {
     let with_signal = |target, version| AssignedFile { signal: Some("SIGHUP".into()), ..file(target, version) };
     test.running(vec![with_signal("a", 1), with_signal("b", 2), file("c", 3)]).await;
     assert_eq!(test.workloads.signals(), 0, "at the start there is nobody to tell");
-    test.bring(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), file("c", 3)]);
+    test.assign(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), file("c", 3)]);
     test.until(|received| received.file_record("t1", 5, "b") == Some(FileRecordState::Present)).await;
     assert_eq!(test.workloads.signals(), 1);
-    test.bring(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), file("c", 6)]);
+    test.assign(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), file("c", 6)]);
     test.until(|received| received.file_record("t1", 6, "c") == Some(FileRecordState::Present)).await;
     assert_eq!(test.workloads.signals(), 1, "what changed asks for no signal");
-    test.bring(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), with_signal("c", 6), file("d", 7)]);
+    test.assign(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), with_signal("c", 6), file("d", 7)]);
     test.until(|received| received.file_record("t1", 7, "d") == Some(FileRecordState::Present)).await;
     assert_eq!(test.workloads.signals(), 2, "the program has not heard of c's new version yet");
 }
@@ -263,7 +263,7 @@ async fn a_version_that_arrives_while_the_workload_is_signalled_is_published_nex
     test.running(with_signal(1)).await;
     test.workloads.delay_signals(1_000);
     for version in [2, 3] {
-        test.bring(Desired::Running, with_signal(version));
+        test.assign(Desired::Running, with_signal(version));
         test.until(|received| received.file_record("t1", version, "a") == Some(FileRecordState::Present)).await;
     }
     assert_eq!(test.workloads.signals(), 1, "the second one is under way");
@@ -275,9 +275,9 @@ async fn a_failed_signal_is_repeated_even_if_another_file_changes_first() {
     let with_signal = |version| AssignedFile { signal: Some("SIGHUP".into()), ..file("a", version) };
     test.running(vec![with_signal(1), file("b", 2)]).await;
     test.workloads.refuse_signals(1);
-    test.bring(Desired::Running, vec![with_signal(3), file("b", 2)]);
+    test.assign(Desired::Running, vec![with_signal(3), file("b", 2)]);
     test.until(|received| received.file_record("t1", 3, "a") == Some(FileRecordState::Failed)).await;
-    test.bring(Desired::Running, vec![with_signal(3), file("b", 4)]);
+    test.assign(Desired::Running, vec![with_signal(3), file("b", 4)]);
     test.until(|received| received.file_record("t1", 4, "b") == Some(FileRecordState::Present)).await;
     assert_eq!(test.workloads.signals(), 1);
 }
@@ -309,11 +309,11 @@ async fn a_task_keeps_the_run_spec_it_was_created_with() {
 async fn a_task_with_a_health_check_is_running_once_it_is_healthy() {
     let mut test = test_worker();
     test.workloads.behave(Behaviour::Checked(Duration::from_secs(5), WorkloadEvent::Healthy));
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.tasks.get("t1").is_some_and(|task| task.health == "starting")).await;
     assert_eq!(test.received.state("t1"), Some(TaskState::Starting));
     let begun = Instant::now();
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
     assert_eq!(test.received.state("t1"), Some(TaskState::Starting), "its files change meanwhile");
     test.until(|received| received.state("t1") == Some(TaskState::Running)).await;
@@ -326,7 +326,7 @@ async fn an_unhealthy_task_is_stopped_and_its_files_are_erased() {
     let mut test = test_worker();
     let unhealthy = WorkloadEvent::Unhealthy("no response".into());
     test.workloads.behave(Behaviour::Checked(Duration::from_secs(5), unhealthy));
-    test.bring(Desired::Running, vec![file("a", 1)]);
+    test.assign(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Failed)).await;
     assert_eq!(test.received.tasks["t1"].error, "unhealthy: no response");
     assert_eq!(test.workloads.running(), 0);
@@ -339,7 +339,7 @@ async fn a_log_keeps_only_the_values_of_existing_files() {
     test.running(vec![file("a", 1)]).await;
     let log = test.logs.find(&TaskId::new("t1")).unwrap();
     log.write(crate::output::Stream::Output, &value(1));
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     log.write(crate::output::Stream::Error, &value(2));
     let texts: Vec<_> = log.lines().iter().map(|line| line.text.expose().to_vec()).collect();
@@ -356,7 +356,7 @@ async fn a_task_assigned_again_waits_until_its_old_files_are_erased() {
     test.running(vec![file("a", 1)]).await;
     test.files.fail_erase(2);
     test.send(vec![Change::TaskRemoved(TaskId::new("t1"))]);
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
     assert!(!test.files.contains(&value(1)), "the earlier life is over first");
     assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased));
@@ -375,7 +375,7 @@ async fn a_closed_worker_has_no_files_or_values() {
     assert_eq!(test.workloads.running(), 0);
     test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
     assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased));
-    test.bring(Desired::Running, vec![file("a", 2)]);
+    test.assign(Desired::Running, vec![file("a", 2)]);
     assert!(test.values.find(&version_id(2)).is_none(), "it takes nothing more");
 }
 
@@ -390,7 +390,7 @@ async fn a_template_is_expanded_and_its_receipt_has_the_templates_digest() {
     assert_eq!(read.expose(), b"user=web.1.t1 password=c4n4ry-2");
     let receipt = &test.received.receipts[&("t1".into(), 1, "conf".into())];
     assert_eq!(receipt.digest, receipt_digest(KEY, &test.contents[&1]));
-    test.bring(Desired::Running, vec![file("conf", 1), file("pw", 3)]);
+    test.assign(Desired::Running, vec![file("conf", 1), file("pw", 3)]);
     test.until(|received| received.file_record("t1", 3, "pw") == Some(FileRecordState::Present)).await;
     let read = test.files.read(&TaskId::new("t1"), &target).unwrap();
     assert_eq!(read.expose(), b"user=web.1.t1 password=c4n4ry-3", "it follows what it names");
@@ -401,7 +401,7 @@ async fn a_task_whose_template_cannot_be_expanded_is_rejected() {
     let mut test = test_worker();
     test.driver = "golang".into();
     test.contents.insert(1, b"{{secret \"pw\"}}".to_vec());
-    test.bring(Desired::Running, vec![file("conf", 1)]);
+    test.assign(Desired::Running, vec![file("conf", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Rejected)).await;
     assert_eq!(test.received.file_record("t1", 1, "conf"), Some(FileRecordState::Failed));
     let receipt = &test.received.receipts[&("t1".into(), 1, "conf".into())];

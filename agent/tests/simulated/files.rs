@@ -18,7 +18,7 @@ enum Content {
 }
 
 #[derive(Default)]
-struct Kept {
+struct Store {
     sets: BTreeMap<(TaskId, SetName), Set>,
     current: BTreeMap<TaskId, SetName>,
     records: BTreeMap<TaskId, Vec<u8>>,
@@ -31,7 +31,7 @@ struct Kept {
     are_open: bool,
 }
 
-impl Kept {
+impl Store {
     fn next(&mut self) -> u64 {
         self.sequence += 1;
         self.sequence
@@ -53,7 +53,7 @@ impl Kept {
 
 /// File sets in a map.
 #[derive(Default)]
-pub struct SimulatedFiles(Mutex<Kept>);
+pub struct SimulatedFiles(Mutex<Store>);
 
 impl SimulatedFiles {
     pub fn new() -> Self {
@@ -62,33 +62,33 @@ impl SimulatedFiles {
 
     /// Makes the next `times` attempts to publish fail, as on a full file system.
     pub fn fail_publish(&self, times: u32) {
-        self.kept().refuse_publish = times;
+        self.store().refuse_publish = times;
     }
 
     /// Makes the next `times` sets fail after their files were written, and leaves those files.
     pub fn abandon_set(&self, times: u32) {
-        self.kept().abandon_set = times;
+        self.store().abandon_set = times;
     }
 
     /// Makes the next `times` erasures fail.
     pub fn fail_erase(&self, times: u32) {
-        self.kept().refuse_erase = times;
+        self.store().refuse_erase = times;
     }
 
     /// Makes the next `times` lookups of a file fail.
     pub fn fail_read(&self, times: u32) {
-        self.kept().refuse_read = times;
+        self.store().refuse_read = times;
     }
 
     /// Sets whether programs have all files open from now on.
     pub fn keep_open(&self, are_open: bool) {
-        self.kept().are_open = are_open;
+        self.store().are_open = are_open;
     }
 
     /// Whether `bytes` occur in any set, visible or not.
     pub fn contains(&self, bytes: &[u8]) -> bool {
-        let kept = self.kept();
-        kept.sets.values().flat_map(BTreeMap::values).any(|content| match content {
+        let store = self.store();
+        store.sets.values().flat_map(BTreeMap::values).any(|content| match content {
             Content::Bytes(value, _) => value.expose().windows(bytes.len()).any(|at| at == bytes),
             Content::In(_) => false,
         })
@@ -96,29 +96,29 @@ impl SimulatedFiles {
 
     /// The visible targets of a task.
     pub fn targets(&self, task: &TaskId) -> Vec<String> {
-        let kept = self.kept();
-        let current = kept.current.get(task).and_then(|set| kept.sets.get(&(task.clone(), set.clone())));
+        let store = self.store();
+        let current = store.current.get(task).and_then(|set| store.sets.get(&(task.clone(), set.clone())));
         current.map(|set| set.keys().map(ToString::to_string).collect()).unwrap_or_default()
     }
 
     /// Reads the file that a task finds at `target` now.
     pub fn read(&self, task: &TaskId, target: &Target) -> Result<SecretBytes, FilesError> {
-        let kept = self.kept();
-        let value = kept.find(task, target).map(|(value, _)| SecretBytes::new(value.expose().to_vec()));
+        let store = self.store();
+        let value = store.find(task, target).map(|(value, _)| SecretBytes::new(value.expose().to_vec()));
         value.ok_or_else(|| FilesError::io(format!("read back {target} of task {task}"))(Errno::NOENT))
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn store(&self) -> MutexGuard<'_, Store> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn erase(&self, erase: impl FnOnce(&mut Kept)) -> Result<(), FilesError> {
-        let mut kept = self.kept();
-        if kept.refuse_erase > 0 {
-            kept.refuse_erase -= 1;
+    fn erase(&self, erase: impl FnOnce(&mut Store)) -> Result<(), FilesError> {
+        let mut store = self.store();
+        if store.refuse_erase > 0 {
+            store.refuse_erase -= 1;
             return Err(FilesError::io("erase")(Errno::IO));
         }
-        erase(&mut kept);
+        erase(&mut store);
         Ok(())
     }
 }
@@ -137,68 +137,68 @@ impl Files for SimulatedFiles {
         task: &TaskId,
         _reach: Reach,
         files: &[NewFile<'_>],
-        each: &mut dyn FnMut(Written<'_>),
+        on_written: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError> {
-        let mut kept = self.kept();
-        if kept.refuse_publish > 0 {
-            kept.refuse_publish -= 1;
+        let mut store = self.store();
+        if store.refuse_publish > 0 {
+            store.refuse_publish -= 1;
             return Err(FilesError::Full);
         }
         let mut set = Set::new();
-        for (place, file) in files.iter().enumerate() {
+        for (index, file) in files.iter().enumerate() {
             let content = if let Some(home) = file.kept_in {
                 Content::In(home.clone())
             } else {
-                let state = FileState { inode: kept.next(), changed: (0, 0) };
+                let state = FileState { inode: store.next(), changed: (0, 0) };
                 let copy = || SecretBytes::new(file.value.expose().to_vec());
-                each(Written { place, read_back: copy(), state, handle: None });
+                on_written(Written { index, read_back: copy(), state, handle: None });
                 Content::Bytes(copy(), state)
             };
             set.insert(file.target.clone(), content);
         }
-        let name = SetName(format!("..set-{}", kept.next()));
-        kept.sets.insert((task.clone(), name.clone()), set);
-        if kept.abandon_set > 0 {
-            kept.abandon_set -= 1;
+        let name = SetName(format!("..set-{}", store.next()));
+        store.sets.insert((task.clone(), name.clone()), set);
+        if store.abandon_set > 0 {
+            store.abandon_set -= 1;
             return Err(FilesError::Abandoned { set: name, cause: Box::new(FilesError::Full) });
         }
-        kept.current.insert(task.clone(), name.clone());
+        store.current.insert(task.clone(), name.clone());
         Ok(name)
     }
 
     fn find(&self, task: &TaskId, target: &Target) -> Result<FileState, FilesError> {
-        let mut kept = self.kept();
-        if kept.refuse_read > 0 {
-            kept.refuse_read -= 1;
+        let mut store = self.store();
+        if store.refuse_read > 0 {
+            store.refuse_read -= 1;
             return Err(FilesError::io(format!("find {target} of task {task}"))(Errno::IO));
         }
-        let found = kept.find(task, target).map(|(_, state)| state);
-        found.ok_or_else(|| FilesError::io(format!("find {target} of task {task}"))(Errno::NOENT))
+        let file_state = store.find(task, target).map(|(_, state)| state);
+        file_state.ok_or_else(|| FilesError::io(format!("find {target} of task {task}"))(Errno::NOENT))
     }
 
     fn is_open(&self, _task: &TaskId, _set: &SetName, _target: &Target) -> bool {
-        self.kept().are_open
+        self.store().are_open
     }
 
     fn erase_files(&self, task: &TaskId, set: &SetName, targets: &[Target]) -> Result<(), FilesError> {
-        self.erase(|kept| {
-            if let Some(set) = kept.sets.get_mut(&(task.clone(), set.clone())) {
+        self.erase(|store| {
+            if let Some(set) = store.sets.get_mut(&(task.clone(), set.clone())) {
                 set.retain(|target, _| !targets.contains(target));
             }
         })
     }
 
     fn erase_set(&self, task: &TaskId, set: &SetName) -> Result<(), FilesError> {
-        self.erase(|kept| {
-            kept.sets.remove(&(task.clone(), set.clone()));
+        self.erase(|store| {
+            store.sets.remove(&(task.clone(), set.clone()));
         })
     }
 
     fn erase_task(&self, task: &TaskId) -> Result<(), FilesError> {
-        self.erase(|kept| {
-            kept.sets.retain(|(owner, _), _| owner != task);
-            kept.current.remove(task);
-            kept.records.remove(task);
+        self.erase(|store| {
+            store.sets.retain(|(owner, _), _| owner != task);
+            store.current.remove(task);
+            store.records.remove(task);
         })
     }
 
@@ -211,38 +211,38 @@ impl Files for SimulatedFiles {
     }
 
     fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError> {
-        self.kept().records.insert(task.clone(), record.to_vec());
+        self.store().records.insert(task.clone(), record.to_vec());
         Ok(())
     }
 
     fn remove_record(&self, task: &TaskId) -> Result<(), FilesError> {
-        self.kept().records.remove(task);
+        self.store().records.remove(task);
         Ok(())
     }
 
     fn leftovers(&self) -> Vec<Leftover> {
-        let kept = self.kept();
+        let store = self.store();
         let with_bytes = |set: &Set| {
             let files = set.iter().filter(|(_, content)| matches!(content, Content::Bytes(..)));
             files.map(|(target, _)| target.as_str().to_owned()).collect()
         };
         let leftover = |(task, record): (&TaskId, &Vec<u8>)| {
-            let sets = kept.sets.iter().filter(|((owner, _), _)| owner == task);
+            let sets = store.sets.iter().filter(|((owner, _), _)| owner == task);
             Leftover {
                 task: task.clone(),
                 record: record.clone(),
-                visible_set: kept.current.get(task).cloned(),
+                visible_set: store.current.get(task).cloned(),
                 sets: sets.map(|((_, name), set)| (name.clone(), with_bytes(set))).collect(),
             }
         };
-        kept.records.iter().map(leftover).collect()
+        store.records.iter().map(leftover).collect()
     }
 
     fn wipe_except(&self, tasks: &BTreeSet<TaskId>) -> Result<(), FilesError> {
-        self.erase(|kept| {
-            kept.sets.retain(|(task, _), _| tasks.contains(task));
-            kept.current.retain(|task, _| tasks.contains(task));
-            kept.records.retain(|task, _| tasks.contains(task));
+        self.erase(|store| {
+            store.sets.retain(|(task, _), _| tasks.contains(task));
+            store.current.retain(|task, _| tasks.contains(task));
+            store.records.retain(|task, _| tasks.contains(task));
         })
     }
 }

@@ -14,7 +14,8 @@ use super::networks::endpoint;
 use crate::executor::Job;
 use crate::files::CONTAINER_SECRETS_DIR;
 
-/// The path of the request. An engine that has several platforms of an image would choose its own.
+/// The path of the request that creates the container `name`. It includes the platform if the service sets one, because
+/// an engine that has the image for several platforms would otherwise choose its own.
 pub(super) fn path(name: &str, run: &RunSpec) -> String {
     match platform(run) {
         "" => format!("/containers/create?name={name}"),
@@ -22,33 +23,39 @@ pub(super) fn path(name: &str, run: &RunSpec) -> String {
     }
 }
 
-/// Empty for that of the node.
+/// The platform that the service asks for. An empty string means the node's own platform.
 pub(super) fn platform(run: &RunSpec) -> &str {
-    run.options.as_ref().map_or("", |options| &options.platform)
+    match &run.options {
+        Some(options) => &options.platform,
+        None => "",
+    }
 }
 
-/// The container's settings. The engine has its own defaults for those that are missing.
+/// The body of the request that creates a task's container. Empty settings are left out, so that the defaults of the
+/// engine and the image apply.
 pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Value {
     let run = &*job.run;
-    let first = run.networks.first();
-    let networks = first.map(|name| json!({ "EndpointsConfig": { name.as_str(): endpoint(job, name) } }));
-    let (mounts, binds) = mounts(job, needs_selinux_labels, |mount| !mount.relabel.is_empty());
+    // A container is created with only one network. It is connected to the others afterwards.
+    let first_network = run.networks.first();
+    let networks = first_network.map(|name| json!({ "EndpointsConfig": { name.as_str(): endpoint(job, name) } }));
+    let (mounts, binds) = mounts_and_binds(job, needs_selinux_labels, |mount| !mount.relabel.is_empty());
 
     let mut body = settings::container_request(run);
     if run.options.as_ref().is_some_and(|options| options.no_entrypoint) {
         body["Entrypoint"] = json!([""]);
     }
-    body["Labels"] = json!(labels.of(job));
-    // For a later run of the worker, and for the engine's own shutdown.
+    body["Labels"] = json!(labels.for_container(job));
+    // The grace period is stored with the container, for a later run of the worker and for the engine's own shutdown.
     body["StopTimeout"] = json!(run.stop_grace_ms.map(|ms| ms.div_ceil(1_000)));
     publish(&mut body, run.ports.iter().cloned().map(PortBinding::from));
     body["AttachStdout"] = true.into();
     body["AttachStderr"] = true.into();
     body["NetworkingConfig"] = networks.into();
+
     let host = &mut body["HostConfig"];
     host["Mounts"] = mounts.into();
     host["Binds"] = binds.into();
-    host["NetworkMode"] = json!(first);
+    host["NetworkMode"] = json!(first_network);
     // By default the engine keeps no output, because its log drivers write to a disk.
     let log_driver = &mut host["LogConfig"]["Type"];
     if log_driver.is_null() {
@@ -62,44 +69,62 @@ pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Va
 pub(crate) fn standalone_request(job: &Job, needs_selinux_labels: bool) -> Value {
     let mut body = body(job, &Labels::new("", ""), needs_selinux_labels);
     body["Labels"].take();
-    // As with `docker run -v`, the engine creates a missing directory. It does that only for binds.
-    let (mounts, binds) = mounts(job, needs_selinux_labels, |mount| !mount.source.is_empty());
+    // Only for a bind does the engine create a missing source directory, as `docker run -v` does.
+    let (mounts, binds) = mounts_and_binds(job, needs_selinux_labels, |mount| !mount.source.is_empty());
     body["HostConfig"]["Mounts"] = mounts.into();
     body["HostConfig"]["Binds"] = binds.into();
     body
 }
 
-/// The mounts, also that of the secrets. Only binds can tell the engine to label a directory for `SELinux`.
-fn mounts(job: &Job, needs_selinux_labels: bool, is_bind: fn(&Mount) -> bool) -> (Vec<Value>, Vec<String>) {
-    let dir = job.secrets_dir.display().to_string();
-    // Only a service without secrets can have a mount of its own there, for example to share files with another one.
-    let is_replaced = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(CONTAINER_SECRETS_DIR));
-    // With SELinux, containers may only read a labelled directory.
-    let marked = (needs_selinux_labels && !is_replaced).then(|| format!("{dir}:{CONTAINER_SECRETS_DIR}:ro,z"));
-    let secrets = json!({ "Type": "bind", "Source": dir, "Target": CONTAINER_SECRETS_DIR, "ReadOnly": true });
-    let secrets = (!needs_selinux_labels && !is_replaced).then_some(secrets);
-    let (binds, plain): (Vec<&Mount>, Vec<&Mount>) = job.run.mounts.iter().partition(|mount| is_bind(mount));
-    let mounts = secrets.into_iter().chain(plain.into_iter().map(mount));
-    (mounts.collect(), binds.into_iter().map(bind).chain(marked).collect())
+/// Returns the engine's `Mounts` and `Binds` for the secrets directory and the service's mounts. `is_bind` selects the
+/// mounts that need the older `Binds` syntax, which is the only one that can request an `SELinux` label.
+fn mounts_and_binds(job: &Job, needs_selinux_labels: bool, is_bind: fn(&Mount) -> bool) -> (Vec<Value>, Vec<String>) {
+    let mut mounts = Vec::new();
+    let mut binds = Vec::new();
+    for mount in &job.run.mounts {
+        if is_bind(mount) {
+            binds.push(format_bind(mount));
+        } else {
+            mounts.push(mount_object(mount));
+        }
+    }
+
+    // A service without secrets may mount something else at that path, for example to share another service's files.
+    let is_path_taken = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(CONTAINER_SECRETS_DIR));
+    if !is_path_taken {
+        let dir = job.secrets_dir.display().to_string();
+        if needs_selinux_labels {
+            binds.push(format!("{dir}:{CONTAINER_SECRETS_DIR}:ro,z"));
+        } else {
+            let secrets = json!({ "Type": "bind", "Source": dir, "Target": CONTAINER_SECRETS_DIR, "ReadOnly": true });
+            mounts.insert(0, secrets);
+        }
+    }
+    (mounts, binds)
 }
 
-/// Formats a bind, such as `SOURCE:TARGET:ro,z`.
-fn bind(mount: &Mount) -> String {
+/// Formats an entry of the engine's `Binds`, such as `SOURCE:TARGET:ro,z`.
+fn format_bind(mount: &Mount) -> String {
     let access = if mount.read_only { "ro" } else { "rw" };
-    let mut options = vec![access, &mount.relabel, &mount.propagation, if mount.no_copy { "nocopy" } else { "" }];
+    let mut options = vec![access, &mount.relabel, &mount.propagation];
+    if mount.no_copy {
+        options.push("nocopy");
+    }
     options.retain(|option| !option.is_empty());
     format!("{}:{}:{}", mount.source, mount.target, options.join(","))
 }
 
-fn mount(mount: &Mount) -> Value {
-    let mut written = settings::object(MOUNT, mount);
-    // The engine refuses options of another kind of mount.
-    for (kind, options) in [(MountKind::Volume, "VolumeOptions"), (MountKind::Tmpfs, "TmpfsOptions")] {
-        if mount.kind() != kind {
-            written[options].take();
-        }
+/// Builds an entry of the engine's `Mounts`.
+fn mount_object(mount: &Mount) -> Value {
+    let mut object = settings::object(MOUNT, mount);
+    // The engine refuses options that belong to another kind of mount.
+    if mount.kind() != MountKind::Volume {
+        object["VolumeOptions"] = Value::Null;
     }
-    written
+    if mount.kind() != MountKind::Tmpfs {
+        object["TmpfsOptions"] = Value::Null;
+    }
+    object
 }
 
 #[cfg(test)]
@@ -188,7 +213,7 @@ mod tests {
             let own = Mount { kind: MountKind::Volume.into(), target: target.into(), ..Mount::default() };
             let job = job(RunSpec { mounts: vec![own], ..RunSpec::default() });
             for needs_selinux_labels in [false, true] {
-                let (mounts, binds) = mounts(&job, needs_selinux_labels, |_| false);
+                let (mounts, binds) = mounts_and_binds(&job, needs_selinux_labels, |_| false);
                 assert_eq!(mounts.len() + binds.len(), count, "{target}");
             }
         }

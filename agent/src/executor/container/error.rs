@@ -1,4 +1,4 @@
-//! Why a container, or its image, is not as its task needs it.
+//! Defines why a container cannot be created, started or signalled, or why its image cannot be pulled.
 
 use std::io;
 
@@ -7,6 +7,9 @@ use wardroom_engine::{EngineError, LocalEngine, LocalEngineError};
 
 use super::routes::Overlap;
 use crate::sandbox::MOUNT_ON_HOST;
+
+/// The part of the engine's error message which says that it cannot find a directory to mount.
+pub(super) const MISSING_BIND_SOURCE: &str = "bind source path does not exist";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ContainerError {
@@ -45,7 +48,7 @@ pub enum PullError {
     Aborted { message: Option<String> },
 }
 
-/// A step of a container's creation has failed. Not for users yet, see [`SetUpError::explain`].
+/// A failed step in the creation of a container. [`SetUpError::explain`] turns it into an error for users.
 pub(super) enum SetUpError {
     Engine(EngineError),
     LinkTooLong(io::Error),
@@ -65,6 +68,7 @@ impl SetUpError {
         matches!(self, Self::Engine(error) if error.is_not_found() && error.mentions("network"))
     }
 
+    /// Whether the node has the image only for another platform.
     pub(super) fn lacks_platform(&self) -> bool {
         matches!(self, Self::Engine(error) if error.is_not_found() && error.mentions("platform"))
     }
@@ -79,9 +83,11 @@ impl SetUpError {
     }
 }
 
+/// The advice to append to a pull error if the registry has refused access. Otherwise it is empty.
 fn credentials_hint(error: &PullError, has_credentials: bool) -> &'static str {
     let message = error.to_string();
-    if !["unauthorized", "denied", "no basic auth"].iter().any(|text| message.contains(text)) {
+    let is_access_refused = ["unauthorized", "denied", "no basic auth"].iter().any(|text| message.contains(text));
+    if !is_access_refused {
         ""
     } else if has_credentials {
         "; the registry rejected the service's credentials; provide new credentials with --with-registry-auth"
@@ -90,6 +96,7 @@ fn credentials_hint(error: &PullError, has_credentials: bool) -> &'static str {
     }
 }
 
+/// The advice to append to a start error if the engine cannot find the secret files or a network.
 fn start_hints(lacks_files: bool, lacks_network: bool) -> String {
     let mut hints = String::new();
     if lacks_files {

@@ -1,4 +1,4 @@
-//! Pulls an image that the node lacks, with the registry login of the service, and reports the progress.
+//! Pulls an image that the node lacks, with the service's registry credentials, and reports the progress.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<InspectedIma
     docker.read(&format!("/images/{}/json", escaped(image))).await
 }
 
-/// Pulls a missing image. An existing one is never updated, because services name the digests of their images.
+/// Pulls the job's image if the node lacks it, and passes the progress to `report`. An existing image is never updated,
+/// because services specify their images by digest.
 pub(crate) async fn fetch(
     job: &Job,
     docker: &Docker,
@@ -33,6 +34,7 @@ pub(crate) async fn fetch(
     }
 }
 
+/// Pulls the job's image, even if the node has one of that name.
 pub(super) async fn pull(
     job: &Job,
     docker: &Docker,
@@ -49,15 +51,17 @@ pub(super) async fn pull(
 async fn download(job: &Job, docker: &Docker, engine: &LocalEngine, report: impl Fn(String)) -> Result<(), PullError> {
     let platform = create::platform(&job.run);
     let path = format!("/images/create?fromImage={}&platform={}", escaped(&tagged(&job.run.image)), escaped(platform));
-    let credentials = job.credentials.0.as_ref();
-    let credentials = credentials
-        .map(|credentials| login_header(credentials.bytes.expose()).ok_or(PullError::InvalidCredentials))
-        .transpose()?;
-    let mut pulling = docker.objects(Method::POST, path, credentials.unwrap_or_default());
+    let headers = match &job.credentials.0 {
+        Some(credentials) => login_header(credentials.bytes.expose()).ok_or(PullError::InvalidCredentials)?,
+        None => Vec::new(),
+    };
+
+    let mut lines = docker.objects(Method::POST, path, headers);
     let mut layers = Layers::default();
     let mut report_at = Instant::now();
-    while let Some(line) = pulling.next().await {
-        let message: PullMessage = json::read(&line.map_err(|error| PullError::Engine(engine.explain(error)))?);
+    while let Some(line) = lines.next().await {
+        let line = line.map_err(|error| PullError::Engine(engine.explain(error)))?;
+        let message: PullMessage = json::read(&line);
         if let Some(error) = message.error_detail {
             return Err(PullError::Aborted { message: error.message });
         }
@@ -70,7 +74,7 @@ async fn download(job: &Job, docker: &Docker, engine: &LocalEngine, report: impl
     Ok(())
 }
 
-/// The progress of each layer.
+/// The progress of each layer of an image, by the layer's id.
 #[derive(Default)]
 struct Layers(BTreeMap<String, Progress>);
 

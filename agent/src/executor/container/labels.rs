@@ -11,18 +11,22 @@ pub(super) const TASK_LABEL: &str = "wardroom.task";
 pub(super) const SERVICE_LABEL: &str = "wardroom.service";
 pub(crate) const NODE_LABEL: &str = "wardroom.node";
 pub(super) const CLUSTER_LABEL: &str = "wardroom.cluster";
-/// A random id for each start of an agent.
+/// An id that is different for each start of an agent.
 pub(super) const INSTANCE_LABEL: &str = "wardroom.life";
-/// The agent's directory for secrets.
+/// The path of the agent's directory for secrets. Its lock shows whether the agent is still running.
 pub(super) const ROOT_LABEL: &str = "wardroom.root";
 /// The label of the images that contain links, and of the containers that they are created from.
 pub(super) const LINKS_LABEL: &str = "wardroom.links";
 
+/// The labels that identify the agent which has created a container, a network or an image.
+pub(super) type OwnerLabels = [(&'static str, String); 3];
+
+/// Identifies this run of the agent in labels.
 pub(crate) struct Labels {
     pub(super) cluster: String,
     pub(super) node: String,
     pub(super) instance: String,
-    /// The tasks of an earlier run whose containers stay.
+    /// The tasks of an earlier run whose containers must not be removed.
     pub(super) adopted: BTreeSet<TaskId>,
 }
 
@@ -37,15 +41,16 @@ impl Labels {
         }
     }
 
-    /// Labels for everything that this agent creates for a job, so that only its own next start removes it, or that of
-    /// another agent once this one is gone.
-    pub(super) fn owner(&self, job: &Job) -> [(&'static str, String); 3] {
+    /// The labels for everything that this agent creates for a job. They tell a later cleanup, by this node or by
+    /// another agent on the machine, whether the creator is still running.
+    pub(super) fn owner(&self, job: &Job) -> OwnerLabels {
         let root = job.hidden.as_deref().unwrap_or(Path::new("")).display().to_string();
         [(NODE_LABEL, self.node.clone()), (INSTANCE_LABEL, self.instance.clone()), (ROOT_LABEL, root)]
     }
 
-    pub(super) fn of(&self, job: &Job) -> BTreeMap<String, String> {
-        let ours = [
+    /// All labels of a task's container. Those of wardroom override the service's labels of the same name.
+    pub(super) fn for_container(&self, job: &Job) -> BTreeMap<String, String> {
+        let task_labels = [
             (TASK_LABEL, job.task.to_string()),
             (SERVICE_LABEL, job.service.name.clone()),
             (CLUSTER_LABEL, self.cluster.clone()),
@@ -57,9 +62,13 @@ impl Labels {
             ("com.docker.swarm.task.id", job.task.to_string()),
             ("com.docker.swarm.task.name", format!("{}.{}", job.name, job.task)),
         ];
-        let own = job.run.container_labels.clone().into_iter().filter(|(name, _)| name != LINKS_LABEL);
-        // Our labels override the user's labels of the same name.
-        let ours = ours.into_iter().chain(self.owner(job));
-        own.chain(ours.map(|(name, value)| (name.to_owned(), value))).collect()
+
+        let mut labels = job.run.container_labels.clone();
+        // With this label, the service's own image would be removed together with the container.
+        labels.remove(LINKS_LABEL);
+        for (name, value) in task_labels.into_iter().chain(self.owner(job)) {
+            labels.insert(name.to_owned(), value);
+        }
+        labels
     }
 }

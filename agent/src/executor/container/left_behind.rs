@@ -11,49 +11,56 @@ use wardroom_engine::{Engine as Docker, EngineError, Method, filters};
 
 use super::labels::{INSTANCE_LABEL, LINKS_LABEL, Labels, NODE_LABEL, ROOT_LABEL, TASK_LABEL};
 use super::networks;
-use super::objects::InspectedContainer;
-use super::requests::{kill, remove_container};
+use super::requests::{inspect, kill, remove_container};
 use super::running::DEFAULT_STOP_SIGNAL;
 use crate::executor::DEFAULT_STOP_GRACE;
+use crate::files::is_abandoned;
 use crate::ids::TaskId;
 
 /// How long an engine may take to list its containers. The start of a worker waits for that.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns once each container has ended or has had its grace period. Errors are left to the removal that follows.
-pub(super) async fn stop_left_behind(docker: &Docker, own: &Labels) {
-    if let Ok(Ok(containers)) = timeout(LIST_TIMEOUT, left_behind(docker, own)).await {
-        // The start of this worker does not wait for the containers of another one that is gone for good.
-        let of_node = containers.iter().filter(|found| found.labels.get(NODE_LABEL) == Some(&own.node));
-        join_all(of_node.map(|found| stop(docker, &found.id))).await;
-    }
+/// Asks the containers of an earlier run of this node to stop, and waits until each has ended or has had its grace
+/// period. Errors are ignored, because [`remove_all`] kills the containers afterwards.
+pub(super) async fn stop_containers(docker: &Docker, agent: &Labels) {
+    let Ok(Ok(containers)) = timeout(LIST_TIMEOUT, list_containers(docker, agent)).await else { return };
+    // The containers of other nodes get no grace period, so that they do not delay the start of this worker.
+    let node_containers = containers.iter().filter(|container| container.labels.get(NODE_LABEL) == Some(&agent.node));
+    join_all(node_containers.map(|container| stop_container(docker, &container.id))).await;
 }
 
-/// Does not use the engine's `stop`, because a grace period can be longer than the time limit of a request.
-async fn stop(docker: &Docker, id: &str) -> Result<(), EngineError> {
-    let InspectedContainer { state, config, .. } = docker.read(&format!("/containers/{id}/json")).await?;
-    if !state.running {
+/// Sends a container its stop signal, and waits for it to end, at most for its grace period. The engine's own `stop` is
+/// not used, because a grace period can be longer than the time limit of a request.
+async fn stop_container(docker: &Docker, id: &str) -> Result<(), EngineError> {
+    let container = inspect(docker, id).await?;
+    if !container.state.running {
         return Ok(());
     }
-    let grace = config.stop_timeout.map_or(DEFAULT_STOP_GRACE, Duration::from_secs);
+    let config = &container.config;
+    let grace = match config.stop_timeout {
+        Some(seconds) => Duration::from_secs(seconds),
+        None => DEFAULT_STOP_GRACE,
+    };
+    let signal = if config.stop_signal.is_empty() { DEFAULT_STOP_SIGNAL } else { &config.stop_signal };
+
     tracing::info!(container = id, ?grace, "stopping a container of a worker that was killed");
-    kill(docker, id, if config.stop_signal.is_empty() { DEFAULT_STOP_SIGNAL } else { &config.stop_signal }).await?;
-    let mut ended = docker.objects(Method::POST, format!("/containers/{id}/wait?condition=not-running"), Vec::new());
-    let _ = timeout(grace, ended.next()).await;
+    kill(docker, id, signal).await?;
+    let mut exit = docker.objects(Method::POST, format!("/containers/{id}/wait?condition=not-running"), Vec::new());
+    let _ = timeout(grace, exit.next()).await;
     Ok(())
 }
 
-/// The containers of an earlier run of this worker, or of a worker that is gone.
-async fn left_behind(docker: &Docker, own: &Labels) -> Result<Vec<Summary>, EngineError> {
-    let mut containers: Vec<Summary> =
-        docker.read(&format!("/containers/json?all=1&{}", filters(&[("label", &[NODE_LABEL])]))).await?;
-    containers.retain(|found| is_left_behind(&found.labels, own, crate::files::is_abandoned));
+/// Lists the containers that an earlier run of this worker, or another ended worker, has left behind.
+async fn list_containers(docker: &Docker, agent: &Labels) -> Result<Vec<Summary>, EngineError> {
+    let path = format!("/containers/json?all=1&{}", filters(&[("label", &[NODE_LABEL])]));
+    let mut containers: Vec<Summary> = docker.read(&path).await?;
+    containers.retain(|container| is_left_behind(&container.labels, agent, is_abandoned));
     Ok(containers)
 }
 
-/// Kills and removes those containers, and removes the networks and images of the same workers.
-pub(super) async fn sweep(docker: &Docker, own: &Labels) -> Result<(), EngineError> {
-    for Summary { id, .. } in left_behind(docker, own).await? {
+/// Kills and removes the containers that ended workers have left behind, and removes their networks and images.
+pub(super) async fn remove_all(docker: &Docker, agent: &Labels) -> Result<(), EngineError> {
+    for Summary { id, .. } in list_containers(docker, agent).await? {
         match remove_container(docker, &id).await {
             Ok(()) => tracing::info!(container = id, "removed a container of a worker that was killed"),
             // Another process is removing the container.
@@ -61,15 +68,12 @@ pub(super) async fn sweep(docker: &Docker, own: &Labels) -> Result<(), EngineErr
             Err(error) => return Err(error),
         }
     }
-    // Another worker may be about to create a container with its network or image. Those of earlier versions do not
-    // name their worker.
-    let has_no_worker = |labels: &BTreeMap<String, String>| {
-        !labels.contains_key(NODE_LABEL) || is_left_behind(labels, own, crate::files::is_abandoned)
-    };
-    networks::sweep(docker, has_no_worker).await?;
+
+    networks::sweep(docker, |labels| has_no_running_worker(labels, agent)).await?;
+
     let images: Vec<Summary> = docker.read(&format!("/images/json?{}", filters(&[("label", &[LINKS_LABEL])]))).await?;
     for Summary { id, labels, .. } in images {
-        if has_no_worker(&labels) {
+        if has_no_running_worker(&labels, agent) {
             // The engine refuses to remove an image that is in use.
             let _ = docker.delete(&format!("/images/{id}")).await;
         }
@@ -77,12 +81,27 @@ pub(super) async fn sweep(docker: &Docker, own: &Labels) -> Result<(), EngineErr
     Ok(())
 }
 
-fn is_left_behind(labels: &BTreeMap<String, String>, own: &Labels, is_abandoned: impl Fn(&Path) -> bool) -> bool {
-    let label = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
-    if label(NODE_LABEL) == own.node {
-        return label(INSTANCE_LABEL) != own.instance && !own.adopted.contains(&TaskId::new(label(TASK_LABEL)));
+/// Whether a network or an image with these labels may be removed. One whose worker is running must stay even if it is
+/// unused, because that worker may be about to create a container with it.
+fn has_no_running_worker(labels: &BTreeMap<String, String>, agent: &Labels) -> bool {
+    let is_from_earlier_release = !labels.contains_key(NODE_LABEL);
+    is_from_earlier_release || is_left_behind(labels, agent, is_abandoned)
+}
+
+/// Whether an object with these labels belongs to an earlier run of this `agent` and is not adopted, or to another
+/// worker that has abandoned its directory for secrets.
+fn is_left_behind(labels: &BTreeMap<String, String>, agent: &Labels, is_abandoned: impl Fn(&Path) -> bool) -> bool {
+    if label(labels, NODE_LABEL) == agent.node {
+        let is_from_earlier_run = label(labels, INSTANCE_LABEL) != agent.instance;
+        return is_from_earlier_run && !agent.adopted.contains(&TaskId::new(label(labels, TASK_LABEL)));
     }
-    label(ROOT_LABEL).starts_with('/') && is_abandoned(Path::new(label(ROOT_LABEL)))
+    let root = Path::new(label(labels, ROOT_LABEL));
+    root.is_absolute() && is_abandoned(root)
+}
+
+/// The value of a label, or an empty string if it is missing.
+fn label<'a>(labels: &'a BTreeMap<String, String>, name: &str) -> &'a str {
+    labels.get(name).map(String::as_str).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -11,135 +11,161 @@ use wardroom_engine::objects::{Created, PathStat};
 use wardroom_engine::{Engine as Docker, EngineError, Method, json};
 
 use super::error::SetUpError;
-use super::labels::LINKS_LABEL;
+use super::labels::{LINKS_LABEL, OwnerLabels};
 use super::requests::remove_container;
 use super::{create, images};
 use crate::files::{ABSOLUTE_DIR, CONTAINER_SECRETS_DIR};
 
-/// Creates a link at each of `paths`, and the missing directories above them. The engine would write through `mounts`
-/// into the node's own files, so a path that leads into one is refused, whichever links it takes.
-pub(super) async fn put(
+/// Creates a link in the container at each of the `paths`, and the missing directories above them.
+pub(super) async fn create_links(
     docker: &Docker,
     container: &str,
     mounts: &[Mount],
     paths: &[String],
 ) -> Result<(), SetUpError> {
-    let mut tree = Tree { docker, container, known: BTreeMap::new() };
-    let mut mounted = Vec::new();
-    for mount in mounts.iter().filter(|mount| !is_own_volume(mount)) {
-        mounted.push((tree.real_path(&mount.target).await?, &mount.target));
-    }
-    let mut links = BTreeMap::new();
-    for path in paths {
-        let (directory, name) = path.rsplit_once('/').unwrap_or_default();
-        let place = format!("{}/{name}", tree.real_path(directory).await?);
-        let file = format!("{CONTAINER_SECRETS_DIR}/{ABSOLUTE_DIR}{path}");
-        let is_in = |directory: &str| Path::new(&place).starts_with(directory);
-        if is_in(CONTAINER_SECRETS_DIR) && name_in_var_run(path).is_some() {
-            // The set has a link with that name.
-            continue;
-        }
-        match mounted.iter().find(|(real, _)| is_in(real)) {
-            // An earlier release has put it there.
-            Some(_) if tree.leads_to_secrets(&place).await? => {}
-            Some((_, mount)) => {
-                return Err(SetUpError::Setting(Mistake::TargetInMount {
-                    target: path.clone(),
-                    mount: (*mount).clone(),
-                }));
-            }
-            None => drop(links.insert(place, file)),
+    let mut file_system = ContainerFileSystem { docker, container, cache: BTreeMap::new() };
+    let links = plan_links(&mut file_system, mounts, paths).await?;
+    let mut missing_directories = BTreeSet::new();
+    for directory in parent_directories(links.keys()) {
+        if file_system.stat(&directory).await?.is_none() {
+            missing_directories.insert(directory);
         }
     }
-    let mut missing = BTreeSet::new();
-    for directory in directories(links.keys()) {
-        if tree.entry(&directory).await?.is_none() {
-            missing.insert(directory);
-        }
-    }
-    let archive = archive(&missing, &links).map_err(SetUpError::LinkTooLong)?;
+
+    let archive = build_archive(&missing_directories, &links).map_err(SetUpError::LinkTooLong)?;
     // A link must not replace a directory of the image.
     let path = format!("/containers/{container}/archive?path=/&noOverwriteDirNonDir=true");
     docker.call(Method::PUT, &path, vec![("content-type", "application/x-tar".to_owned())], archive).await?;
     Ok(())
 }
 
-/// The file system of a container, with its mounts.
-struct Tree<'a> {
+/// Returns the links to create, as a map from the real location of each to the file that it points to. Refuses a path
+/// that resolves into one of the `mounts`, because the engine would write through the mount into the node's own files.
+async fn plan_links(
+    file_system: &mut ContainerFileSystem<'_>,
+    mounts: &[Mount],
+    paths: &[String],
+) -> Result<BTreeMap<String, String>, SetUpError> {
+    let mut mount_points = Vec::new();
+    for mount in mounts.iter().filter(|mount| !is_own_volume(mount)) {
+        mount_points.push((file_system.real_path(&mount.target).await?, mount));
+    }
+
+    let mut links = BTreeMap::new();
+    for path in paths {
+        let (directory, name) = path.rsplit_once('/').unwrap_or_default();
+        let location = format!("{}/{name}", file_system.real_path(directory).await?);
+        if is_below(&location, CONTAINER_SECRETS_DIR) && name_in_var_run(path).is_some() {
+            // The set of files already has a link with this name.
+            continue;
+        }
+        if let Some((_, mount)) = mount_points.iter().find(|(mount_point, _)| is_below(&location, mount_point)) {
+            // A link that an earlier release has created inside the mount is accepted.
+            if file_system.is_link_to_secrets(&location).await? {
+                continue;
+            }
+            let mistake = Mistake::TargetInMount { target: path.clone(), mount: mount.target.clone() };
+            return Err(SetUpError::Setting(mistake));
+        }
+        links.insert(location, format!("{CONTAINER_SECRETS_DIR}/{ABSOLUTE_DIR}{path}"));
+    }
+    Ok(links)
+}
+
+fn is_below(path: &str, directory: &str) -> bool {
+    Path::new(path).starts_with(directory)
+}
+
+/// The file system of a container with its mounts, as seen through the engine.
+struct ContainerFileSystem<'a> {
     docker: &'a Docker,
     container: &'a str,
-    known: BTreeMap<String, Option<PathStat>>,
+    cache: BTreeMap<String, Option<PathStat>>,
 }
 
-impl Tree<'_> {
-    async fn entry(&mut self, path: &str) -> Result<Option<PathStat>, EngineError> {
-        if let Some(known) = self.known.get(path) {
-            return Ok(known.clone());
+impl ContainerFileSystem<'_> {
+    /// Returns `None` if nothing exists at `path`.
+    async fn stat(&mut self, path: &str) -> Result<Option<PathStat>, EngineError> {
+        if let Some(stat) = self.cache.get(path) {
+            return Ok(stat.clone());
         }
-        let found = self.docker.stat(self.container, path).await?;
-        self.known.insert(path.to_owned(), found.clone());
-        Ok(found)
+        let stat = self.docker.stat(self.container, path).await?;
+        self.cache.insert(path.to_owned(), stat.clone());
+        Ok(stat)
     }
 
-    /// The path without links. It is empty for the root.
+    /// Resolves all links in `path`. The root directory is returned as an empty string.
     async fn real_path(&mut self, path: &str) -> Result<String, EngineError> {
-        let mut real = String::new();
+        let mut real_path = String::new();
         for name in path.split('/').filter(|name| !name.is_empty() && *name != ".") {
-            real = format!("{real}/{name}");
-            if let Some(link) = self.entry(&real).await?.filter(|entry| !entry.link_target.is_empty()) {
-                link.link_target.trim_end_matches('/').clone_into(&mut real);
+            real_path = format!("{real_path}/{name}");
+            if let Some(stat) = self.stat(&real_path).await?
+                && !stat.link_target.is_empty()
+            {
+                stat.link_target.trim_end_matches('/').clone_into(&mut real_path);
             }
         }
-        Ok(real)
+        Ok(real_path)
     }
 
-    async fn leads_to_secrets(&mut self, path: &str) -> Result<bool, EngineError> {
-        Ok(self
-            .entry(path)
-            .await?
-            .is_some_and(|entry| Path::new(&entry.link_target).starts_with(CONTAINER_SECRETS_DIR)))
+    async fn is_link_to_secrets(&mut self, path: &str) -> Result<bool, EngineError> {
+        Ok(self.stat(path).await?.is_some_and(|stat| is_below(&stat.link_target, CONTAINER_SECRETS_DIR)))
     }
 }
 
-/// Creates an image with the links, through a container that never runs. The caller must remove the image.
-pub(super) async fn image(
+/// Creates a copy of the service's image with links at `paths`, by committing a temporary container that never runs.
+/// Returns the id of the new image, which the caller must remove.
+pub(super) async fn create_image(
     docker: &Docker,
     container: &str,
     run: &RunSpec,
-    owner: [(&str, String); 3],
+    owner: OwnerLabels,
     paths: &[String],
 ) -> Result<String, SetUpError> {
     let name = format!("{container}.links");
-    let image = &run.image;
-    let config = images::inspect(docker, image).await?.config;
-    let has_no_command = config.cmd.is_empty() && config.entrypoint.is_empty();
+    let config = images::inspect(docker, &run.image).await?.config;
+    let has_command = !config.cmd.is_empty() || !config.entrypoint.is_empty();
     // The engine refuses to create a container without a command, even if it never runs.
-    let command = has_no_command.then_some(["no command was given"]);
-    let labels: BTreeMap<&str, String> = owner.into_iter().chain([(LINKS_LABEL, String::new())]).collect();
-    let body = json!({ "Image": image, "Cmd": command, "Labels": labels });
+    let command = if has_command { None } else { Some(["no command was given"]) };
+    let mut labels = BTreeMap::from(owner);
+    labels.insert(LINKS_LABEL, String::new());
+    let body = json!({ "Image": run.image, "Cmd": command, "Labels": labels });
+
+    // An earlier attempt may have left its temporary container.
     remove_container(docker, &name).await?;
     docker.post(&create::path(&name, run), &body).await?;
-    let created = async {
-        put(docker, &name, &[], paths).await?;
-        let created = docker.post(&format!("/commit?container={name}"), &json!({ "Labels": labels })).await?;
-        Ok::<_, SetUpError>(json::read::<Created>(&created).id)
-    };
-    let created = created.await;
+    let image_id = commit_with_links(docker, &name, &labels, paths).await;
     remove_container(docker, &name).await?;
-    created
+    image_id
 }
 
-/// The directories above all of `paths`, outermost first.
-fn directories<'a>(paths: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
-    let above = |path: &String| -> Vec<String> {
-        let ends = path.match_indices('/').map(|(at, _)| at).filter(|&at| at > 0);
-        ends.map(|at| path[..at].to_owned()).collect()
-    };
-    paths.flat_map(above).collect()
+/// Creates the links in `container`, saves it as an image with these `labels`, and returns the id of the image.
+async fn commit_with_links(
+    docker: &Docker,
+    container: &str,
+    labels: &BTreeMap<&str, String>,
+    paths: &[String],
+) -> Result<String, SetUpError> {
+    create_links(docker, container, &[], paths).await?;
+    let response = docker.post(&format!("/commit?container={container}"), &json!({ "Labels": labels })).await?;
+    Ok(json::read::<Created>(&response).id)
 }
 
-/// `links` has the file to which each link leads.
-fn archive(directories: &BTreeSet<String>, links: &BTreeMap<String, String>) -> std::io::Result<Vec<u8>> {
+/// All directories above the `paths` except the root, sorted so that each comes before its subdirectories.
+fn parent_directories<'a>(paths: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
+    let mut directories = BTreeSet::new();
+    for path in paths {
+        for (index, _) in path.match_indices('/') {
+            if index > 0 {
+                directories.insert(path[..index].to_owned());
+            }
+        }
+    }
+    directories
+}
+
+/// Builds a tar archive with the `directories` and the `links`, which map each link's path to the file it points to.
+fn build_archive(directories: &BTreeSet<String>, links: &BTreeMap<String, String>) -> std::io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
     for directory in directories {
         let mut header = tar::Header::new_gnu();
@@ -167,10 +193,10 @@ mod tests {
     #[test]
     fn an_archive_contains_the_missing_directories_and_the_links() {
         let paths = ["/etc/tls/deep/key.pem".to_owned(), "/token".to_owned()];
-        let above = directories(paths.iter());
+        let above = parent_directories(paths.iter());
         assert_eq!(above.iter().map(String::as_str).collect::<Vec<_>>(), ["/etc", "/etc/tls", "/etc/tls/deep"]);
         let missing = ["/etc/tls".to_owned(), "/etc/tls/deep".to_owned()].into();
-        let bytes = archive(
+        let bytes = build_archive(
             &missing,
             &paths.map(|path| (path.clone(), format!("{CONTAINER_SECRETS_DIR}/{ABSOLUTE_DIR}{path}"))).into(),
         )

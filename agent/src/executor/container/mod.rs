@@ -32,16 +32,16 @@ use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_api::v1::MountKind;
 use wardroom_docker::sync::{Owner, SwarmSync};
 use wardroom_engine::objects::Info;
-use wardroom_engine::{Engine as Docker, LocalEngine, LocalEngineError};
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, LocalEngineError};
 
 pub(crate) use self::create::standalone_request;
-use self::error::SetUpError;
 pub use self::error::{ContainerError, PullError};
+use self::error::{MISSING_BIND_SOURCE, SetUpError};
 use self::labels::Labels;
 pub(crate) use self::remove_after_kill::{Remover, remove_if_requested};
 pub(crate) use self::requests::{kill, remove_container};
 use self::running::Container;
-pub(crate) use self::self_test::read_in_container;
+pub(crate) use self::self_test::{ContainerTest, read_in_container};
 use super::{Executor, ExecutorError, IdOffsets, Job, Running};
 use crate::files::Reach;
 use crate::ids::TaskId;
@@ -49,13 +49,15 @@ use crate::ids::TaskId;
 /// How long the start of a worker waits for the removal of old containers.
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Whether the containers of ended workers have had their grace period.
+/// The state of the containers that ended workers have left behind.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OldContainers {
+    /// They have had their grace period, and only need to be removed.
     Stopped,
     MayRun,
 }
 
+/// The executor for containers.
 pub struct Containers {
     engine: LocalEngine,
     labels: Labels,
@@ -64,25 +66,26 @@ pub struct Containers {
 }
 
 impl Containers {
-    /// Runs the containers of `node` in `cluster`.
+    /// Creates the executor for `node` in `cluster`. It does not connect to the engine yet.
+    // RENAME: new
     pub fn on(engine: LocalEngine, cluster: &str, node: &str) -> Self {
         Self { engine, labels: Labels::new(cluster, node), info: OnceCell::new() }
     }
 
-    /// Has the containers of these tasks of an earlier run stay.
+    /// Protects the containers of these tasks of an earlier run from being removed.
     #[must_use]
     pub(crate) fn adopting(mut self, tasks: &BTreeSet<TaskId>) -> Self {
         self.labels.adopted.clone_from(tasks);
         self
     }
 
-    /// Stops and removes containers that an earlier run of this node or a worker that no longer runs has left behind.
+    /// Stops and removes the containers that an earlier run of this node, or another ended worker, has left behind.
     /// Call this only while no other agent of this node runs. If the engine does not answer, this is repeated before
     /// the first container starts.
     pub async fn sweep(&self) {
-        // Before the time limit begins, which a grace period may exceed.
+        // Stopping is not subject to the time limit, because a grace period may be longer.
         if let Some(docker) = self.engine.client() {
-            left_behind::stop_left_behind(&docker, &self.labels).await;
+            left_behind::stop_containers(&docker, &self.labels).await;
         }
         match timeout(SWEEP_TIMEOUT, self.connect_and_sweep(OldContainers::Stopped)).await {
             Ok(Ok(_docker)) => {}
@@ -95,29 +98,42 @@ impl Containers {
         self.connect_and_sweep(OldContainers::MayRun).await
     }
 
-    /// The first connection removes old containers.
-    async fn connect_and_sweep(&self, old: OldContainers) -> Result<Docker, LocalEngineError> {
+    /// Connects to the engine. Until that has succeeded once, it also removes old containers and reads `info`.
+    async fn connect_and_sweep(&self, old_containers: OldContainers) -> Result<Docker, LocalEngineError> {
         let docker = self.engine.connect().await?;
-        let first = || async {
-            if old == OldContainers::MayRun {
-                left_behind::stop_left_behind(&docker, &self.labels).await;
-            }
-            left_behind::sweep(&docker, &self.labels).await?;
-            docker.info().await
-        };
-        match self.info.get_or_try_init(first).await {
-            Ok(_info) => Ok(docker),
-            Err(error) => {
-                let error = self.engine.explain(error);
-                tracing::warn!(words = error.to_string(), "old containers of this node may still be running");
-                Err(error)
-            }
+        let info = self.info.get_or_try_init(|| self.sweep_and_read_info(&docker, old_containers)).await;
+        if let Err(error) = info {
+            let error = self.engine.explain(error);
+            tracing::warn!(words = error.to_string(), "old containers of this node may still be running");
+            return Err(error);
         }
+        Ok(docker)
     }
 
-    async fn set_up(&self, container: &mut Container, job: &Job, absolute: &[String]) -> Result<(), SetUpError> {
+    async fn sweep_and_read_info(&self, docker: &Docker, old_containers: OldContainers) -> Result<Info, EngineError> {
+        if old_containers == OldContainers::MayRun {
+            left_behind::stop_containers(docker, &self.labels).await;
+        }
+        left_behind::remove_all(docker, &self.labels).await?;
+        docker.info().await
+    }
+
+    /// Creates and starts the container. After an error, the caller must remove it.
+    async fn set_up(&self, container: &mut Container, job: &Job, absolute_paths: &[String]) -> Result<(), SetUpError> {
         let needs_selinux_labels = self.info.get().is_some_and(Info::needs_labels);
-        container.set_up(job, &self.labels, needs_selinux_labels, absolute).await
+        container.set_up(job, &self.labels, needs_selinux_labels, absolute_paths).await
+    }
+
+    /// Turns a failed start into an error for users, with hints for the usual causes.
+    fn start_error(&self, error: SetUpError, job: &Job) -> ContainerError {
+        let lacks_network = error.lacks_network();
+        let source = Box::new(error.explain(&self.engine));
+        // If the engine misses a secrets directory that exists here, it runs in another mount namespace.
+        let message = source.to_string();
+        let lacks_files = message.contains(&*job.secrets_dir.to_string_lossy())
+            && message.contains(MISSING_BIND_SOURCE)
+            && job.secrets_dir.is_dir();
+        ContainerError::Start { image: job.run.image.clone(), source, lacks_files, lacks_network }
     }
 }
 
@@ -132,34 +148,26 @@ impl Executor for Containers {
             return Err(ContainerError::UnknownMount(mount.kind).into());
         }
         let docker = self.connect().await.map_err(ContainerError::Engine)?;
-        let report = |progress| drop(job.progress.send_replace(progress));
-        Ok(images::fetch(job, &docker, &self.engine, report).await?)
+        Ok(images::fetch(job, &docker, &self.engine, |progress| report_progress(job, progress)).await?)
     }
 
     fn id_offsets(&self) -> IdOffsets {
-        // With user namespaces, the engine's root directory is named after the first user and group id.
-        let root =
-            self.info.get().filter(|info| info.has("userns")).and_then(|info| info.docker_root_dir.rsplit('/').next());
-        let numbers = root.and_then(|root| root.split_once('.'));
-        numbers
-            .and_then(|(uid, gid)| Some(IdOffsets { uid: uid.parse().ok()?, gid: gid.parse().ok()? }))
-            .unwrap_or_default()
+        match self.info.get() {
+            Some(info) if info.has("userns") => parse_id_offsets(&info.docker_root_dir).unwrap_or_default(),
+            _ => IdOffsets::default(),
+        }
     }
 
     async fn facts(&self) -> BTreeMap<String, String> {
-        // Without an engine there are no facts to report.
-        let was_known = self.info.initialized();
-        // The engine may have joined or left a Docker Swarm since it was first asked.
-        let fresh = match self.connect().await {
-            Ok(docker) if was_known => docker.info().await.ok(),
-            _ => None,
-        };
-        let Some(info) = fresh.as_ref().or(self.info.get()) else { return BTreeMap::new() };
-        let labels = info.labels.iter().filter_map(|label| label.split_once('='));
-        let labels = labels.map(|(name, value)| (format!("engine.labels.{name}"), value.to_owned()));
-        let id = info.id.clone().map(|id| ("engine.id".to_owned(), id));
-        let role = info.swarm.is_manager().then(|| (SWARM_MANAGER_FACT.to_owned(), true.to_string()));
-        labels.chain(id).chain(role).collect()
+        // Cached info is read again, because the engine may have joined or left a Docker Swarm since then.
+        let was_cached = self.info.initialized();
+        if let Ok(docker) = self.connect().await
+            && was_cached
+            && let Ok(info) = docker.info().await
+        {
+            return engine_facts(&info);
+        }
+        self.info.get().map(engine_facts).unwrap_or_default()
     }
 
     async fn swarm(&self, job: &Job) -> Result<SwarmSync, ExecutorError> {
@@ -168,52 +176,45 @@ impl Executor for Containers {
         Ok(SwarmSync::new(&docker, owner, job.run.take_over))
     }
 
-    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+    async fn start(&self, job: &Job, absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let docker = self.connect().await.map_err(ContainerError::Engine)?;
-        let mut container = Container::new(docker, self.engine.clone(), job);
-        let mut result = self.set_up(&mut container, job, absolute).await;
+        let mut container = Container::new(docker.clone(), self.engine.clone(), job);
+        let mut result = self.set_up(&mut container, job, absolute_paths).await;
+
         if result.as_ref().is_err_and(SetUpError::lacks_platform) {
-            // The node has an image of that name, but for another platform.
+            // The node has an image of that name, but for another platform. Pull the right one and try again.
             container.remove_with_retries().await;
-            images::pull(job, &container.docker, &self.engine, |progress| drop(job.progress.send_replace(progress)))
-                .await?;
-            container = Container::new(container.docker.clone(), self.engine.clone(), job);
-            result = self.set_up(&mut container, job, absolute).await;
+            images::pull(job, &docker, &self.engine, |progress| report_progress(job, progress)).await?;
+            container = Container::new(docker.clone(), self.engine.clone(), job);
+            result = self.set_up(&mut container, job, absolute_paths).await;
         }
         if result.as_ref().is_err_and(SetUpError::lacks_network) {
             // Another worker on this machine has just removed a network that this container needs. Try once more.
             container.remove_with_retries().await;
-            container = Container::new(container.docker.clone(), self.engine.clone(), job);
-            result = self.set_up(&mut container, job, absolute).await;
+            container = Container::new(docker, self.engine.clone(), job);
+            result = self.set_up(&mut container, job, absolute_paths).await;
         }
-        match result {
-            Ok(()) => Ok(Box::new(container)),
-            Err(error) => {
-                let lacks_network = error.lacks_network();
-                let source = Box::new(error.explain(&self.engine));
-                let message = source.to_string();
-                let is_ours = message.contains(&*job.secrets_dir.to_string_lossy());
-                let lacks_files =
-                    is_ours && message.contains("bind source path does not exist") && job.secrets_dir.is_dir();
-                // The container may exist, and even run. Its files must not be erased before it is removed.
-                container.remove_with_retries().await;
-                Err(ContainerError::Start { image: job.run.image.clone(), source, lacks_files, lacks_network }.into())
-            }
+
+        if let Err(error) = result {
+            let error = self.start_error(error, job);
+            // The container may exist, and even run. Its files must not be erased before it is removed.
+            container.remove_with_retries().await;
+            return Err(error.into());
         }
+        Ok(Box::new(container))
     }
 
     fn can_adopt(&self) -> bool {
         true
     }
 
-    async fn adopt(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+    async fn adopt(&self, job: &Job, absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let docker = self.engine.client().ok_or(ExecutorError::NoContainers)?;
-        // An engine that does not answer is asked again while the container is followed.
+        // An error is ignored, because the container keeps retrying an engine that does not answer.
         let _ = self.connect().await;
         job.log.note("the worker was restarted; the task's earlier output is lost");
         let mut container = Container::new(docker, self.engine.clone(), job);
-        container.networks_in_use = networks::adopt_networks(job).await;
-        container.adopt(absolute).await;
+        container.adopt(job, absolute_paths).await;
         Ok(Box::new(container))
     }
 
@@ -224,10 +225,29 @@ impl Executor for Containers {
     }
 }
 
-fn name(job: &Job) -> String {
-    let plain = |char: char| {
-        if char.is_ascii_alphanumeric() || "_.-".contains(char) { char } else { '_' }
-    };
-    let task: String = job.name.chars().map(plain).collect();
-    format!("wardroom.{task}.{}", job.task)
+fn report_progress(job: &Job, progress: String) {
+    job.progress.send_replace(progress);
+}
+
+/// Reads the id offsets from the engine's root directory. With user namespaces, that directory is named after the first
+/// user id and group id, as in `/var/lib/docker/100000.100000`.
+fn parse_id_offsets(docker_root_dir: &str) -> Option<IdOffsets> {
+    let name = docker_root_dir.rsplit('/').next()?;
+    let (uid, gid) = name.split_once('.')?;
+    Some(IdOffsets { uid: uid.parse().ok()?, gid: gid.parse().ok()? })
+}
+
+/// The facts for placement constraints: the engine's labels and id, and whether it is a Docker Swarm manager.
+fn engine_facts(info: &Info) -> BTreeMap<String, String> {
+    let mut facts = BTreeMap::new();
+    for (name, value) in info.labels.iter().filter_map(|label| label.split_once('=')) {
+        facts.insert(format!("engine.labels.{name}"), value.to_owned());
+    }
+    if let Some(id) = &info.id {
+        facts.insert("engine.id".to_owned(), id.clone());
+    }
+    if info.swarm.is_manager() {
+        facts.insert(SWARM_MANAGER_FACT.to_owned(), true.to_string());
+    }
+    facts
 }

@@ -11,64 +11,66 @@ use wardroom_engine::settings::{self, NETWORK, SUBNET, without_empty};
 use wardroom_engine::{Engine as Docker, EngineError, escaped, filters};
 
 use super::error::SetUpError;
-use super::labels::Labels;
+use super::labels::{Labels, OwnerLabels};
 use super::routes;
 use crate::executor::Job;
 
 /// The label of networks that workers have created.
 const NETWORK_LABEL: &str = "wardroom.network";
 
-/// How many containers of this process's workers use each of these networks, or are about to. The lock prevents that a
-/// network is removed while another container is about to use it.
-static USED: Mutex<BTreeMap<String, usize>> = Mutex::const_new(BTreeMap::new());
+/// How many containers of this process's workers use each network, or are about to. The lock keeps a network from being
+/// removed while another container is about to use it.
+static USE_COUNTS: Mutex<BTreeMap<String, usize>> = Mutex::const_new(BTreeMap::new());
 
-/// Creates missing networks. Release the returned names with [`release_networks`].
+/// Creates those of the service's own networks that are missing. Returns the names of all of them, which the caller
+/// must pass to [`release_networks`] later.
 pub(super) async fn create_networks(docker: &Docker, job: &Job, labels: &Labels) -> Result<Vec<String>, SetUpError> {
-    let own = own(job);
-    let mut used = USED.lock().await;
-    for (name, network) in &own {
-        // A network that exists has a route of its own.
+    let networks = own_networks(job);
+    let mut use_counts = USE_COUNTS.lock().await;
+    for (name, network) in &networks {
+        // If the network exists already, the overlapping route is its own.
         if let Err(overlap) = routes::check(network)
-            && ids(docker, name).await?.is_empty()
+            && find_ids(docker, name).await?.is_empty()
         {
             return Err(SetUpError::Subnet(overlap));
         }
     }
-    for (name, network) in &own {
-        ensure(docker, name, &request(name, network, labels.owner(job))).await?;
+    for (name, network) in &networks {
+        ensure_exists_once(docker, name, &create_request(name, network, labels.owner(job))).await?;
     }
-    Ok(count_use(job, &mut used))
+    Ok(count_use(job, &mut use_counts))
 }
 
-/// Does the same for a container that is in its networks already.
+/// Counts an adopted container as a user of its networks. Returns their names for [`release_networks`].
 pub(super) async fn adopt_networks(job: &Job) -> Vec<String> {
-    count_use(job, &mut *USED.lock().await)
+    count_use(job, &mut *USE_COUNTS.lock().await)
 }
 
-fn count_use(job: &Job, used: &mut BTreeMap<String, usize>) -> Vec<String> {
-    let names: Vec<String> = own(job).iter().map(|(name, _)| (*name).to_owned()).collect();
+/// Adds one to the use count of each of the service's own networks, and returns their names.
+fn count_use(job: &Job, use_counts: &mut BTreeMap<String, usize>) -> Vec<String> {
+    let names: Vec<String> = own_networks(job).iter().map(|(name, _)| (*name).to_owned()).collect();
     for name in &names {
-        *used.entry(name.clone()).or_default() += 1;
+        *use_counts.entry(name.clone()).or_default() += 1;
     }
     names
 }
 
-/// Removes networks without containers. The engine refuses to remove a network that another worker's container uses.
+/// Subtracts one from the use count of each network, and removes those that are no longer used. The engine refuses to
+/// remove a network that another worker's container uses.
 pub(super) async fn release_networks(docker: &Docker, names: Vec<String>) {
-    let mut used = USED.lock().await;
+    let mut use_counts = USE_COUNTS.lock().await;
     for name in names {
-        match used.get_mut(&name) {
+        match use_counts.get_mut(&name) {
             Some(count) if *count > 1 => *count -= 1,
             _ => {
-                used.remove(&name);
+                use_counts.remove(&name);
                 let _ = remove(docker, &name).await;
             }
         }
     }
 }
 
-/// Removes the networks for whose labels `is_left_behind` holds. An unused network of a worker that still runs must
-/// stay, because that worker may be about to start a container in it.
+/// Removes the networks that workers have created, if `is_left_behind` returns `true` for their labels.
 pub(super) async fn sweep(
     docker: &Docker,
     is_left_behind: impl Fn(&BTreeMap<String, String>) -> bool,
@@ -90,31 +92,43 @@ async fn remove(docker: &Docker, network: &str) -> Result<(), EngineError> {
     docker.delete(&format!("/networks/{}", escaped(network))).await
 }
 
-fn own(job: &Job) -> Vec<(&str, &Network)> {
-    let uses = job.run.options.iter().flat_map(|options| &options.networks);
-    uses.filter_map(|used| Some((used.name.as_str(), used.own.as_ref()?))).collect()
+/// The settings for each network that the job's container joins.
+fn network_uses(job: &Job) -> &[NetworkUse] {
+    match &job.run.options {
+        Some(options) => &options.networks,
+        None => &[],
+    }
 }
 
-/// Creates a network and removes duplicates. If two processes create a network at the same time, the engine accepts
-/// both, and then refuses the ambiguous name. Unused duplicates are removed, and the first id stays.
-async fn ensure(docker: &Docker, name: &str, request: &Value) -> Result<(), EngineError> {
-    if ids(docker, name).await?.is_empty() {
+/// The networks that the service defines itself, with their names. All others must exist on the engine already.
+fn own_networks(job: &Job) -> Vec<(&str, &Network)> {
+    network_uses(job).iter().filter_map(|network| Some((network.name.as_str(), network.own.as_ref()?))).collect()
+}
+
+/// Creates a network if it is missing, and removes duplicates. If two processes create a network at the same time, the
+/// engine accepts both, and then refuses the ambiguous name.
+async fn ensure_exists_once(docker: &Docker, name: &str, request: &Value) -> Result<(), EngineError> {
+    if find_ids(docker, name).await?.is_empty() {
         create(docker, request).await?;
     }
-    let existing = ids(docker, name).await?;
-    let Some((first, others)) = existing.split_first() else { return Ok(()) };
-    let mut kept = 0;
-    for id in others.iter().chain([first]) {
-        // Keep the first network unless another one is in use. The engine refuses to remove a network with containers.
-        if kept > 0 || id != first {
-            kept += usize::from(remove(docker, id).await.is_err());
+
+    // Every process keeps the lowest id, unless a duplicate cannot be removed because it has containers.
+    let ids = find_ids(docker, name).await?;
+    let Some((first_id, duplicate_ids)) = ids.split_first() else { return Ok(()) };
+    let mut is_duplicate_in_use = false;
+    for id in duplicate_ids {
+        if remove(docker, id).await.is_err() {
+            is_duplicate_in_use = true;
         }
+    }
+    if is_duplicate_in_use {
+        let _ = remove(docker, first_id).await;
     }
     Ok(())
 }
 
 /// The ids of the networks with this name, sorted.
-async fn ids(docker: &Docker, name: &str) -> Result<Vec<String>, EngineError> {
+async fn find_ids(docker: &Docker, name: &str) -> Result<Vec<String>, EngineError> {
     let networks = list(docker, "name", name).await?;
     // The engine's filter also matches parts of names.
     let networks = networks.into_iter().filter(|network| network.name == name);
@@ -123,7 +137,7 @@ async fn ids(docker: &Docker, name: &str) -> Result<Vec<String>, EngineError> {
     Ok(ids)
 }
 
-fn request(name: &str, network: &Network, owner: [(&str, String); 3]) -> Value {
+fn create_request(name: &str, network: &Network, owner: OwnerLabels) -> Value {
     let mut request = settings::object(NETWORK, network);
     request["Name"] = name.into();
     request["Labels"][NETWORK_LABEL] = name.into();
@@ -140,27 +154,31 @@ async fn create(docker: &Docker, request: &Value) -> Result<(), EngineError> {
     match docker.post("/networks/create", request).await {
         // Another process has created the network meanwhile.
         Err(error) if error.is_conflict() => Ok(()),
-        created => created.map(drop),
+        result => result.map(drop),
     }
 }
 
-/// The names by which other containers on the network reach the task: its service's name and aliases, and each with the
-/// prefix `tasks.`.
+/// The engine's settings for the container's connection to `network`. Other containers can reach it by its service's
+/// name and aliases, and by each of those with the prefix `tasks.`.
 pub(super) fn endpoint(job: &Job, network: &str) -> Value {
-    let mut networks = job.run.options.iter().flat_map(|options| &options.networks);
-    let settings = networks.find(|used| used.name == network).cloned().unwrap_or_default();
+    let settings = network_uses(job).iter().find(|settings| settings.name == network).cloned().unwrap_or_default();
     let NetworkUse { aliases, ipv4_address, ipv6_address, driver_options, .. } = &settings;
-    let names = [&job.service.name].into_iter().chain(aliases);
-    let names = names.filter(|name| !name.is_empty() && is_named(network));
-    let aliases: Vec<String> = names.flat_map(|name| [name.clone(), format!("tasks.{name}")]).collect();
+
+    let mut names = Vec::new();
+    if supports_names(network) {
+        for name in std::iter::once(&job.service.name).chain(aliases).filter(|name| !name.is_empty()) {
+            names.push(name.clone());
+            names.push(format!("tasks.{name}"));
+        }
+    }
     without_empty(json!({
-        "Aliases": aliases,
+        "Aliases": names,
         "IPAMConfig": without_empty(json!({ "IPv4Address": ipv4_address, "IPv6Address": ipv6_address })),
         "DriverOpts": driver_options,
     }))
 }
 
-/// Whether containers have names on this network. They have none on the engine's default networks.
-fn is_named(network: &str) -> bool {
+/// Whether containers can have names on this network. They cannot on the engine's default networks.
+fn supports_names(network: &str) -> bool {
     !matches!(network, "host" | "none" | "bridge" | "default") && !network.starts_with("container:")
 }

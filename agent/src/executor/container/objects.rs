@@ -1,5 +1,5 @@
-//! The engine's answers about containers and images, as far as they are read. [`wardroom_engine::json`] has the rules
-//! of these structs.
+//! Declares the fields that this worker reads from the engine's answers about containers and images.
+//! [`wardroom_engine::json`] explains how these structs are filled.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use wardroom_engine::json;
 pub(crate) struct InspectedContainer {
     pub(crate) state: State,
     pub(crate) config: Config,
-    /// The id of its image.
+    /// The id of the container's image.
     pub(crate) image: String,
-    /// The running health checks and `exec` sessions.
+    /// The ids of the running health checks and `exec` sessions.
     #[serde(rename = "ExecIDs")]
     pub(crate) exec_ids: Vec<String>,
 }
@@ -32,7 +32,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// -1 if the engine has given none.
+    /// The container's exit code, or -1 if the engine has reported none.
     pub(crate) fn exit_code(&self) -> i32 {
         self.exit_code.unwrap_or(-1)
     }
@@ -49,21 +49,21 @@ pub(crate) struct Health {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct CheckResult {
-    /// Negative if the check could not run.
+    /// The exit code of the check. It is negative if the check could not run.
     #[serde(deserialize_with = "json::optional")]
     pub(crate) exit_code: Option<i64>,
     pub(crate) output: String,
 }
 
-/// The settings of an image, or those of a container together with its image's. The variables are left out, because
-/// they can be secret values.
+/// The settings of an image, or of a container merged with those of its image. The environment variables are not read,
+/// because they can contain secret values.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Config {
     pub(crate) cmd: Vec<String>,
     pub(crate) entrypoint: Vec<String>,
     pub(crate) stop_signal: String,
-    /// In seconds.
+    /// The grace period in seconds.
     #[serde(deserialize_with = "json::optional")]
     pub(crate) stop_timeout: Option<u64>,
     pub(crate) healthcheck: Healthcheck,
@@ -106,7 +106,7 @@ pub(crate) struct InspectedImage {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct PullMessage {
-    /// The layer.
+    /// The id of the layer that the message is about.
     pub(crate) id: String,
     pub(crate) status: String,
     pub(crate) progress_detail: Progress,
@@ -114,7 +114,7 @@ pub(crate) struct PullMessage {
     pub(crate) error_detail: Option<ErrorDetail>,
 }
 
-/// The bytes of one layer.
+/// How many bytes of one layer have been downloaded, and its size.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Progress {

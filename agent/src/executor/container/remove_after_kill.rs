@@ -1,8 +1,8 @@
 //! Removes the container of `wardroom run --image` after that command was killed. The container would otherwise keep
 //! running with secret values that the cluster counts as erased.
 //!
-//! A helper process waits at a pipe, as that of [`crate::files::erase_after_kill`] does. It finds the container by a
-//! label, because the command may be killed before it learns the container's id.
+//! A helper process reads from a pipe that closes when the command ends, as in [`crate::files::erase_after_kill`]. It
+//! finds the container by a label, because the command may be killed before it learns the container's id.
 
 use std::ffi::OsString;
 use std::io::{self, Read};
@@ -20,19 +20,20 @@ use super::remove_container;
 
 /// The hidden command that makes this program the helper process.
 const COMMAND: &str = "internal-remove-container";
-/// The label whose value identifies one run.
+/// The label whose value identifies one run of the command.
 const RUN: &str = "wardroom.run";
-/// The engine may still be creating the container.
+/// The search for the container is retried, because the engine may still be creating it.
 const TRIES: u32 = 60;
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// The helper process that removes the container of one run.
 pub(crate) struct Remover {
     helper: Child,
     run: String,
 }
 
 impl Remover {
-    /// Starts the helper process, before the container is created.
+    /// Starts the helper process. Call this before the container is created.
     pub(crate) fn start(engine: &LocalEngine) -> io::Result<Self> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let run = format!("{}-{}", std::process::id(), now.as_nanos());
@@ -42,12 +43,12 @@ impl Remover {
         Ok(Self { helper: command.spawn()?, run })
     }
 
-    /// The labels that the container needs.
+    /// The labels by which the helper process finds the container.
     pub(crate) fn labels(&self) -> Value {
         json!({ RUN: self.run })
     }
 
-    /// Ends the helper process, once it is known that there is no container.
+    /// Ends the helper process. Call this only when it is certain that no container exists.
     pub(crate) fn cancel(mut self) {
         // An error means that the process has ended already.
         let _ = self.helper.kill();
@@ -57,25 +58,32 @@ impl Remover {
 
 /// Runs the helper process if `args` request it. `args` are the arguments of the process, beginning with its own name.
 pub(crate) fn remove_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
-    let mut args = args.into_iter().skip(1).map(|word| word.to_string_lossy().into_owned());
+    let mut args = args.into_iter().skip(1).map(|arg| arg.to_string_lossy().into_owned());
     if args.next()? != COMMAND {
         return None;
     }
     let docker = LocalEngine::at(&args.next()?).client()?;
     let run = args.next()?;
-    // Who ends a job first asks all its processes to end, and then kills those that did not.
+
+    // A CI system that cancels a job sends a signal to all its processes. This one must survive that.
     let _ = SigSet::all().thread_block();
+    // The input ends when the process of `wardroom run` does.
     let _ = io::stdin().read_to_end(&mut Vec::new());
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let has_worked = runtime.is_ok_and(|runtime| runtime.block_on(remove(&docker, &run)).is_ok());
-    Some(if has_worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
+        return Some(ExitCode::FAILURE);
+    };
+    match runtime.block_on(remove_container_of_run(&docker, &run)) {
+        Ok(()) => Some(ExitCode::SUCCESS),
+        Err(_) => Some(ExitCode::FAILURE),
+    }
 }
 
-async fn remove(docker: &Docker, run: &str) -> Result<(), EngineError> {
+async fn remove_container_of_run(docker: &Docker, run: &str) -> Result<(), EngineError> {
     let path = format!("/containers/json?all=1&{}", filters(&[("label", &[&format!("{RUN}={run}")])]));
     for _ in 0..TRIES {
-        let found: Vec<Summary> = docker.read(&path).await?;
-        if let Some(container) = found.first() {
+        let containers: Vec<Summary> = docker.read(&path).await?;
+        if let Some(container) = containers.first() {
             return remove_container(docker, &container.id).await;
         }
         sleep(PAUSE).await;

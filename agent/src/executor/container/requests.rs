@@ -1,4 +1,4 @@
-//! Sends the requests about a single container that tasks, the cleanup and `wardroom run --image` have in common.
+//! Inspects, signals and removes a single container, for tasks, for the cleanup and for `wardroom run --image`.
 
 use serde_json::Value;
 use wardroom_engine::{Engine as Docker, EngineError, escaped};

@@ -1,4 +1,5 @@
-//! Keeps the subnet of a new network from taking over a route of this machine, which could cut it off.
+//! Keeps the subnet of a new network from taking over a route of this machine, which could make the machine
+//! unreachable.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -17,20 +18,32 @@ pub struct Overlap {
     interface: String,
 }
 
+/// Fails if a subnet of `network` overlaps a route of this machine.
 pub(super) fn check(network: &Network) -> Result<(), Overlap> {
     // Other drivers, such as macvlan, join the machine's own network and add no route.
-    if !["", "bridge"].contains(&network.driver.as_str()) || network.subnets.is_empty() {
+    let is_bridge = network.driver.is_empty() || network.driver == "bridge";
+    if !is_bridge || network.subnets.is_empty() {
         return Ok(());
     }
-    let table = |name: &str| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
-    check_with(network, &table("route"), &table("ipv6_route"))
+    check_with(network, &read_table("route"), &read_table("ipv6_route"))
 }
 
+fn read_table(name: &str) -> String {
+    std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default()
+}
+
+/// Checks `network` against the routing tables in the format of `/proc/net`.
 fn check_with(network: &Network, ipv4_table: &str, ipv6_table: &str) -> Result<(), Overlap> {
-    let routes = ipv4_table.lines().filter_map(ipv4_route).chain(ipv6_table.lines().filter_map(ipv6_route));
-    // The default route, or a VPN's halves of it, would rule out every subnet. The engine checks its own bridges.
-    for (route, interface) in routes.filter(|(route, name)| route.prefix_len() > 1 && !is_bridge_of_engine(name)) {
-        let mut subnets = network.subnets.iter().filter_map(|it| it.subnet.parse::<IpNet>().ok());
+    let ipv4_routes = ipv4_table.lines().filter_map(parse_ipv4_route);
+    let ipv6_routes = ipv6_table.lines().filter_map(parse_ipv6_route);
+    for (route, interface) in ipv4_routes.chain(ipv6_routes) {
+        // The default route overlaps every subnet, and so does the pair of /1 routes with which a VPN replaces it.
+        let is_default_route = route.prefix_len() <= 1;
+        // The engine checks its own bridges itself.
+        if is_default_route || is_bridge_of_engine(interface) {
+            continue;
+        }
+        let mut subnets = network.subnets.iter().filter_map(|entry| entry.subnet.parse::<IpNet>().ok());
         if let Some(subnet) = subnets.find(|subnet| subnet.contains(&route) || route.contains(subnet)) {
             return Err(Overlap { subnet, route, interface: interface.to_owned() });
         }
@@ -38,17 +51,28 @@ fn check_with(network: &Network, ipv4_table: &str, ipv6_table: &str) -> Result<(
     Ok(())
 }
 
-/// The kernel prints the bytes of an address as one number of this machine.
-fn ipv4_route(line: &str) -> Option<(IpNet, &str)> {
+/// Parses a line of `/proc/net/route` into the destination and the interface.
+fn parse_ipv4_route(line: &str) -> Option<(IpNet, &str)> {
     let fields: Vec<&str> = line.split_whitespace().collect();
-    let address = |at: usize| Some(Ipv4Addr::from(u32::from_str_radix(fields.get(at)?, 16).ok()?.to_ne_bytes()));
-    Some((IpNet::with_netmask(address(1)?.into(), address(7)?.into()).ok()?, fields[0]))
+    let address = parse_ipv4_address(fields.get(1)?)?;
+    let netmask = parse_ipv4_address(fields.get(7)?)?;
+    let destination = IpNet::with_netmask(address.into(), netmask.into()).ok()?;
+    Some((destination, fields[0]))
 }
 
-fn ipv6_route(line: &str) -> Option<(IpNet, &str)> {
+/// Parses an address that the kernel has printed as one hexadecimal number, in this machine's byte order.
+fn parse_ipv4_address(hex: &str) -> Option<Ipv4Addr> {
+    let number = u32::from_str_radix(hex, 16).ok()?;
+    Some(Ipv4Addr::from(number.to_ne_bytes()))
+}
+
+/// Parses a line of `/proc/net/ipv6_route` into the destination and the interface.
+fn parse_ipv6_route(line: &str) -> Option<(IpNet, &str)> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let address = Ipv6Addr::from(u128::from_str_radix(fields.first()?, 16).ok()?);
-    Some((IpNet::new(address.into(), u8::from_str_radix(fields.get(1)?, 16).ok()?).ok()?, fields.last()?))
+    let prefix_length = u8::from_str_radix(fields.get(1)?, 16).ok()?;
+    let destination = IpNet::new(address.into(), prefix_length).ok()?;
+    Some((destination, fields.last()?))
 }
 
 #[cfg(test)]

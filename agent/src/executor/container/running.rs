@@ -1,5 +1,7 @@
-//! Follows a container to its end: waits for it, reads its health events, and asks again while the engine does not
-//! answer. Each answer is stored before the next request, because waits can be cancelled.
+//! Manages one container of a task: creates and starts it, follows its health and its end, and removes it.
+//!
+//! Requests are repeated while the engine does not answer. Each answer is stored before the next request is sent,
+//! because the wait for an event can be cancelled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,24 +9,24 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::AsyncRead;
 use tokio::time::{Duration, Instant, sleep, sleep_until, timeout};
 use wardroom_api::Backoff;
 use wardroom_api::v1::RunSpec;
-use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, ProgramOutput, escaped, filters, json};
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, ProgramOutput, escaped, filters};
 
 use super::error::{ContainerError, SetUpError};
-use super::labels::{LINKS_LABEL, Labels};
+use super::labels::{LINKS_LABEL, Labels, OwnerLabels};
 use super::objects::{Event, InspectedContainer};
 use super::requests::{inspect, kill, remove_container};
-use super::{create, links, name, networks};
+use super::{create, links, networks};
 use crate::executor::{ExecutorError, Exit, Job, Running, WorkloadEvent};
 use crate::output::{Lines, Log, OutputReaders, Stream};
 use crate::reads::{Session, TaskReads};
 
 /// The pauses between requests to an engine that does not answer.
-pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 pub(super) const DEFAULT_STOP_SIGNAL: &str = "SIGTERM";
 
@@ -32,46 +34,47 @@ type Events = BoxStream<'static, Result<Value, EngineError>>;
 
 /// One container of a task, from before its creation until its removal.
 pub(super) struct Container {
-    pub(super) docker: Docker,
-    pub(super) engine: LocalEngine,
-    pub(super) name: String,
+    docker: Docker,
+    engine: LocalEngine,
+    name: String,
     log: Arc<Log>,
     run: Arc<RunSpec>,
+    /// The absolute paths at which the container has links to its files.
     links: BTreeSet<String>,
     output: OutputReaders,
     pid: u32,
     stop_signal: String,
-    is_checked: bool,
+    has_health_check: bool,
     was_healthy: bool,
-    /// The engine's word for the container's health, until it is reported.
-    health: String,
-    watched: Option<Watched>,
+    /// The health status that the engine has sent, such as `healthy`. It is cleared once it has been handled.
+    pending_health: String,
+    subscription: Option<Subscription>,
     reads: Arc<TaskReads>,
     /// Running health checks and `exec` sessions, by their ids.
     sessions: BTreeMap<String, Session>,
-    /// Set while the engine does not answer: the time of the next request.
+    /// The time of the next request, while the engine does not answer.
     retry_at: Option<Instant>,
     backoff: Backoff,
     exit: Option<Exit>,
-    pub(super) phase: Phase,
-    /// Networks that must be released.
-    pub(super) networks_in_use: Vec<String>,
-    /// An image that was created only for this container.
-    pub(super) own_image: Option<String>,
+    phase: Phase,
+    /// The networks to release when the container is removed.
+    networks_in_use: Vec<String>,
+    /// An image that was created only for this container, and is removed with it.
+    own_image: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Phase {
+enum Phase {
     Created,
     Started,
-    /// Left to the next run of the worker.
+    /// The container keeps running, for the next run of the worker to adopt.
     Detached,
     Removed,
 }
 
 /// The engine's event streams about one container.
-struct Watched {
-    ended: Events,
+struct Subscription {
+    exit: Events,
     events: Events,
 }
 
@@ -80,17 +83,17 @@ impl Container {
         Self {
             docker,
             engine,
-            name: name(job),
+            name: container_name(job),
             log: Arc::clone(&job.log),
             run: Arc::clone(&job.run),
             links: BTreeSet::new(),
             output: OutputReaders::default(),
             pid: 0,
             stop_signal: DEFAULT_STOP_SIGNAL.to_owned(),
-            is_checked: false,
+            has_health_check: false,
             was_healthy: false,
-            health: String::new(),
-            watched: None,
+            pending_health: String::new(),
+            subscription: None,
             reads: Arc::clone(&job.reads),
             sessions: BTreeMap::new(),
             retry_at: None,
@@ -108,151 +111,182 @@ impl Container {
         job: &Job,
         labels: &Labels,
         needs_selinux_labels: bool,
-        absolute: &[String],
+        absolute_paths: &[String],
     ) -> Result<(), SetUpError> {
-        let docker = self.docker.clone();
-        let name = self.name.clone();
-        self.networks_in_use = networks::create_networks(&docker, job, labels).await?;
+        self.networks_in_use = networks::create_networks(&self.docker, job, labels).await?;
         let mut body = create::body(job, labels, needs_selinux_labels);
-        if job.run.read_only && !absolute.is_empty() {
-            body["Image"] = self.image_with_links(labels.owner(job), absolute).await?.into();
+        if job.run.read_only && !absolute_paths.is_empty() {
+            body["Image"] = self.create_image_with_links(labels.owner(job), absolute_paths).await?.into();
         }
-        let create = create::path(&name, &job.run);
-        match docker.post(&create, &body).await {
-            // The container exists from an earlier attempt whose answer was lost.
-            Err(error) if error.is_conflict() => {
-                remove_container(&docker, &name).await?;
-                docker.post(&create, &body).await?;
-            }
-            created => drop(created?),
-        }
+        self.create(&body).await?;
+
+        // The first network is part of the request that has created the container.
         for network in job.run.networks.iter().skip(1) {
-            let request = serde_json::json!({ "Container": name, "EndpointConfig": networks::endpoint(job, network) });
-            docker.post(&format!("/networks/{}/connect", escaped(network)), &request).await?;
+            let request = json!({ "Container": self.name, "EndpointConfig": networks::endpoint(job, network) });
+            self.docker.post(&format!("/networks/{}/connect", escaped(network)), &request).await?;
         }
         if !job.run.read_only {
-            self.add_links(absolute).await?;
+            self.add_links(absolute_paths).await?;
         }
+
+        // Attach before the start, so that no output is lost.
         self.attach().await?;
-        docker.post(&format!("/containers/{name}/start"), &Value::Null).await?;
+        self.docker.post(&format!("/containers/{}/start", self.name), &Value::Null).await?;
         self.phase = Phase::Started;
         Ok(self.read_settings().await?)
     }
 
-    /// Creates an image that contains the links, because links cannot be added to a read-only container.
-    pub(super) async fn image_with_links(
-        &mut self,
-        owner: [(&str, String); 3],
-        absolute: &[String],
-    ) -> Result<String, SetUpError> {
-        let created = links::image(&self.docker, &self.name, &self.run, owner, absolute).await?;
-        self.links.extend(absolute.iter().cloned());
-        Ok(self.own_image.insert(created).clone())
+    async fn create(&mut self, body: &Value) -> Result<(), EngineError> {
+        let path = create::path(&self.name, &self.run);
+        match self.docker.post(&path, body).await {
+            // The container exists from an earlier attempt whose answer was lost.
+            Err(error) if error.is_conflict() => {
+                remove_container(&self.docker, &self.name).await?;
+                self.docker.post(&path, body).await.map(drop)
+            }
+            result => result.map(drop),
+        }
     }
 
-    /// Creates the links that do not exist yet.
-    pub(super) async fn add_links(&mut self, absolute: &[String]) -> Result<(), SetUpError> {
-        let new: Vec<String> = absolute.iter().filter(|path| !self.links.contains(*path)).cloned().collect();
-        if !new.is_empty() {
-            links::put(&self.docker, &self.name, &self.run.mounts, &new).await?;
-            self.links.extend(new);
+    /// Takes over the container of an earlier run, which already has links at the `absolute_paths` paths.
+    pub(super) async fn adopt(&mut self, job: &Job, absolute_paths: &[String]) {
+        self.networks_in_use = networks::adopt_networks(job).await;
+        self.links.extend(absolute_paths.iter().cloned());
+        self.phase = Phase::Started;
+        // Errors are ignored, because `resubscribe` repeats both steps and reports their errors.
+        let _ = self.read_settings().await;
+        let _ = self.attach().await;
+    }
+
+    /// Creates an image that contains the links, because links cannot be added to a read-only container. Returns the
+    /// id of the image.
+    async fn create_image_with_links(
+        &mut self,
+        owner: OwnerLabels,
+        absolute_paths: &[String],
+    ) -> Result<String, SetUpError> {
+        let image = links::create_image(&self.docker, &self.name, &self.run, owner, absolute_paths).await?;
+        self.links.extend(absolute_paths.iter().cloned());
+        self.own_image = Some(image.clone());
+        Ok(image)
+    }
+
+    /// Creates the links at those `absolute_paths` paths that have none yet.
+    async fn add_links(&mut self, absolute_paths: &[String]) -> Result<(), SetUpError> {
+        let new_paths: Vec<String> =
+            absolute_paths.iter().filter(|path| !self.links.contains(*path)).cloned().collect();
+        if !new_paths.is_empty() {
+            links::create_links(&self.docker, &self.name, &self.run.mounts, &new_paths).await?;
+            self.links.extend(new_paths);
         }
         Ok(())
     }
 
-    /// Attaches to the container, and reads its output from now on.
-    pub(super) async fn attach(&mut self) -> Result<(), EngineError> {
+    /// Attaches to the container, and copies its output into the task's log from now on.
+    async fn attach(&mut self) -> Result<(), EngineError> {
         let path = format!("/containers/{}/attach?stream=1&stdout=1&stderr=1", self.name);
         let is_terminal = self.run.options.as_ref().is_some_and(|options| options.tty);
         let output = ProgramOutput::new(self.docker.attach(&path).await?, is_terminal);
-        self.output.add(follow(output, Arc::clone(&self.log), self.phase != Phase::Created));
+        let has_started = self.phase != Phase::Created;
+        self.output.add(copy_output(output, Arc::clone(&self.log), has_started));
         Ok(())
     }
 
-    /// Subscribes to the container's end and its events, including those since `since`.
-    fn watch(&self, since: u64) -> Watched {
-        let end = format!("/containers/{}/wait?condition=not-running", self.name);
+    /// Subscribes to the container's exit, and to its events from the Unix time `since` on.
+    fn subscribe(&self, since: u64) -> Subscription {
+        let exit_path = format!("/containers/{}/wait?condition=not-running", self.name);
         let filters = filters(&[
             ("container", &[&self.name]),
             ("event", &["health_status", "exec_start", "exec_die", "unpause"]),
         ]);
-        Watched {
-            ended: self.docker.objects(Method::POST, end, Vec::new()),
+        Subscription {
+            exit: self.docker.objects(Method::POST, exit_path, Vec::new()),
             events: self.docker.objects(Method::GET, format!("/events?since={since}&{filters}"), Vec::new()),
         }
     }
 
-    /// Inspects the container, and subscribes to its events from then on. Returns what has changed.
+    /// Inspects the container, and subscribes to its events if it is still running. Returns an event only if the engine
+    /// has just stopped answering, or answers again.
     async fn resubscribe(&mut self) -> Option<WorkloadEvent> {
-        if let Some(at) = self.retry_at {
-            sleep_until(at).await;
+        if let Some(retry_at) = self.retry_at {
+            sleep_until(retry_at).await;
         }
+        let was_unreachable = self.retry_at.is_some();
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        match self.read_state().await {
-            Ok(()) if self.exit.is_some() => None,
-            Ok(()) => {
-                if self.output.have_finished()
-                    && let Err(error) = self.attach().await
-                {
-                    tracing::warn!(
-                        container = self.name,
-                        words = self.engine.explain(error).to_string(),
-                        "the container's output is lost"
-                    );
-                }
-                self.watched = Some(self.watch(since));
-                self.backoff.reset();
-                let was_unknown = self.retry_at.take().is_some();
-                was_unknown.then(|| WorkloadEvent::Unknown(String::new()))
+        if let Err(error) = self.read_state().await {
+            self.retry_at = Some(Instant::now() + self.backoff.fail());
+            if was_unreachable {
+                return None;
             }
-            Err(error) => {
-                let is_first = self.retry_at.is_none();
-                self.retry_at = Some(Instant::now() + self.backoff.fail());
-                // Report only the first failed request.
-                let error = self.engine.explain(error);
-                is_first.then(|| WorkloadEvent::Unknown(format!("the state of the container is unknown: {error}")))
-            }
+            let error = self.engine.explain(error);
+            return Some(WorkloadEvent::Unknown(format!("the state of the container is unknown: {error}")));
+        }
+        if self.exit.is_some() {
+            return None;
+        }
+
+        self.reattach_if_disconnected().await;
+        self.subscription = Some(self.subscribe(since));
+        self.backoff.reset();
+        self.retry_at = None;
+        if was_unreachable { Some(WorkloadEvent::Unknown(String::new())) } else { None }
+    }
+
+    async fn reattach_if_disconnected(&mut self) {
+        if self.output.have_finished()
+            && let Err(error) = self.attach().await
+        {
+            tracing::warn!(
+                container = self.name,
+                words = self.engine.explain(error).to_string(),
+                "the container's output is lost"
+            );
         }
     }
 
-    /// Returns the change of the container's health, if any.
-    async fn health_change(&mut self) -> Option<WorkloadEvent> {
-        let event = match self.health.as_str() {
+    /// Turns the pending health status into an event, if the container has become healthy or unhealthy.
+    async fn take_health_event(&mut self) -> Option<WorkloadEvent> {
+        let event = match self.pending_health.as_str() {
             "healthy" if !self.was_healthy => {
                 self.was_healthy = true;
                 Some(WorkloadEvent::Healthy)
             }
-            "unhealthy" => Some(WorkloadEvent::Unhealthy(self.last_check_output().await)),
+            "unhealthy" => Some(WorkloadEvent::Unhealthy(self.describe_last_check().await)),
             _ => None,
         };
-        self.health.clear();
+        self.pending_health.clear();
         event
     }
 
-    /// Waits until the container's health has changed, or until the event streams have ended.
-    async fn follow_events(&mut self) {
-        let Some(watched) = self.watched.as_mut() else { return };
-        tokio::select! {
+    /// Waits for one event from the engine, and handles it. If the container exits or a stream breaks, the subscription
+    /// is dropped, so that `resubscribe` finds out what has happened.
+    async fn receive_event(&mut self) {
+        let Some(subscription) = self.subscription.as_mut() else { return };
+        let event = tokio::select! {
             biased;
-            // The next inspect returns the exit status, or why the engine cannot give one.
-            _ended = watched.ended.next() => self.watched = None,
-            event = watched.events.next() => if let Some(Ok(event)) = event {
-                let Event { action, actor } = json::read(&event);
-                if action.starts_with("exec_") {
-                    return self.track_session(&action, actor.attributes.exec_id.as_deref());
-                }
-                if action == "unpause" && self.output.have_finished() {
-                    // The engine refuses to attach to a paused container.
-                    self.watched = None;
-                }
-                action.strip_prefix("health_status: ").unwrap_or_default().clone_into(&mut self.health);
-            } else {
-                self.watched = None;
-            }
+            _exit = subscription.exit.next() => None,
+            event = subscription.events.next() => event,
+        };
+        match event {
+            Some(Ok(event)) => self.handle_event(wardroom_engine::json::read(&event)),
+            _ => self.subscription = None,
         }
     }
 
-    /// Tracks `exec` sessions, which include health checks.
+    fn handle_event(&mut self, Event { action, actor }: Event) {
+        if action.starts_with("exec_") {
+            self.track_session(&action, actor.attributes.exec_id.as_deref());
+            return;
+        }
+        if action == "unpause" && self.output.have_finished() {
+            // The engine refuses to attach to a paused container, so `resubscribe` has to try again now.
+            self.subscription = None;
+        }
+        let health = action.strip_prefix("health_status: ").unwrap_or_default();
+        health.clone_into(&mut self.pending_health);
+    }
+
+    /// Notes the start or the end of an `exec` session. Health checks are such sessions too.
     fn track_session(&mut self, action: &str, id: Option<&str>) {
         let Some(id) = id else { return };
         if action == "exec_die" {
@@ -262,10 +296,10 @@ impl Container {
         }
     }
 
-    /// Sets the sessions that run now, because events may have been missed.
-    fn set_sessions(&mut self, running: &[String]) {
-        self.sessions.retain(|id, _| running.contains(id));
-        for id in running {
+    /// Replaces the tracked sessions with those that are running now, because events may have been missed.
+    fn set_sessions(&mut self, running_ids: &[String]) {
+        self.sessions.retain(|id, _| running_ids.contains(id));
+        for id in running_ids {
             self.begin_session(id);
         }
     }
@@ -276,101 +310,95 @@ impl Container {
         }
     }
 
-    /// Reads the container's settings, some of which come from the image.
-    pub(super) async fn read_settings(&mut self) -> Result<(), EngineError> {
-        let found = inspect(&self.docker, &self.name).await?;
-        self.take_settings(&found);
+    /// Reads the container's settings from the engine, because some of them come from the image.
+    async fn read_settings(&mut self) -> Result<(), EngineError> {
+        let inspected = inspect(&self.docker, &self.name).await?;
+        self.store_settings(&inspected);
         Ok(())
     }
 
-    fn take_settings(&mut self, found: &InspectedContainer) {
-        let config = &found.config;
-        self.pid = found.state.pid;
+    fn store_settings(&mut self, inspected: &InspectedContainer) {
+        let config = &inspected.config;
+        self.pid = inspected.state.pid;
         if !config.stop_signal.is_empty() {
             self.stop_signal.clone_from(&config.stop_signal);
         }
-        self.is_checked = config.healthcheck.test.first().is_some_and(|kind| kind != "NONE");
-        // A container has the labels of its image.
+        self.has_health_check = config.healthcheck.test.first().is_some_and(|kind| kind != "NONE");
+        // A container inherits the labels of its image, so this label means that the image was created for it.
         if config.labels.contains_key(LINKS_LABEL) {
-            self.own_image = Some(found.image.clone());
+            self.own_image = Some(inspected.image.clone());
         }
     }
 
-    /// Takes over the container of an earlier run, which has links at the `absolute` paths.
-    pub(super) async fn adopt(&mut self, absolute: &[String]) {
-        self.links.extend(absolute.iter().cloned());
-        self.phase = Phase::Started;
-        // Both are repeated while the container is followed, which also reports their errors.
-        let _ = self.read_settings().await;
-        let _ = self.attach().await;
-    }
-
-    /// Finds out whether the container runs or how it has ended, and the result of its last health check.
+    /// Inspects the container, and stores its health and sessions if it is running, or else how it has ended.
     async fn read_state(&mut self) -> Result<(), EngineError> {
-        let found = match inspect(&self.docker, &self.name).await {
+        let inspected = match inspect(&self.docker, &self.name).await {
             Err(error) if error.is_not_found() => {
                 self.exit = Some(Exit { code: -1, error: "the container was removed by another program".into() });
                 return Ok(());
             }
-            found => found?,
+            result => result?,
         };
-        self.take_settings(&found);
-        let state = found.state;
+        self.store_settings(&inspected);
+        let state = inspected.state;
         if state.running {
-            self.set_sessions(&found.exec_ids);
-            self.health = state.health.status;
+            self.set_sessions(&inspected.exec_ids);
+            self.pending_health = state.health.status;
             return Ok(());
         }
-        let exit = Exit::with_code(state.exit_code());
-        self.exit = Some(match state.error {
-            error if !error.is_empty() => Exit { error, ..exit },
-            _ if state.oom_killed => Exit { error: "killed: out of memory".into(), ..exit },
-            _ => exit,
-        });
+
+        let mut exit = Exit::with_code(state.exit_code());
+        if !state.error.is_empty() {
+            exit.error = state.error;
+        } else if state.oom_killed {
+            exit.error = "killed: out of memory".into();
+        }
+        self.exit = Some(exit);
         Ok(())
     }
 
-    /// The output of the last health check.
-    async fn last_check_output(&mut self) -> String {
-        let found = inspect(&self.docker, &self.name).await.unwrap_or_default();
-        let Some(last) = found.state.health.log.last() else {
+    /// Describes the last health check by its masked output and its exit code.
+    async fn describe_last_check(&mut self) -> String {
+        let inspected = inspect(&self.docker, &self.name).await.unwrap_or_default();
+        let Some(check) = inspected.state.health.log.last() else {
             return "the health check failed".into();
         };
-        let output = self.log.excerpt(last.output.as_bytes());
-        match (output.is_empty(), last.exit_code) {
-            (true, code) => format!("exit code {}", code.unwrap_or(-1)),
-            (false, Some(code)) if code >= 0 => format!("{output} (exit code {code})"),
-            (false, _) => output,
+        let output = self.log.excerpt(check.output.as_bytes());
+        let code = check.exit_code.unwrap_or(-1);
+        if output.is_empty() {
+            format!("exit code {code}")
+        } else if code >= 0 {
+            format!("{output} (exit code {code})")
+        } else {
+            output
         }
     }
 
-    /// Kills and removes the container, and retries until the engine answers.
+    /// Kills and removes the container, and retries until the engine has done so.
     pub(super) async fn remove_with_retries(&mut self) {
-        let mut backoff = RETRY_BACKOFF;
-        while self.phase != Phase::Removed {
-            match remove_container(&self.docker, &self.name).await {
-                Ok(()) => {
-                    self.phase = Phase::Removed;
-                    release_resources(&self.docker, std::mem::take(&mut self.networks_in_use), self.own_image.take())
-                        .await;
-                }
-                Err(error) => {
-                    if backoff == RETRY_BACKOFF {
-                        tracing::warn!(
-                            container = self.name,
-                            words = self.engine.explain(error).to_string(),
-                            "the container cannot be removed yet; its files stay until then"
-                        );
-                    }
-                    sleep(backoff.fail()).await;
-                }
-            }
+        if self.phase == Phase::Removed {
+            return;
         }
+        let mut backoff = RETRY_BACKOFF;
+        while let Err(error) = remove_container(&self.docker, &self.name).await {
+            let is_first_failure = backoff == RETRY_BACKOFF;
+            if is_first_failure {
+                tracing::warn!(
+                    container = self.name,
+                    words = self.engine.explain(error).to_string(),
+                    "the container cannot be removed yet; its files stay until then"
+                );
+            }
+            sleep(backoff.fail()).await;
+        }
+        self.phase = Phase::Removed;
+        release_resources(&self.docker, std::mem::take(&mut self.networks_in_use), self.own_image.take()).await;
     }
 
-    pub(super) async fn kill(&mut self, signal: &str) -> Result<(), EngineError> {
+    /// Sends a signal to the container, unless it has ended.
+    async fn kill(&mut self, signal: &str) -> Result<(), EngineError> {
         match kill(&self.docker, &self.name, signal).await {
-            // The container does not run or no longer exists. How it ended is reported elsewhere.
+            // The container is not running or no longer exists. `next` reports how it has ended.
             Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
             result => result,
         }
@@ -404,23 +432,39 @@ async fn release_resources(docker: &Docker, networks_in_use: Vec<String>, own_im
     }
 }
 
-/// Reads output line by line into the task's log, until the container has ended or the engine has disconnected.
-async fn follow(mut output: ProgramOutput<impl AsyncRead + Unpin>, log: Arc<Log>, has_started: bool) {
-    let mut out = Lines::default();
-    let mut err = Lines::default();
-    let mut write_out = line_writer(&log, Stream::Output, has_started);
-    let mut write_err = line_writer(&log, Stream::Error, has_started);
-    while let Some((is_error, piece)) = output.next().await {
-        let (lines, write) = if is_error { (&mut err, &mut write_err) } else { (&mut out, &mut write_out) };
-        lines.feed(piece.expose(), write);
-    }
-    out.end(write_out);
-    err.end(write_err);
+/// The name of a task's container. Characters that the engine does not allow are replaced by `_`.
+fn container_name(job: &Job) -> String {
+    let task_name = job.name.replace(|char: char| !char.is_ascii_alphanumeric() && !"_.-".contains(char), "_");
+    format!("wardroom.{task_name}.{}", job.task)
 }
 
-/// A container that has started earlier may be in the middle of a line.
-fn line_writer(log: &Log, stream: Stream, mut is_cut: bool) -> impl FnMut(&[u8]) -> usize {
-    move |line| if std::mem::take(&mut is_cut) { log.write_partial(stream, line) } else { log.write(stream, line) }
+/// Copies output line by line into the task's log, until the container has ended or the engine has disconnected. If the
+/// container `has_started` before it was attached, the beginning of its first lines may be missing.
+async fn copy_output(mut output: ProgramOutput<impl AsyncRead + Unpin>, log: Arc<Log>, has_started: bool) {
+    let mut stdout = Lines::default();
+    let mut stderr = Lines::default();
+    let mut write_stdout = line_writer(&log, Stream::Output, has_started);
+    let mut write_stderr = line_writer(&log, Stream::Error, has_started);
+    while let Some((is_error, piece)) = output.next().await {
+        if is_error {
+            stderr.feed(piece.expose(), &mut write_stderr);
+        } else {
+            stdout.feed(piece.expose(), &mut write_stdout);
+        }
+    }
+    stdout.end(write_stdout);
+    stderr.end(write_stderr);
+}
+
+/// Returns a function that writes lines to the log. If the first line `may_be_partial`, it is masked more strictly.
+fn line_writer(log: &Log, stream: Stream, mut may_be_partial: bool) -> impl FnMut(&[u8]) -> usize {
+    move |line| {
+        if may_be_partial {
+            may_be_partial = false;
+            return log.write_partial(stream, line);
+        }
+        log.write(stream, line)
+    }
 }
 
 #[tonic::async_trait]
@@ -430,7 +474,7 @@ impl Running for Container {
     }
 
     fn is_checked(&self) -> bool {
-        self.is_checked
+        self.has_health_check
     }
 
     async fn next(&mut self) -> WorkloadEvent {
@@ -440,24 +484,23 @@ impl Running for Container {
                 self.remove_with_retries().await;
                 return WorkloadEvent::Ended(exit);
             }
-            if let Some(event) = self.health_change().await {
+            if let Some(event) = self.take_health_event().await {
                 return event;
             }
-            if self.watched.is_some() {
-                self.follow_events().await;
+            if self.subscription.is_some() {
+                self.receive_event().await;
             } else if let Some(event) = self.resubscribe().await {
                 return event;
             }
         }
     }
 
-    async fn changed(&mut self, absolute: &[String]) -> Result<(), ExecutorError> {
-        self.add_links(absolute).await.map_err(|error| error.explain(&self.engine).into())
+    async fn changed(&mut self, absolute_paths: &[String]) -> Result<(), ExecutorError> {
+        self.add_links(absolute_paths).await.map_err(|error| error.explain(&self.engine).into())
     }
 
     async fn signal(&mut self, signal: &str) -> Result<(), ExecutorError> {
-        let sent = self.kill(signal).await;
-        sent.map_err(|error| ContainerError::Signal(self.engine.explain(error)).into())
+        self.kill(signal).await.map_err(|error| ContainerError::Signal(self.engine.explain(error)).into())
     }
 
     async fn stop(&mut self, grace: Duration) -> Exit {

@@ -1,7 +1,7 @@
 //! Has the engine read a file through the mount of a container, to test that containers would find their secrets.
 //!
-//! No image can be assumed on a machine. So the container has an empty one and never runs; the engine mounts its
-//! directories to copy from them.
+//! The machine may have no image at all. The test therefore imports an empty image, and never starts its container. The
+//! engine still mounts the container's directories when it is asked to copy a file from them.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use wardroom_api::v1::RunSpec;
 use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, escaped};
 
 use super::create::standalone_request;
+use super::error::MISSING_BIND_SOURCE;
 use super::{ContainerError, remove_container};
 use crate::executor::Job;
 use crate::files::CONTAINER_SECRETS_DIR;
@@ -16,41 +17,50 @@ use crate::files::CONTAINER_SECRETS_DIR;
 /// A tar archive without entries.
 const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
 
-/// Returns whether there is an engine to try. `name` is for the image and the container, which are removed again.
+pub(crate) enum ContainerTest {
+    Passed,
+    /// The machine has no engine, so nothing was tested.
+    NoEngine,
+}
+
+/// Tests that a container can read the job's file at `target`. The test creates an image and a container called `name`,
+/// and removes both again.
 pub(crate) async fn read_in_container(
     engine: &LocalEngine,
     job: &Job,
     name: &str,
     target: &str,
-) -> Result<bool, ContainerError> {
+) -> Result<ContainerTest, ContainerError> {
     if engine.info().await?.is_none() {
-        return Ok(false);
+        return Ok(ContainerTest::NoEngine);
     }
     let docker = engine.connect().await?;
-    let read = read(&docker, job, name, target).await;
-    let removed = remove(&docker, name).await;
-    read.and(removed).map(|()| true).map_err(|error| {
-        let error = engine.explain(error);
-        if error.to_string().contains("bind source path does not exist") {
-            return ContainerError::FilesNotVisible(error);
-        }
-        error.into()
-    })
+    let read_result = create_and_read(&docker, job, name, target).await;
+    let remove_result = remove_container_and_image(&docker, name).await;
+
+    let Err(error) = read_result.and(remove_result) else { return Ok(ContainerTest::Passed) };
+    let error = engine.explain(error);
+    if error.to_string().contains(MISSING_BIND_SOURCE) {
+        return Err(ContainerError::FilesNotVisible(error));
+    }
+    Err(error.into())
 }
 
-async fn read(docker: &Docker, job: &Job, name: &str, target: &str) -> Result<(), EngineError> {
+async fn create_and_read(docker: &Docker, job: &Job, name: &str, target: &str) -> Result<(), EngineError> {
     let import = format!("/images/create?fromSrc=-&repo={name}");
     docker.call(Method::POST, &import, Vec::new(), EMPTY_ARCHIVE.to_vec()).await?;
     let run = RunSpec { image: name.to_owned(), command: vec!["never-started".to_owned()], ..RunSpec::default() };
     let job = Job { run: Arc::new(run), ..job.clone() };
-    docker.post(&format!("/containers/create?name={name}"), &standalone_request(&job, false)).await?;
+    let needs_selinux_labels = false;
+    docker.post(&format!("/containers/create?name={name}"), &standalone_request(&job, needs_selinux_labels)).await?;
+
     // The target itself is a link, which the engine would copy without following it.
     let file = escaped(&format!("{CONTAINER_SECRETS_DIR}/..data/{target}"));
     docker.call(Method::GET, &format!("/containers/{name}/archive?path={file}"), Vec::new(), Vec::new()).await?;
     Ok(())
 }
 
-async fn remove(docker: &Docker, name: &str) -> Result<(), EngineError> {
+async fn remove_container_and_image(docker: &Docker, name: &str) -> Result<(), EngineError> {
     remove_container(docker, name).await?;
     docker.delete(&format!("/images/{name}")).await
 }

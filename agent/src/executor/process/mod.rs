@@ -22,23 +22,23 @@ use wardroom_api::v1::RunSpec;
 
 use self::running::Process;
 pub use self::running::SignalError;
-pub(super) use self::running::{exit_handle, parse_signal};
+pub(super) use self::running::{exit_handle, parse_signal, pid_of};
 use super::health::{CheckError, Checks, Outcome, RunningCheck, command_of};
 use super::shim::Request;
-use super::user::{self, UserError};
+use super::user::{self, ProcessUser, UserError};
 use super::{Executor, ExecutorError, Job, Running};
 use crate::files::Reach;
 use crate::output::read_end;
 use crate::sandbox::HiddenDirectoryHint;
 
-/// The time limit from the request until the command itself runs.
+/// The time limit for starting a process, which includes the work of the shim.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// The variables that a task inherits from this worker's environment.
 const INHERITED: &[&str] = &["PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "TZ", "TMPDIR"];
 
 type Variables = Vec<(OsString, OsString)>;
 
-/// Why a process does not run.
+/// Why a process could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
     #[error(transparent)]
@@ -51,7 +51,7 @@ pub enum SpawnError {
     ShuttingDown,
     #[error("the process exited immediately")]
     EndedAtOnce,
-    /// `message` is what the shim has written.
+    /// The shim has failed, and has sent this message.
     #[error("{message}")]
     Shim { message: String },
     #[error("not running after {} s", START_TIMEOUT.as_secs())]
@@ -68,8 +68,8 @@ struct SpawnRequest {
 #[derive(Clone)]
 pub struct Processes {
     shim: PathBuf,
-    /// Creates all processes in one thread that lives as long as this. The kernel kills a child when the *thread* that
-    /// created it ends.
+    /// Sends requests to the one thread that creates all processes. That thread lives as long as this executor, because
+    /// the kernel kills a child when the *thread* that created it ends.
     spawner: mpsc::Sender<SpawnRequest>,
 }
 
@@ -87,24 +87,25 @@ impl Processes {
         Self { shim, spawner }
     }
 
-    /// Starts the task's command.
+    /// Starts the task's command, within [`START_TIMEOUT`].
     pub(crate) async fn try_start(&self, job: &Job) -> Result<Box<dyn Running>, SpawnError> {
-        match timeout(START_TIMEOUT, self.begin(job)).await {
-            Ok(begun) => Ok(Box::new(begun?)),
+        match timeout(START_TIMEOUT, self.start_process(job)).await {
+            Ok(process) => Ok(Box::new(process?)),
             Err(_elapsed) => Err(SpawnError::Timeout),
         }
     }
 
-    async fn begin(&self, job: &Job) -> Result<Process, SpawnError> {
-        let launch = Launch::of(job)?;
-        let stop = stop_signal(&job.run)?;
+    async fn start_process(&self, job: &Job) -> Result<Process, SpawnError> {
+        let launch = Launch::for_job(job)?;
+        let stop_signal = stop_signal(&job.run)?;
         let mut process = self.spawn(&launch).await?;
-        process.stop = stop;
-        process.keep_output(&job.log);
+        process.stop_signal = stop_signal;
+        process.send_output_to(&job.log);
         process.checks = health_checks(self, launch, job);
         Ok(process)
     }
 
+    /// Starts the shim, and waits until it has replaced itself with the command or has reported an error.
     async fn spawn(&self, launch: &Launch) -> Result<Process, SpawnError> {
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC).map_err(std::io::Error::from)?;
         let mut command = Command::new(&self.shim);
@@ -118,14 +119,18 @@ impl Processes {
             .stderr(Stdio::piped())
             .process_group(0)
             .kill_on_drop(true);
-        let (reply, spawned) = oneshot::channel();
+
+        let (reply, response) = oneshot::channel();
         let request = SpawnRequest { command, runtime: Handle::current(), reply };
         self.spawner.send(request).map_err(|_closed| SpawnError::ShuttingDown)?;
-        let process = Process::new(spawned.await.map_err(|_closed| SpawnError::ShuttingDown)??)?;
-        let mut refusal = String::new();
+        let child = response.await.map_err(|_closed| SpawnError::ShuttingDown)??;
+        let process = Process::new(child)?;
+
+        // The pipe closes without a message when the command replaces the shim.
+        let mut message = String::new();
         let mut reader = pipe::Receiver::from_owned_fd(reader)?;
-        reader.read_to_string(&mut refusal).await?;
-        if refusal.is_empty() { Ok(process) } else { Err(SpawnError::Shim { message: refusal }) }
+        reader.read_to_string(&mut message).await?;
+        if message.is_empty() { Ok(process) } else { Err(SpawnError::Shim { message }) }
     }
 }
 
@@ -145,10 +150,9 @@ impl Executor for Processes {
         Err(ExecutorError::WorkingDirectory { dir: dir.clone(), hint: HiddenDirectoryHint::new(&[dir]) })
     }
 
-    async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+    async fn start(&self, job: &Job, _absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let command = job.run.command.first().map(String::as_str).unwrap_or_default();
-        let started = self.try_start(job).await;
-        started.map_err(|source| ExecutorError::Start {
+        self.try_start(job).await.map_err(|source| ExecutorError::Start {
             command: command.to_owned(),
             source,
             hint: HiddenDirectoryHint::new(&[command]),
@@ -167,7 +171,34 @@ struct HealthCheck {
     job: Job,
 }
 
-/// The health checks of a process, which run with the same user and environment.
+impl HealthCheck {
+    /// Runs the check once. After `limit`, its process is dropped, which kills its process group.
+    async fn run_within(self: Arc<Self>, limit: Duration) -> Outcome {
+        let _session = self.job.reads.begin_session("check");
+        timeout(limit, self.run()).await.unwrap_or(Err(CheckError::Timeout(limit)))
+    }
+
+    async fn run(&self) -> Outcome {
+        let mut process = self.processes.spawn(&self.launch).await?;
+        let (stdout, stderr) = process.take_streams();
+        // Read all output, because a full pipe would block the check.
+        let (exit, stdout, stderr) = tokio::join!(process.wait(), read_end(stdout), read_end(stderr));
+        if exit.code == 0 {
+            return Ok(());
+        }
+
+        let stderr = self.job.log.excerpt(stderr.expose());
+        let stdout = self.job.log.excerpt(stdout.expose());
+        let output = if stderr.is_empty() { stdout } else { stderr };
+        if output.is_empty() {
+            Err(CheckError::Failed(exit))
+        } else {
+            Err(CheckError::FailedWithOutput { exit, output })
+        }
+    }
+}
+
+/// Sets up the health checks of a process, if its service has any. They run with the process's user and environment.
 fn health_checks(processes: &Processes, mut launch: Launch, job: &Job) -> Option<Checks> {
     let health = job.run.health.as_ref()?;
     let command = command_of(&health.test);
@@ -176,36 +207,13 @@ fn health_checks(processes: &Processes, mut launch: Launch, job: &Job) -> Option
     }
     launch.request.check = true;
     launch.command = command.into_iter().map(OsString::from).collect();
+
     let limit = Duration::from_millis(health.timeout_or_default_ms());
     let check = Arc::new(HealthCheck { processes: processes.clone(), launch, job: job.clone() });
-    let start = move || -> RunningCheck {
-        let check = Arc::clone(&check);
-        Box::pin(async move {
-            let HealthCheck { processes, launch, job } = &*check;
-            let _session = job.reads.begin_session("check");
-            // After the timeout, the check is dropped, which kills its process group.
-            let outcome = timeout(limit, run_check(processes, launch, job)).await;
-            outcome.unwrap_or(Err(CheckError::Timeout(limit)))
-        })
-    };
-    Some(Checks::new(health, Box::new(start)))
+    Some(Checks::new(health, Box::new(move || -> RunningCheck { Box::pin(Arc::clone(&check).run_within(limit)) })))
 }
 
-async fn run_check(processes: &Processes, launch: &Launch, job: &Job) -> Outcome {
-    let mut check = processes.spawn(launch).await?;
-    let (output, error) = check.take_streams();
-    // Read all output, because a full pipe would block the check.
-    let (exit, output, error) = tokio::join!(check.wait(), read_end(output), read_end(error));
-    if exit.code == 0 {
-        return Ok(());
-    }
-    let excerpts = [error, output].map(|stream| job.log.excerpt(stream.expose()));
-    match excerpts.into_iter().find(|excerpt| !excerpt.is_empty()) {
-        Some(output) => Err(CheckError::FailedWithOutput { exit, output }),
-        None => Err(CheckError::Failed(exit)),
-    }
-}
-
+/// Everything that is needed to start a command through the shim.
 struct Launch {
     request: Request,
     command: Vec<OsString>,
@@ -213,29 +221,47 @@ struct Launch {
 }
 
 impl Launch {
-    fn of(job: &Job) -> Result<Self, UserError> {
+    fn for_job(job: &Job) -> Result<Self, UserError> {
         let user = user::find(&job.run.user, &job.run.groups)?;
-        let inherited = INHERITED.iter().filter_map(|name| Some((OsString::from(name), std::env::var_os(name)?)));
-        let mut env: Variables = inherited.collect();
-        if let Some(user) = &user {
-            // The variables that a login sets. A user without a name has no home directory either.
-            env.push(("HOME".into(), user.home.clone().unwrap_or_else(|| "/".into())));
-            let name = user.name.iter();
-            env.extend(name.flat_map(|name| ["USER", "LOGNAME"].map(|variable| (variable.into(), name.clone()))));
+        let env = environment(&job.run, user.as_ref());
+
+        let mut request =
+            Request { parent: std::process::id(), secrets_dir: job.secrets_dir.clone(), ..Request::default() };
+        // Only root can create the mount namespace that hides the files of other tasks.
+        if geteuid().is_root() {
+            request.mount = true;
+            request.hide.clone_from(&job.hidden);
         }
-        let variables = job.run.env.iter().filter_map(|variable| variable.split_once('='));
-        env.extend(variables.map(|(name, value)| (name.into(), value.into())));
-        let is_root = geteuid().is_root();
-        let request = Request {
-            parent: std::process::id(),
-            secrets_dir: job.secrets_dir.clone(),
-            mount: is_root,
-            hide: job.hidden.clone().filter(|_| is_root),
-            user: user.as_ref().map(|user| (user.uid, user.gid)),
-            groups: user.map(|user| user.groups).unwrap_or_default(),
-            dir: (!job.run.dir.is_empty()).then(|| job.run.dir.clone().into()),
-            ..Request::default()
-        };
+        if let Some(user) = user {
+            request.user = Some((user.uid, user.gid));
+            request.groups = user.groups;
+        }
+        if !job.run.dir.is_empty() {
+            request.dir = Some(job.run.dir.clone().into());
+        }
         Ok(Self { request, command: job.run.command.iter().map(OsString::from).collect(), env })
     }
+}
+
+/// The variables of a task: those inherited from the worker, then those of its user, then those of its service. A later
+/// variable overrides an earlier one with the same name.
+fn environment(run: &RunSpec, user: Option<&ProcessUser>) -> Variables {
+    let mut env = Variables::new();
+    for name in INHERITED {
+        if let Some(value) = std::env::var_os(name) {
+            env.push((name.into(), value));
+        }
+    }
+    if let Some(user) = user {
+        // A user without an account has neither a name nor a home directory.
+        env.push(("HOME".into(), user.home.clone().unwrap_or_else(|| "/".into())));
+        if let Some(name) = &user.name {
+            env.push(("USER".into(), name.clone()));
+            env.push(("LOGNAME".into(), name.clone()));
+        }
+    }
+    for (name, value) in run.env.iter().filter_map(|variable| variable.split_once('=')) {
+        env.push((name.into(), value.into()));
+    }
+    env
 }

@@ -1,5 +1,5 @@
-//! Follows a process to its end, and stops it. Uses its handle and its process group, so that no signal can reach
-//! another process with a reused id. Each result is stored before the next wait begins, because waits can be cancelled.
+//! Follows a process to its end, and stops it. Signals are sent only before the process is reaped, so that none can
+//! reach another process that reuses its id. Each result is stored at once, because any wait can be cancelled.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::fd::OwnedFd;
 use rustix::io::Errno;
-use rustix::process::{Pid, PidfdFlags, Signal as Number, kill_process, kill_process_group, pidfd_open};
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process, kill_process_group, pidfd_open};
 use tokio::io::unix::AsyncFd;
 use tokio::process::{Child, ChildStderr, ChildStdout};
 use tokio::time::timeout;
@@ -27,17 +27,17 @@ pub enum SignalError {
 }
 
 pub(super) struct Process {
-    command: Group,
-    /// The signal that asks it to stop.
-    pub(super) stop: Number,
+    group: Group,
+    pub(super) stop_signal: Signal,
     pub(super) checks: Option<Checks>,
 }
 
-/// The command and its children.
+/// The process group of a command and its children. It is killed when this is dropped.
 struct Group {
     child: Child,
     pid: Pid,
-    ended: AsyncFd<OwnedFd>,
+    /// Becomes readable when the command exits.
+    exit_handle: AsyncFd<OwnedFd>,
     /// Set as soon as the command is reaped. From then on its process id may be reused.
     exit: Option<Exit>,
     output: OutputReaders,
@@ -45,57 +45,58 @@ struct Group {
 
 impl Process {
     pub(super) fn new(child: Child) -> Result<Self, SpawnError> {
-        let number = child.id().and_then(|id| i32::try_from(id).ok());
-        let pid = number.and_then(Pid::from_raw).ok_or(SpawnError::EndedAtOnce)?;
-        let ended = exit_handle(pid)?;
-        let command = Group { child, pid, ended, exit: None, output: OutputReaders::default() };
-        Ok(Self { command, stop: Number::TERM, checks: None })
+        let pid = pid_of(&child).ok_or(SpawnError::EndedAtOnce)?;
+        let exit_handle = exit_handle(pid)?;
+        let group = Group { child, pid, exit_handle, exit: None, output: OutputReaders::default() };
+        Ok(Self { group, stop_signal: Signal::TERM, checks: None })
     }
 
-    pub(super) fn keep_output(&mut self, log: &Arc<Log>) {
-        let (output, error) = self.take_streams();
-        if let Some(output) = output {
-            self.command.output.add(drain(output, Arc::clone(log), Stream::Output));
+    pub(super) fn send_output_to(&mut self, log: &Arc<Log>) {
+        let (stdout, stderr) = self.take_streams();
+        if let Some(stdout) = stdout {
+            self.group.output.add(drain(stdout, Arc::clone(log), Stream::Output));
         }
-        if let Some(error) = error {
-            self.command.output.add(drain(error, Arc::clone(log), Stream::Error));
+        if let Some(stderr) = stderr {
+            self.group.output.add(drain(stderr, Arc::clone(log), Stream::Error));
         }
     }
 
     pub(super) fn take_streams(&mut self) -> (Option<ChildStdout>, Option<ChildStderr>) {
-        (self.command.child.stdout.take(), self.command.child.stderr.take())
+        (self.group.child.stdout.take(), self.group.child.stderr.take())
     }
 }
 
 impl Group {
     /// Sends a signal to the whole group, because the command may have children.
-    fn kill(&self, signal: Number) {
+    fn kill(&self, signal: Signal) {
         if self.exit.is_none() {
             // An error means that the whole group has ended already.
             let _ = kill_process_group(self.pid, signal);
         }
     }
 
-    /// Waits until the command has ended, and reaps it.
-    async fn reaped(&mut self) -> Exit {
+    /// Waits until the command has exited, kills the rest of its group, and reaps it.
+    async fn reap(&mut self) -> Exit {
         if let Some(exit) = &self.exit {
             return exit.clone();
         }
-        // The handle reports the end without reaping the process. So the group id still belongs to the command, and the
-        // remaining processes of the group can be killed safely.
-        let ready = self.ended.readable().await.map(|_ready| ());
-        if ready.is_ok() {
-            self.kill(Number::KILL);
+        // The handle reports the exit without reaping the process. So the group id still belongs to the command, and
+        // the remaining processes of the group can be killed safely.
+        let has_exited = self.exit_handle.readable().await.is_ok();
+        if has_exited {
+            self.kill(Signal::KILL);
         }
         let exit = match self.child.wait().await {
-            Ok(status) => exit(status),
+            Ok(status) => to_exit(status),
             Err(error) => Exit { code: -1, error: format!("cannot determine how the process exited: {error}") },
         };
-        self.exit.insert(exit).clone()
+        self.exit = Some(exit.clone());
+        exit
     }
 
-    async fn end(&mut self) -> Exit {
-        let exit = self.reaped().await;
+    /// Waits until the command has exited and its last output has been read.
+    async fn wait(&mut self) -> Exit {
+        let exit = self.reap().await;
         self.output.finish().await;
         exit
     }
@@ -104,7 +105,7 @@ impl Group {
 #[tonic::async_trait]
 impl Running for Process {
     fn pid(&self) -> u32 {
-        self.command.pid.as_raw_nonzero().get().unsigned_abs()
+        self.group.pid.as_raw_nonzero().get().unsigned_abs()
     }
 
     fn is_checked(&self) -> bool {
@@ -112,54 +113,62 @@ impl Running for Process {
     }
 
     async fn next(&mut self) -> WorkloadEvent {
-        let Self { checks, command, .. } = self;
+        let Self { checks, group, .. } = self;
         if let Some(checks) = checks {
             // If the process has ended, report that instead of the health check that failed because of it.
             tokio::select! {
                 biased;
-                _exit = command.reaped() => {}
+                _exit = group.reap() => {}
                 event = checks.next() => return event,
             }
         }
-        WorkloadEvent::Ended(command.end().await)
+        WorkloadEvent::Ended(group.wait().await)
     }
 
     async fn signal(&mut self, signal: &str) -> Result<(), ExecutorError> {
         let signal = parse_signal(signal)?;
-        if self.command.exit.is_some() {
+        if self.group.exit.is_some() {
             return Ok(());
         }
-        match kill_process(self.command.pid, signal) {
-            // The process may have just ended. `wait` reports that.
+        match kill_process(self.group.pid, signal) {
+            // `SRCH` means that the process has just ended, which `next` reports.
             Ok(()) | Err(Errno::SRCH) => Ok(()),
             Err(errno) => Err(SignalError::Send(errno.into()).into()),
         }
     }
 
     async fn stop(&mut self, grace: Duration) -> Exit {
-        let command = &mut self.command;
-        command.kill(self.stop);
-        if let Ok(exit) = timeout(grace, command.end()).await {
+        self.group.kill(self.stop_signal);
+        if let Ok(exit) = timeout(grace, self.group.wait()).await {
             return exit;
         }
-        command.kill(Number::KILL);
-        command.end().await
+        self.group.kill(Signal::KILL);
+        self.group.wait().await
     }
 }
 
 impl Drop for Group {
     fn drop(&mut self) {
-        self.kill(Number::KILL);
+        self.kill(Signal::KILL);
     }
 }
 
 /// Finds a signal by a name such as `SIGHUP`.
-pub(in crate::executor) fn parse_signal(name: &str) -> Result<Number, SignalError> {
-    let known = name.parse::<nix::sys::signal::Signal>().ok().and_then(|signal| Number::from_named_raw(signal as i32));
-    known.ok_or_else(|| SignalError::Unknown { name: name.to_owned() })
+pub(in crate::executor) fn parse_signal(name: &str) -> Result<Signal, SignalError> {
+    if let Ok(nix_signal) = name.parse::<nix::sys::signal::Signal>()
+        && let Some(signal) = Signal::from_named_raw(nix_signal as i32)
+    {
+        return Ok(signal);
+    }
+    Err(SignalError::Unknown { name: name.to_owned() })
 }
 
-/// A handle to a process, which becomes readable when the process ends.
+/// The process id of `child`, or `None` if it has been reaped.
+pub(in crate::executor) fn pid_of(child: &Child) -> Option<Pid> {
+    Pid::from_raw(i32::try_from(child.id()?).ok()?)
+}
+
+/// Opens a handle to a process, which becomes readable when the process exits.
 pub(in crate::executor) fn exit_handle(pid: Pid) -> std::io::Result<AsyncFd<OwnedFd>> {
     let handle = pidfd_open(pid, PidfdFlags::empty())?;
     #[expect(
@@ -169,7 +178,7 @@ pub(in crate::executor) fn exit_handle(pid: Pid) -> std::io::Result<AsyncFd<Owne
     AsyncFd::new(handle)
 }
 
-fn exit(status: ExitStatus) -> Exit {
+fn to_exit(status: ExitStatus) -> Exit {
     match (status.code(), status.signal()) {
         (Some(code), _) => Exit::with_code(code),
         (None, Some(signal)) => Exit { code: 128 + signal, error: format!("killed by signal {signal}") },
@@ -186,7 +195,7 @@ mod tests {
         for name in ["HUP", "INT", "QUIT", "USR1", "USR2", "TERM", "CONT", "WINCH", "ALRM"] {
             assert!(parse_signal(&format!("SIG{name}")).is_ok(), "{name}");
         }
-        assert_eq!(parse_signal("SIGUSR1").ok(), Some(Number::USR1));
+        assert_eq!(parse_signal("SIGUSR1").ok(), Some(Signal::USR1));
         assert!(parse_signal("SIGNO").is_err_and(|error| error.to_string().contains("'SIGNO'")));
     }
 }
