@@ -1,5 +1,5 @@
-//! Reads the facts of an audit record, and decides which records a filter takes. Managers, the adapter of a Docker
-//! Swarm and clients all use this.
+//! Reads the fields of an audit record, and decides which records match a filter. Managers, the adapter for Docker
+//! Swarm and clients all use this module.
 
 use crate::CONFIG;
 use crate::audit::{Encoded, Event, Receipt, Versions};
@@ -13,7 +13,7 @@ impl From<Event<'_>> for AuditRecord {
 }
 
 impl AuditRecord {
-    /// The facts of the record, if it has more than its action and its object.
+    /// Parses the record into a typed event. Returns `None` if there is no [`Event`] variant for its action.
     pub fn event(&self) -> Option<Event<'_>> {
         Event::parse(&self.action, &self.object, &self.outcome, &self.detail)
     }
@@ -25,60 +25,79 @@ impl AuditRecord {
         }
     }
 
-    /// The name of the object, without a version or a task.
+    /// Returns the name of the record's object. For a secret, this is the name without a version or a task.
     pub fn object_name(&self) -> &str {
-        match self.event().and_then(|event| event.versions()) {
-            Some(versions) => versions.secret,
-            None => &self.object,
+        if let Some(event) = self.event()
+            && let Some(versions) = event.versions()
+        {
+            return versions.secret;
         }
+        &self.object
     }
 
-    /// Whether the record is of a call that was denied.
+    /// Returns whether the record reports a call that was denied.
     pub fn is_refusal(&self) -> bool {
         self.outcome == "denied"
     }
 
-    /// Whether the actor has this whole name. `root (ada)` has two, and so has `ada@ember` on a Docker Swarm.
-    /// `hostname` finds the name of a node, because its records contain only its id.
-    pub fn is_by<'a>(&self, who: &str, hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
-        let name = self.actor.split_once(':').map_or(self.actor.as_str(), |(_, name)| name);
-        let name = hostname(name).unwrap_or(name);
-        let mut names = [self.actor.as_str(), name].into_iter().chain(name.split([' ', '(', ')', '@']));
-        names.any(|name| name.eq_ignore_ascii_case(who))
+    /// Returns whether `who` names the record's actor, ignoring case. It may be the whole actor (`admin:ada`), the name
+    /// without the role (`ada`), or one part of a compound name such as `root (ada)` or `ada@ember`.
+    ///
+    /// Records contain only the id of a node, so `find_hostname` must return the hostname for a node id.
+    pub fn is_by<'a>(&self, who: &str, find_hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
+        let name_or_node_id = match self.actor.split_once(':') {
+            Some((_role, name)) => name,
+            None => &self.actor,
+        };
+        let name = find_hostname(name_or_node_id).unwrap_or(name_or_node_id);
+        self.actor.eq_ignore_ascii_case(who)
+            || name.eq_ignore_ascii_case(who)
+            || name.split([' ', '(', ')', '@']).any(|part| part.eq_ignore_ascii_case(who))
     }
 
-    /// Whether the record is about the object with this name. A receipt is about the secret, its version, the node,
-    /// the task and its service.
+    /// Returns whether the record is about the object with this name. A receipt is about several objects: the secret,
+    /// its version, the node, the task and the task's service.
     pub fn is_about(&self, name: &str) -> bool {
-        let is_name =
-            |word: &str| [word, word.trim_start_matches(CONFIG)].iter().any(|it| it.eq_ignore_ascii_case(name));
         if let Some(Receipt { secret, version, hostname, task, .. }) = self.receipt() {
             let version = Versions::one(secret, version).to_string();
-            return [secret, &version, hostname, task, service_of(task)].into_iter().any(is_name);
+            let objects = [secret, &version, hostname, task, service_of(task)];
+            return objects.iter().any(|object| has_name(object, name));
         }
-        // The first word also finds objects such as `db v2` and `epoch 2`.
-        is_name(&self.object) || self.object.split(' ').next().is_some_and(is_name)
+        // Compare the first word as well, so that `db` finds the object `db v2`, and `epoch` finds `epoch 2`.
+        let first_word = self.object.split(' ').next().unwrap_or_default();
+        has_name(&self.object, name) || has_name(first_word, name)
     }
 }
 
-/// The service of a task, such as `web` of `web.3`.
+/// Returns whether an object has this name, ignoring case. A config also matches without its `config/` prefix.
+fn has_name(object: &str, name: &str) -> bool {
+    object.eq_ignore_ascii_case(name) || object.trim_start_matches(CONFIG).eq_ignore_ascii_case(name)
+}
+
+/// Returns the service part of a task's name, such as `web` for `web.3`.
 pub fn service_of(task: &str) -> &str {
-    task.rsplit_once('.').map_or(task, |(service, _)| service)
+    match task.rsplit_once('.') {
+        Some((service, _slot)) => service,
+        None => task,
+    }
 }
 
 impl AuditFilter {
-    /// Whether every record passes.
+    /// Returns whether the filter has no conditions, so that every record matches.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// `hostname` finds the name of a node, because its records contain only its id.
-    pub fn takes<'a>(&self, record: &AuditRecord, hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
+    /// Returns whether the record meets all conditions of the filter.
+    ///
+    /// Records contain only the id of a node, so `find_hostname` must return the hostname for a node id.
+    // RENAME: matches
+    pub fn takes<'a>(&self, record: &AuditRecord, find_hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
         record.at_ms >= self.since_ms
             && (self.before_ms == 0 || record.at_ms < self.before_ms)
             && (!self.refused || record.is_refusal())
             && (self.object.is_empty() || record.is_about(&self.object))
-            && (self.who.is_empty() || record.is_by(&self.who, hostname))
+            && (self.who.is_empty() || record.is_by(&self.who, find_hostname))
     }
 }
 

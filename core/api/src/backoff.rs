@@ -1,4 +1,4 @@
-//! The pauses between attempts of something that keeps failing.
+//! Computes the pauses between the retries of an operation that keeps failing.
 
 use std::time::Duration;
 
@@ -11,29 +11,32 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// The first pause is `first`, and none is longer than `longest`, which must not be shorter than `first`.
+    /// Creates a backoff whose pauses start at `first` and grow up to `longest`. `longest` must be at least `first`.
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self { first, longest, next: first }
     }
 
-    /// The pause that the next failure will get.
+    /// Returns the pause that will follow the next failure, without counting a failure.
+    // RENAME: next_pause
     pub fn pause(&self) -> Duration {
         self.next
     }
 
     /// Counts a failure, and returns the pause before the next attempt.
+    // RENAME: record_failure
     pub fn fail(&mut self) -> Duration {
         let pause = self.next;
         self.next = pause.saturating_mul(2).min(self.longest);
         pause
     }
 
-    /// Begins again with the first pause, after a success.
+    /// Goes back to the shortest pause. Call this after a success.
     pub fn reset(&mut self) {
         self.next = self.first;
     }
 
-    /// The pause that follows `failures` earlier failures, for a caller that stores their number.
+    /// Returns the pause after a failure that was preceded by `failures` other failures. This is for callers that count
+    /// the failures themselves.
     pub fn pause_after(&self, failures: u32) -> Duration {
         self.first.saturating_mul(2_u32.saturating_pow(failures)).min(self.longest)
     }

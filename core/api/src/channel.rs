@@ -24,14 +24,15 @@ use crate::v1::lock_client::LockClient;
 use crate::v1::peer_client::PeerClient;
 use crate::v1::raft_client::RaftClient;
 
-/// Largest message in either direction, except for the Control service's answers. Servers set it too. A value has at
-/// most 500 KiB, and a snapshot is sent in chunks.
+/// The size limit for messages in either direction, except for the answers of the Control service. Servers use the same
+/// limit. It is large enough because a value has at most 500 KiB, and a snapshot is sent in chunks.
 pub const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Largest answer of the Control service. The first message of a watch contains every object, which may be some hundred
-/// thousand.
+/// The size limit for answers of the Control service. It is higher because the first message of a watch contains every
+/// object, and a cluster may have several hundred thousand objects.
 pub const WATCH_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The time limit for a connector, TLS included.
+/// The time limit for opening a connection, including the TLS handshake.
 pub const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+/// The default time limit for a call.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Returns a channel that calls `connector` when it is first used, and again after a failure.
@@ -44,10 +45,11 @@ where
     S: Duplex + 'static,
     E: std::error::Error + Send + Sync + 'static,
 {
-    lazy_boxed(boxed(connector))
+    lazy_boxed(box_connector(connector))
 }
 
 /// Like [`lazy`], but connects before it returns.
+// RENAME: connect
 pub async fn connected<C, F, S, E>(connector: C) -> Result<Channel, Error>
 where
     C: Fn() -> F + Send + 'static,
@@ -55,13 +57,14 @@ where
     S: Duplex + 'static,
     E: std::error::Error + Send + Sync + 'static,
 {
-    connected_boxed(boxed(connector)).await
+    connect_boxed(box_connector(connector)).await
 }
 
-/// Connects over any transport. The HTTP/2 client is compiled only for this one, and not for each transport.
+/// A function that opens a connection over any transport. It is boxed so that the HTTP/2 client is compiled only once,
+/// instead of once for each transport.
 type Connector = Box<dyn Fn() -> BoxFuture<TokioIo<BoxStream>, StdError> + Send>;
 
-fn boxed<C, F, S, E>(connector: C) -> Connector
+fn box_connector<C, F, S, E>(connector: C) -> Connector
 where
     C: Fn() -> F + Send + 'static,
     F: Future<Output = Result<S, E>> + Send + 'static,
@@ -70,7 +73,10 @@ where
 {
     Box::new(move || {
         let connecting = connector();
-        Box::pin(async move { Ok(TokioIo::new(Box::new(connecting.await?) as BoxStream)) })
+        Box::pin(async move {
+            let stream: BoxStream = Box::new(connecting.await?);
+            Ok(TokioIo::new(stream))
+        })
     })
 }
 
@@ -78,7 +84,7 @@ fn lazy_boxed(connector: Connector) -> Channel {
     endpoint().connect_with_connector_lazy(service_fn(move |_: Uri| connector()))
 }
 
-fn connected_boxed(connector: Connector) -> BoxFuture<Channel, Error> {
+fn connect_boxed(connector: Connector) -> BoxFuture<Channel, Error> {
     Box::pin(async move {
         let endpoint = endpoint();
         // Without this box, Rust 1.90 cannot prove that the future is `Send`.
@@ -88,19 +94,21 @@ fn connected_boxed(connector: Connector) -> BoxFuture<Channel, Error> {
     })
 }
 
-/// Sets no keepalive, because wardroom's own heartbeats detect a silent peer sooner. The host name is never resolved.
+/// Returns the settings for all channels. The URL is a placeholder that is never resolved, because the connector opens
+/// the connection. There is no keepalive, because wardroom's own heartbeats detect an unreachable peer sooner.
 fn endpoint() -> Endpoint {
     Endpoint::from_static("http://wardroom").connect_timeout(CONNECT_DEADLINE)
 }
 
-/// Wraps a message with its deadline in the metadata, so that the server stops working on it as well.
+/// Builds a request that carries its deadline in the metadata, so that the server also stops working on it in time.
 pub fn request<T>(message: T, deadline: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(deadline);
     request
 }
 
-/// Waits for a call's answer, at most for `deadline`. For a stream, the limit applies only to opening it.
+/// Waits for the answer to a call, but no longer than `deadline`. For a stream, the limit applies only to opening it.
+// RENAME: with_timeout
 pub async fn within<T>(
     deadline: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
@@ -111,8 +119,11 @@ pub async fn within<T>(
     }
 }
 
+/// Calls the method that belongs to the request's type, and returns its single answer.
 pub async fn call<M: Method>(channel: Channel, request: Request<M>) -> Result<Response<M::Answer>, Status> {
-    encoded::call(channel, M::PATH, (Some(MESSAGE_BYTES_MAX), Some(WATCH_BYTES_MAX)), request).await
+    let request_bytes_max = Some(MESSAGE_BYTES_MAX);
+    let answer_bytes_max = Some(WATCH_BYTES_MAX);
+    encoded::call(channel, M::PATH, (request_bytes_max, answer_bytes_max), request).await
 }
 
 pub fn control(channel: Channel) -> ControlClient<Channel> {

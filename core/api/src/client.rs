@@ -22,10 +22,11 @@ use crate::v1::control_client::ControlClient;
 use crate::v1::daemon_client::DaemonClient;
 use crate::v1::lock_client::LockClient;
 
-/// Bytes in flight per direction of an in-memory connection.
+/// The buffer size for each direction of an in-memory connection.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// A call that is under way. Boxed, because a request with a service would take too much of the stack at every level.
+/// A call in progress. It is boxed because some requests, such as those that contain a service spec, are large, and
+/// would otherwise take that much stack space in every function that awaits the call.
 pub type CallFuture<T> = Pin<Box<dyn Future<Output = Result<T, CallError>> + Send>>;
 
 /// A client of one manager. Clones share one connection.
@@ -33,7 +34,8 @@ pub type CallFuture<T> = Pin<Box<dyn Future<Output = Result<T, CallError>> + Sen
 pub struct Client {
     channel: Channel,
     address: Arc<str>,
-    another: Arc<dyn Fn() -> Channel + Send + Sync>,
+    /// Creates a channel with a separate connection to the same manager.
+    new_channel: Arc<dyn Fn() -> Channel + Send + Sync>,
     deadline: Duration,
 }
 
@@ -48,7 +50,8 @@ impl Client {
         })
     }
 
-    /// Returns a client that connects with `connector`. Errors name the manager by `address`.
+    /// Returns a client that connects with `connector`. `address` is only used to identify the manager in messages.
+    // RENAME: with_connector
     pub fn over<C, F, S, E>(address: impl Into<Arc<str>>, connector: C) -> Self
     where
         C: Fn() -> F + Clone + Send + Sync + 'static,
@@ -56,38 +59,32 @@ impl Client {
         S: Duplex + 'static,
         E: std::error::Error + Send + Sync + 'static,
     {
-        let another = move || channel::lazy(connector.clone());
-        Self { channel: another(), address: address.into(), another: Arc::new(another), deadline: CALL_DEADLINE }
+        let new_channel = Arc::new(move || channel::lazy(connector.clone()));
+        Self { channel: new_channel(), address: address.into(), new_channel, deadline: CALL_DEADLINE }
     }
 
-    /// Sets the default deadline. A manager that has to ask another one first needs a longer one.
+    /// Sets the time limit for [`Self::call`]. Use a longer limit if the manager has to ask another manager first.
     #[must_use]
     pub fn with_deadline(self, deadline: Duration) -> Self {
         Self { deadline, ..self }
     }
 
-    /// Returns a client of the same manager with a connection of its own, which closes with the client. Use it for a
-    /// call that contains a value or a passphrase: the buffers on both ends are freed with the connection.
+    /// Returns a client of the same manager with a separate connection, which closes when that client is dropped. Use
+    /// it for a call that contains a value or a passphrase, because closing the connection frees the buffers on both
+    /// ends.
     #[must_use]
+    // RENAME: with_own_connection
     pub fn once(&self) -> Self {
-        Self { channel: (self.another)(), ..self.clone() }
+        Self { channel: (self.new_channel)(), ..self.clone() }
     }
 
-    /// Returns a client of a manager in this process, and the connections that this manager has to serve.
+    /// Returns a client of a manager in this process, and a queue of incoming connections that the manager must serve.
     pub fn in_memory(address: impl Into<Arc<str>>) -> (Self, mpsc::Receiver<DuplexStream>) {
         let address = address.into();
         let (sender, incoming) = mpsc::channel(16);
-        let name = address.clone();
-        let connector = move || {
-            let sender = sender.clone();
-            let name = name.clone();
-            async move {
-                let (near, far) = tokio::io::duplex(PIPE_BYTES);
-                sender.send(far).await.map_err(|_closed| {
-                    ConnectFailure::new(name.to_string(), "the embedded manager has stopped", "start wardroom again")
-                })?;
-                Ok::<_, ConnectFailure>(near)
-            }
+        let connector = {
+            let address = address.clone();
+            move || connect_in_memory(sender.clone(), address.clone())
         };
         (Self::over(address, connector), incoming)
     }
@@ -97,28 +94,30 @@ impl Client {
         &self.address
     }
 
+    /// Makes a call with the client's default time limit.
     pub fn call<M: Method>(&self, message: M) -> CallFuture<M::Answer> {
         self.call_within(self.deadline, message)
     }
 
-    /// Makes a call. If it asks for a change whose outcome stays unknown, the error is [`CallError::OutcomeUnknown`].
+    /// Makes a call with this time limit. If the call requests a change, and fails in a way that leaves open whether
+    /// the change was made, the error is [`CallError::OutcomeUnknown`].
     pub fn call_within<M: Method>(&self, deadline: Duration, mut message: M) -> CallFuture<M::Answer> {
-        let explain = if message.is_change() { CallError::of_change } else { CallError::of_read };
-        let calling = channel::call(self.channel.clone(), channel::request(message, deadline));
-        Box::pin(async move { channel::within(deadline, calling).await.map_err(explain) })
+        let adapt_error = if message.is_change() { CallError::of_change } else { CallError::for_read };
+        let call = channel::call(self.channel.clone(), channel::request(message, deadline));
+        Box::pin(async move { channel::within(deadline, call).await.map_err(adapt_error) })
     }
 
-    /// A client of the calls for operators, for those that return a stream.
+    /// Returns a client of the Control service. Use it for methods that return a stream, and [`Self::call`] otherwise.
     pub fn control(&self) -> ControlClient<Channel> {
         channel::control(self.channel.clone())
     }
 
-    /// A client of the calls that only the daemon of this machine offers. Other managers refuse them.
+    /// Returns a client of the Daemon service. Only the daemon of this machine offers it; other managers refuse it.
     pub fn daemon(&self) -> DaemonClient<Channel> {
         channel::daemon(self.channel.clone())
     }
 
-    /// A client of the calls that show and open a manager's lock.
+    /// Returns a client of the Lock service, which locks and unlocks a manager and reports whether it is locked.
     pub fn lock(&self) -> LockClient<Channel> {
         channel::lock(self.channel.clone())
     }
@@ -130,25 +129,40 @@ impl fmt::Debug for Client {
     }
 }
 
-fn socket_failure(path: &Path, error: &io::Error) -> ConnectFailure {
-    let (cause, hint) = match error.kind() {
-        io::ErrorKind::NotFound => ("the socket does not exist".to_owned(), start_hint()),
-        // The socket's program was killed. Its cluster still exists, so no new one is suggested.
-        io::ErrorKind::ConnectionRefused => (
-            "the process that served this socket is no longer running".to_owned(),
-            "start it again, with the same state directory".to_owned(),
-        ),
-        io::ErrorKind::PermissionDenied => (
-            "permission denied".to_owned(),
-            "run this as the user who started wardroom, or ask for access to the socket".to_owned(),
-        ),
-        _ => (error.to_string(), "check the path of the socket".to_owned()),
-    };
-    ConnectFailure::new(format!("unix://{}", path.display()), cause, hint)
+/// Creates an in-memory connection. Sends one end to the embedded manager through `server`, and returns the other end.
+async fn connect_in_memory(
+    server: mpsc::Sender<DuplexStream>,
+    address: Arc<str>,
+) -> Result<DuplexStream, ConnectFailure> {
+    let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
+    if server.send(server_end).await.is_err() {
+        return Err(ConnectFailure::new(&*address, "the embedded manager has stopped", "start wardroom again"));
+    }
+    Ok(client_end)
 }
 
-fn start_hint() -> String {
-    "start wardroom with `wardroom daemon`, or a test cluster with `wardroom demo --headless --dir D`".to_owned()
+/// Explains why the connection to a unix socket failed, and what the user can do about it.
+fn socket_failure(path: &Path, error: &io::Error) -> ConnectFailure {
+    let address = format!("unix://{}", path.display());
+    match error.kind() {
+        io::ErrorKind::NotFound => ConnectFailure::new(
+            address,
+            "the socket does not exist",
+            "start wardroom with `wardroom daemon`, or a test cluster with `wardroom demo --headless --dir D`",
+        ),
+        // The process behind the socket was killed. Its cluster still exists, so do not suggest creating a new one.
+        io::ErrorKind::ConnectionRefused => ConnectFailure::new(
+            address,
+            "the process that served this socket is no longer running",
+            "start it again, with the same state directory",
+        ),
+        io::ErrorKind::PermissionDenied => ConnectFailure::new(
+            address,
+            "permission denied",
+            "run this as the user who started wardroom, or ask for access to the socket",
+        ),
+        _ => ConnectFailure::new(address, error.to_string(), "check the path of the socket"),
+    }
 }
 
 #[cfg(test)]
@@ -165,8 +179,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_error_about_a_missing_socket_says_how_to_start_wardroom() {
-        let folder = tempfile::tempdir().unwrap();
-        let error = status(&Client::unix(folder.path().join("w.sock"))).await;
+        let dir = tempfile::tempdir().unwrap();
+        let error = status(&Client::unix(dir.path().join("w.sock"))).await;
         assert_eq!(error.kind(), CallKind::Socket);
         assert!(error.to_string().starts_with("cannot connect to unix:///"), "{error}");
         assert!(error.hint().unwrap().contains("wardroom demo --headless --dir"), "{error:?}");
@@ -174,8 +188,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_error_about_a_killed_manager_suggests_no_new_cluster() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("w.sock");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("w.sock");
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
         let error = status(&Client::unix(path)).await;
         assert!(error.to_string().ends_with("is no longer running"), "{error}");
@@ -188,10 +202,10 @@ mod tests {
         let shared = tokio::spawn(client.call(StatusRequest {}));
         let _shared = incoming.recv().await.unwrap();
         let once = tokio::spawn(client.once().call(StatusRequest {}));
-        let mut own = incoming.recv().await.unwrap();
+        let mut separate = incoming.recv().await.unwrap();
         once.abort();
         // The connection closes as soon as no call uses it. The shared one stays open.
-        tokio::io::copy(&mut own, &mut tokio::io::sink()).await.unwrap();
+        tokio::io::copy(&mut separate, &mut tokio::io::sink()).await.unwrap();
         assert!(!shared.is_finished());
     }
 

@@ -1,17 +1,19 @@
-//! Parses what `--host` may name: a socket, managers' addresses or a Docker Engine.
+//! Parses the value of `--host`, which is a socket, a list of manager addresses or a Docker Engine.
 
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-/// Name of the socket in the directory of an embedded cluster.
+/// The file name of the socket in the directory of an embedded cluster.
 pub const SOCKET: &str = "wardroom.sock";
+/// The default port of a manager.
 pub const PORT: u16 = 2377;
-/// A node takes the first free one of these if [`PORT`] is taken, as it is on a manager of a Docker Swarm.
+/// If [`PORT`] is in use, as it is on a manager of a Docker Swarm, a node listens on the first free port of this range.
 pub const SPARE_PORTS: RangeInclusive<u16> = 2378..=2386;
+/// The default TLS port of a Docker Engine.
 const ENGINE_PORT: u16 = 2376;
 
-/// The most managers that one host may name.
+/// The maximum number of manager addresses in one `--host` value.
 const MANAGERS_MAX: usize = 16;
 
 /// The server that a client connects to. `Display` writes the form that [`Host::parse`] reads.
@@ -73,10 +75,11 @@ impl Host {
             }
             return Ok(Self::Socket(PathBuf::from(path)));
         }
-        if ["docker://", "ssh://", "tcp://"].iter().any(|kind| text.starts_with(kind)) {
-            let engine = EngineHost::parse(text).map(Self::Engine);
-            return engine.ok_or_else(|| HostError::Engine(text.to_owned()));
+        if ["docker://", "ssh://", "tcp://"].iter().any(|scheme| text.starts_with(scheme)) {
+            let engine = EngineHost::parse(text).ok_or_else(|| HostError::Engine(text.to_owned()))?;
+            return Ok(Self::Engine(engine));
         }
+
         let Some(managers) = text.strip_prefix("wardroom://") else {
             return Err(HostError::Scheme(text.to_owned()));
         };
@@ -94,59 +97,74 @@ impl Host {
 
 impl EngineHost {
     fn parse(text: &str) -> Option<Self> {
-        let plain = |name: &str, also: &[u8]| {
-            // A name that begins with a dash would be read as an option.
-            let fits = |byte: u8| byte.is_ascii_alphanumeric() || also.contains(&byte);
-            !name.is_empty() && !name.starts_with('-') && name.bytes().all(fits)
-        };
-        if let Some(path) = text.strip_prefix("docker://") {
-            if path.starts_with('/') && !path.ends_with('/') {
-                return Some(Self::Socket(PathBuf::from(path)));
+        if let Some(path_or_context) = text.strip_prefix("docker://") {
+            if path_or_context.starts_with('/') && !path_or_context.ends_with('/') {
+                return Some(Self::Socket(PathBuf::from(path_or_context)));
             }
-            return plain(path, b".-_+").then(|| Self::Context(path.to_owned()));
+            if !is_safe_argument(path_or_context, b".-_+") {
+                return None;
+            }
+            return Some(Self::Context(path_or_context.to_owned()));
         }
+
         if let Some(host) = text.strip_prefix("ssh://") {
             let host = host.trim_end_matches('/');
-            return plain(host, b".-_@:").then(|| Self::Ssh(host.to_owned()));
+            if !is_safe_argument(host, b".-_@:") {
+                return None;
+            }
+            return Some(Self::Ssh(host.to_owned()));
         }
+
         let host = text.strip_prefix("tcp://")?;
-        address(host.trim_end_matches('/'), ENGINE_PORT).map(Self::Tcp)
+        normalize_address(host.trim_end_matches('/'), ENGINE_PORT).map(Self::Tcp)
     }
 }
 
-/// Returns `host:port` for an address that a user typed. The port is optional, and an IPv6 address needs brackets.
-pub fn manager_address(text: &str) -> Option<String> {
-    address(text, PORT)
+/// Returns whether the text is a name that can be passed to another program. It must not begin with a dash, because the
+/// program would take it for an option.
+fn is_safe_argument(text: &str, allowed_punctuation: &[u8]) -> bool {
+    is_name(text, allowed_punctuation) && !text.starts_with('-')
 }
 
-fn address(text: &str, usual: u16) -> Option<String> {
-    let (host, port) = match text.strip_prefix('[') {
-        Some(rest) => {
-            let (address, after) = rest.split_once(']')?;
-            address.parse::<std::net::Ipv6Addr>().ok()?;
-            let port = match after {
-                "" => None,
-                after => Some(after.strip_prefix(':')?),
-            };
-            (format!("[{address}]"), port)
-        }
-        None => match text.split_once(':') {
-            Some((host, port)) => (host.to_owned(), Some(port)),
-            None => (text.to_owned(), None),
-        },
-    };
-    let is_name = |name: &str| {
-        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
-    };
-    if !host.starts_with('[') && !is_name(&host) {
+/// Returns whether the text is not empty, and consists only of ASCII letters, digits and the allowed punctuation.
+fn is_name(text: &str, allowed_punctuation: &[u8]) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || allowed_punctuation.contains(&byte))
+}
+
+/// Returns `host:port` for a manager address that a user typed, or `None` if the address is invalid. The port is
+/// optional, and an IPv6 address needs brackets.
+pub fn manager_address(text: &str) -> Option<String> {
+    normalize_address(text, PORT)
+}
+
+/// Validates `HOST[:PORT]`, and returns it as `HOST:PORT`.
+fn normalize_address(text: &str, default_port: u16) -> Option<String> {
+    let (host, after_host) = split_off_host(text)?;
+    let port = if after_host.is_empty() { default_port } else { parse_port(after_host.strip_prefix(':')?)? };
+    Some(format!("{host}:{port}"))
+}
+
+/// Splits the text after its host, which is a name, an IPv4 address or an IPv6 address in brackets. Returns `None` if
+/// the host is invalid.
+fn split_off_host(text: &str) -> Option<(&str, &str)> {
+    if text.starts_with('[') {
+        let closing_bracket = text.find(']')?;
+        text[1..closing_bracket].parse::<std::net::Ipv6Addr>().ok()?;
+        return Some(text.split_at(closing_bracket + 1));
+    }
+    let host_end = text.find(':').unwrap_or(text.len());
+    let (host, after_host) = text.split_at(host_end);
+    if is_name(host, b".-_") { Some((host, after_host)) } else { None }
+}
+
+/// Parses a port from 1 to 65535.
+fn parse_port(text: &str) -> Option<u16> {
+    // `parse` alone would also accept a leading plus sign.
+    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let port: u16 = match port {
-        None => usual,
-        Some(port) if port.bytes().all(|byte| byte.is_ascii_digit()) => port.parse().ok()?,
-        Some(_) => return None,
-    };
-    (port != 0).then(|| format!("{host}:{port}"))
+    let port = text.parse().ok()?;
+    if port == 0 { None } else { Some(port) }
 }
 
 impl fmt::Display for Host {

@@ -1,22 +1,23 @@
-//! Defines what workers and clients agree on about a machine: facts of its node, and the hooks of its programs.
+//! Defines what workers and clients must agree on about a machine: the facts that its node reports, and the reload
+//! hooks of its programs. A fact is a name with a value, like a label that the node sets itself.
 
 use std::path::{Path, PathBuf};
 
 use crate::v1::{Ability, Node, Reload, ReloadCommand, Trial, reload};
 
-/// The fact with the folder in which each service of the files executor has a path that stays.
+/// The name of the node fact that contains the directory in which each service of the files executor has a stable path.
 pub const SERVICE_PATHS_FACT: &str = "files.folder";
 /// The time limit of a reload hook. It is long enough for programs that are reloaded by a script.
 pub const RELOAD_TIMEOUT_MS: u64 = 30_000;
 /// The time limit to stop or start a unit. It is longer than the 90 s that systemd allows by default.
 pub const UNIT_TIMEOUT_MS: u64 = 100_000;
-/// The fact that a node reports if its engine is a manager of a Docker Swarm, with the value `true`.
+/// The name of the node fact that is `true` if the node's Docker Engine is a manager of a Docker Swarm.
 pub const SWARM_MANAGER_FACT: &str = "engine.swarm.manager";
-/// What the file contains that a daemon delivers to test itself.
+/// The content of the file that a daemon delivers to test itself.
 pub const SELF_TEST_CONTENT: &[u8] = b"the daemon has delivered this file to test itself\n";
-/// Managers drop a longer fact. Its name counts, too.
+/// The size limit for the name and the value of a node fact together. Managers drop a longer fact.
 const FACT_BYTES_MAX: usize = 256;
-/// The abilities that a daemon tests at its start, with the fact that it reports if one is missing.
+/// The abilities that a daemon tests when it starts, each with the name of the fact that it reports if the test fails.
 const PROBLEM_FACTS: [(Ability, &str); 5] = [
     (Ability::Files, "problem.files"),
     (Ability::Host, "problem.host"),
@@ -24,11 +25,12 @@ const PROBLEM_FACTS: [(Ability, &str); 5] = [
     (Ability::User, "problem.user"),
     (Ability::Reads, "problem.reads"),
 ];
-/// The command of a hook that restarts a unit, without the unit.
+/// The command of a hook that restarts a systemd unit. The name of the unit follows as the last argument.
+// RENAME: RESTART_UNIT_COMMAND
 pub const RESTART: [&str; 3] = ["systemctl", "restart", "--"];
 
 impl Ability {
-    /// What a worker does with it, in words that follow "cannot".
+    /// Describes the ability as a phrase that can follow "cannot", such as "run processes".
     pub fn action(self) -> &'static str {
         match self {
             Self::Files | Self::Unspecified => "deliver secrets",
@@ -42,50 +44,63 @@ impl Ability {
 }
 
 impl Trial {
-    /// The name and the value of the fact that reports this trial, if it has failed.
+    /// Returns the name and the value of the node fact that reports the failure of this self-test. Returns `None` if
+    /// the test has succeeded, or if there is no fact for its ability.
+    // RENAME: problem_fact
     pub fn fact(&self) -> Option<(String, String)> {
-        let (_, name) = PROBLEM_FACTS.iter().find(|(ability, _)| *ability == self.ability())?;
+        let &(_, name) = PROBLEM_FACTS.iter().find(|(ability, _)| *ability == self.ability())?;
         let mut problem = self.problem.as_str();
-        // The end says what to change, so the beginning is left out.
+        // Shorten a long text by dropping words from its beginning, because its end says what to change.
         while name.len() + problem.len() > FACT_BYTES_MAX {
-            problem = problem.split_once(' ').map_or("", |(_, rest)| rest);
+            let (_first_word, other_words) = problem.split_once(' ')?;
+            problem = other_words;
         }
-        (!problem.is_empty()).then(|| ((*name).to_owned(), problem.to_owned()))
+        if problem.is_empty() { None } else { Some((name.to_owned(), problem.to_owned())) }
     }
 }
 
 impl Node {
-    /// What the node's daemon could not do when it started, each with the cause and what to change.
+    /// Returns the abilities that failed the self-test of the node's daemon, each with a text that gives the cause and
+    /// the fix.
     pub fn problems(&self) -> impl Iterator<Item = (Ability, &str)> {
-        PROBLEM_FACTS.iter().filter_map(|(ability, name)| Some((*ability, self.facts.get(*name)?.as_str())))
+        PROBLEM_FACTS.iter().filter_map(|&(ability, name)| {
+            let problem = self.facts.get(name)?;
+            Some((ability, problem.as_str()))
+        })
     }
 
-    /// The path that stays for the files of a service of the files executor, if this node has such paths.
+    /// Returns the stable path for the files of a service of the files executor, if this node provides such paths.
     pub fn service_path(&self, service: &str) -> Option<PathBuf> {
-        self.facts.get(SERVICE_PATHS_FACT).map(|folder| Path::new(folder).join(service))
+        self.facts.get(SERVICE_PATHS_FACT).map(|directory| Path::new(directory).join(service))
     }
 }
 
 impl reload::How {
-    /// The hook that restarts a systemd unit. It is stored as a command, so that managers and workers of every release
-    /// accept it. `None` if `unit` is not the name of one unit: systemctl would also take a pattern.
+    /// Returns a hook that restarts a systemd unit. It is stored as a plain command, so that managers and workers of
+    /// every release accept it.
+    ///
+    /// Returns `None` if `unit` is not a valid unit name. This excludes patterns, with which systemctl would restart
+    /// several units.
     pub fn restart_unit(unit: &str) -> Option<Self> {
-        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte);
-        let words = RESTART.into_iter().chain([unit]).map(str::to_owned).collect();
-        let hook = Self::Command(ReloadCommand { words });
-        (!unit.is_empty() && unit.bytes().all(fits)).then_some(hook)
+        let has_valid_characters = unit.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte));
+        if unit.is_empty() || !has_valid_characters {
+            return None;
+        }
+        let args = RESTART.into_iter().chain([unit]).map(str::to_owned).collect();
+        Some(Self::Command(ReloadCommand { words: args }))
     }
 }
 
 impl Reload {
-    /// The unit that this hook restarts, if [`reload::How::restart_unit`] has made it.
+    /// Returns the unit that this hook restarts, if the hook was created by [`reload::How::restart_unit`].
     pub fn restarted_unit(&self) -> Option<&str> {
-        let Some(reload::How::Command(ReloadCommand { words })) = &self.how else { return None };
-        let (unit, command) = words.split_last()?;
-        (command == RESTART).then_some(unit.as_str())
+        let Some(reload::How::Command(ReloadCommand { words: args })) = &self.how else { return None };
+        let (unit, command) = args.split_last()?;
+        if command == RESTART { Some(unit) } else { None }
     }
 
-    /// How long a worker may spend on this hook when files change. A restarted unit is stopped and then started.
+    /// Returns how long a worker may spend on this hook. A restart gets the time both to stop and to start the unit.
+    // RENAME: timeout_ms
     pub fn longest_ms(&self) -> u64 {
         if self.restarted_unit().is_some() { 2 * UNIT_TIMEOUT_MS } else { RELOAD_TIMEOUT_MS }
     }

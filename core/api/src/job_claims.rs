@@ -1,14 +1,14 @@
-//! Decides whether the claims of a CI identity keep the jobs of strangers out.
+//! Decides whether the claims that a CI identity requires are strict enough to exclude the jobs of other users.
 //!
-//! All projects of a CI system share its issuer, and a job chooses its audience, its branch and its environment. Only a
-//! claim with the owner or the project tells the jobs of one user from those of another.
+//! All projects of a CI system share its issuer, and a job chooses its own audience, branch and environment. Only a
+//! claim that contains the owner or the project distinguishes the jobs of one user from those of another.
 
 use crate::v1::JobIdentity;
 
-/// The CI systems on which everybody can run a job.
+/// The issuers of the CI systems on which anybody can run a job.
 const PUBLIC_ISSUERS: [&str; 2] = ["https://token.actions.githubusercontent.com", "https://gitlab.com"];
-/// Claims of GitHub and GitLab whose whole value is an owner or a project.
-const OWNERS: [&str; 7] = [
+/// The claims of GitHub and GitLab whose whole value identifies an owner or a project.
+const OWNER_CLAIMS: [&str; 7] = [
     "repository_owner",
     "repository_owner_id",
     "repository_id",
@@ -17,10 +17,11 @@ const OWNERS: [&str; 7] = [
     "namespace_id",
     "project_id",
 ];
-/// Their claims that begin with `OWNER/`. `repo` is the name of `repository` inside `sub`.
-const PATHS: [&str; 5] = ["repository", "repo", "workflow_ref", "project_path", "namespace_path"];
-/// The beginnings of their other claims, and of those that every token has. A stranger's job can have the same values.
-const NOT_OWNERS: [&str; 17] = [
+/// The claims of GitHub and GitLab whose value begins with `OWNER/`. Inside `sub`, `repository` is called `repo`.
+const PATH_CLAIMS: [&str; 5] = ["repository", "repo", "workflow_ref", "project_path", "namespace_path"];
+/// The claims of GitHub and GitLab that say nothing about the owner, because anybody's job can have the same values.
+/// Each entry also covers longer names: `ref` covers `ref_type`.
+const NON_OWNER_CLAIMS: [&str; 17] = [
     "ref",
     "base_ref",
     "head_ref",
@@ -41,59 +42,80 @@ const NOT_OWNERS: [&str; 17] = [
 ];
 
 impl JobIdentity {
-    /// Whether the issuer is GitHub or gitlab.com, however its address is written.
-    fn is_like_public(&self) -> bool {
-        PUBLIC_ISSUERS.iter().any(|public| self.issuer.trim_end_matches('/').eq_ignore_ascii_case(public))
+    /// Returns whether the issuer is GitHub or gitlab.com, ignoring case and trailing slashes.
+    fn resembles_public_issuer(&self) -> bool {
+        let issuer = self.issuer.trim_end_matches('/');
+        PUBLIC_ISSUERS.iter().any(|public_issuer| issuer.eq_ignore_ascii_case(public_issuer))
     }
 
-    /// Whether the issuer is exactly the address that GitHub or gitlab.com writes into its tokens.
+    /// Returns whether the issuer is exactly the address that GitHub or gitlab.com writes into its tokens.
+    // RENAME: has_public_issuer
     pub fn is_public(&self) -> bool {
         PUBLIC_ISSUERS.contains(&self.issuer.as_str())
     }
 
-    /// Whether a claim fixes the owner or the project. Other CI systems have claims that are not known here. For them,
-    /// every such claim counts that has more than `*`.
+    /// Returns whether at least one required claim restricts the identity to the jobs of one owner or project.
     pub fn pins_owner(&self) -> bool {
-        let pins = |(name, pattern): (&String, &String)| {
-            pins_owner(name, pattern).unwrap_or_else(|| !self.is_like_public() && !pattern.trim_matches('*').is_empty())
-        };
-        self.claims.iter().any(pins)
+        self.claims.iter().any(|(name, pattern)| match claim_effect(name, pattern) {
+            ClaimEffect::PinsOwner => true,
+            ClaimEffect::AllowsAnyOwner => false,
+            // Other CI systems have their own claims. Trust such a claim unless its pattern matches everything.
+            ClaimEffect::Unknown => !self.resembles_public_issuer() && !pattern.trim_matches('*').is_empty(),
+        })
     }
 
-    /// Whether `ref` has a short name, as in GitLab, that a tag can have as well as a branch.
+    /// Returns whether a tag could pass as the required branch. That is possible if `ref` is a short name such as
+    /// `main`, as in GitLab, and no other claim says whether it is a branch or a tag.
+    // RENAME: accepts_tag_as_branch
     pub fn takes_tag_for_branch(&self) -> bool {
-        let is_short = |name: &String| !name.starts_with("refs/") && !name.starts_with('*');
-        self.claims.get("ref").is_some_and(is_short)
-            && !["ref_type", "ref_path"].iter().any(|claim| self.claims.contains_key(*claim))
+        let Some(ref_pattern) = self.claims.get("ref") else { return false };
+        let is_short_name = !ref_pattern.starts_with("refs/") && !ref_pattern.starts_with('*');
+        let checks_ref_type = self.claims.contains_key("ref_type") || self.claims.contains_key("ref_path");
+        is_short_name && !checks_ref_type
     }
 }
 
-/// `None` for a claim that neither GitHub nor GitLab has.
-fn pins_owner(name: &str, pattern: &str) -> Option<bool> {
-    if name == "sub" {
-        // `repo:org/app:ref:refs/heads/main`. Only its first part is sure not to be the name of a branch.
-        let mut parts = pattern.split(':');
-        let first = parts.next()?;
-        let value = parts.next();
-        return if first.starts_with('*') { Some(false) } else { pins_owner_by_name(first, value.unwrap_or("*")) };
-    }
-    pins_owner_by_name(name, pattern)
+/// Whether a required claim restricts an identity to the jobs of one owner or project.
+enum ClaimEffect {
+    PinsOwner,
+    AllowsAnyOwner,
+    /// Neither GitHub nor GitLab has this claim.
+    Unknown,
 }
 
-fn pins_owner_by_name(name: &str, pattern: &str) -> Option<bool> {
-    let fixed = pattern.split('*').next().unwrap_or_default();
-    let is_whole = fixed == pattern;
-    if OWNERS.contains(&name) {
-        Some(is_whole)
-    } else if PATHS.contains(&name) {
-        // GitHub writes the owner of a newer repository as `NAME@ID`.
-        Some(is_whole || fixed.contains(['/', '@']))
+/// Determines the effect of requiring that the claim `name` matches `pattern`.
+fn claim_effect(name: &str, pattern: &str) -> ClaimEffect {
+    if name != "sub" {
+        return simple_claim_effect(name, pattern);
+    }
+    // `sub` is a list of names and values, such as `repo:org/app:ref:refs/heads/main`. Only the first pair counts,
+    // because anything later could also be matched by the name of a branch.
+    let mut parts = pattern.split(':');
+    let first_name = parts.next().unwrap_or_default();
+    let first_value = parts.next().unwrap_or("*");
+    if first_name.starts_with('*') { ClaimEffect::AllowsAnyOwner } else { simple_claim_effect(first_name, first_value) }
+}
+
+/// Determines the effect of a claim that has a single value, which is any claim except `sub`.
+fn simple_claim_effect(name: &str, pattern: &str) -> ClaimEffect {
+    let before_wildcard = pattern.split('*').next().unwrap_or_default();
+    let is_exact = !pattern.contains('*');
+    let pins_owner = if OWNER_CLAIMS.contains(&name) {
+        is_exact
+    } else if PATH_CLAIMS.contains(&name) {
+        // The owner's name ends at a slash. For newer repositories, GitHub writes the owner as `NAME@ID`.
+        is_exact || before_wildcard.contains(['/', '@'])
+    } else if NON_OWNER_CLAIMS.iter().any(|claim| is_claim_or_variant(name, claim)) {
+        false
     } else {
-        NOT_OWNERS
-            .iter()
-            .any(|other| name.split('_').take(other.split('_').count()).eq(other.split('_')))
-            .then_some(false)
-    }
+        return ClaimEffect::Unknown;
+    };
+    if pins_owner { ClaimEffect::PinsOwner } else { ClaimEffect::AllowsAnyOwner }
+}
+
+/// Returns whether `name` is `claim`, or begins with `claim` and an underscore.
+fn is_claim_or_variant(name: &str, claim: &str) -> bool {
+    name.strip_prefix(claim).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('_'))
 }
 
 #[cfg(test)]

@@ -59,18 +59,18 @@ pub use wardroom_records::task::TaskActivity;
 pub use wardroom_text::{patterns, plural};
 pub use words::{MODES, Word, Words, value_of, word_of};
 
-/// Prefix of the name of a secret that stores the login to an outside store.
+/// The name prefix of a secret that stores the credentials for a source.
 pub const SOURCE: &str = "source/";
-/// Prefix of the name of a secret that stores a config.
+/// The name prefix of a secret that stores a config.
 pub const CONFIG: &str = "config/";
-/// The format of the state from which a cluster has a [`v1::Monitoring`] and [`v1::Teams`].
+/// The first state format in which a cluster has [`v1::Monitoring`] and [`v1::Teams`].
 pub const MONITORING_FORMAT: u32 = 6;
-/// The format of the state from which a cluster has [`v1::Credential`]s and hours for rotations.
+/// The first state format in which a cluster has [`v1::Credential`]s and can limit rotations to certain hours.
 pub const CREDENTIALS_FORMAT: u32 = 8;
-/// The label of a service of `wardroom run` that restarts its program for every new value.
+/// The label that marks a service of `wardroom run` that restarts its program for every new value.
 pub const RESTARTS_LABEL: &str = "wardroom.restarts";
-/// The fewest characters of the passphrase of a backup.
+/// The minimum number of characters in the passphrase of a backup.
 pub const PASSPHRASE_MIN: usize = 12;
-/// The label of a service whose program renders its secrets into other files. The managers record those files as
-/// copies.
+/// The label that marks a service whose program renders its secrets into other files. The managers record those files
+/// as copies of the secrets.
 pub const RENDERED_FILES_LABEL: &str = "wardroom.render";

@@ -23,41 +23,55 @@ pub trait Method: RpcRequest + Plaintext + Clone + 'static {
     /// Whether the request or the answer may contain plaintext.
     const IS_CONFIDENTIAL: bool = Self::HAS_PLAINTEXT || Self::Answer::HAS_PLAINTEXT;
 
-    /// The fields `plan_only` and `plan_basis`; `None` if the leader cannot plan this change.
+    /// Returns the request's fields `plan_only` and `plan_basis`, or `None` if the leader cannot plan this change.
     fn plan_fields(&mut self) -> Option<(&mut bool, &mut String)> {
         None
     }
 
-    /// Whether the call asks for a change, and not only for facts or a plan.
+    /// Returns whether the request asks for a change, as opposed to information or the plan of a change.
     fn is_change(&mut self) -> bool {
-        Self::RPC.rights().is_change && self.plan_fields().is_none_or(|(plan_only, _)| !*plan_only)
+        if !Self::RPC.rights().is_change {
+            return false;
+        }
+        match self.plan_fields() {
+            Some((plan_only, _plan_basis)) => !*plan_only,
+            None => true,
+        }
     }
 }
 
 impl RehearsedCall {
+    /// Encodes a request, so that a manager can check it without making the change.
+    // RENAME: from_request
     pub fn of<R: RpcRequest>(request: &R) -> Self {
         Self { method: R::RPC.path().to_owned(), request: Some(Confidential::new(request.encode_to_vec())) }
     }
 
-    /// `None` for a method of a later release.
+    /// Returns the method that is called, or `None` if only a later release has that method.
     pub fn rpc(&self) -> Option<Rpc> {
         Rpc::with_path(&self.method)
     }
 
     pub fn decode_request<R: RpcRequest + Default>(&self) -> Result<R, Status> {
-        let bytes = self.request.as_ref().map_or(&[][..], |request| &request.bytes);
+        let bytes: &[u8] = match &self.request {
+            Some(request) => &request.bytes,
+            None => &[],
+        };
         R::decode(bytes).map_err(|error| Status::invalid_argument(format!("invalid request: {error}")))
     }
 }
 
 /// A message that may contain values, tokens, keys or passphrases.
 pub trait Plaintext {
+    /// Whether this type of message has any field for plaintext.
     const HAS_PLAINTEXT: bool;
 
+    /// Returns all buffers of the message that contain plaintext, so that the caller can encrypt or decrypt them.
     fn plaintext(&mut self) -> Vec<&mut Vec<u8>>;
 }
 
-/// The answer to a change.
+/// The answer to a call that changes something.
+// RENAME: ChangeAnswer
 pub trait Written: Message {
     /// The Raft index of the change, or 0 if nothing changed.
     fn index(&self) -> u64;
@@ -65,7 +79,7 @@ pub trait Written: Message {
     fn outcome(self) -> Outcome;
 }
 
-/// What the answers to changes report. Fields that an answer does not have are empty.
+/// The fields that the answer to any change may contain. Fields that a particular answer lacks are empty.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
     /// The Raft index of the change, or 0 if nothing changed.
@@ -101,7 +115,7 @@ impl Plaintext for Value {
     }
 }
 
-/// Defines [`Rpc`] and [`RequestRef`], and implements [`RpcRequest`]: path, name and request.
+/// Defines [`Rpc`] and [`RequestRef`], and implements [`RpcRequest`]. Each row is `"path": Method(Request);`.
 macro_rules! rpcs {
     ($($path:literal: $name:ident($request:ident);)+) => {
         /// A gRPC method. [`Self::rights`] says who may call it.
@@ -111,7 +125,7 @@ macro_rules! rpcs {
         }
 
         impl Rpc {
-            /// Sorted by path.
+            /// All methods, sorted by path.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
             pub const fn path(self) -> &'static str {
@@ -145,7 +159,7 @@ macro_rules! rpcs {
 }
 pub(crate) use rpcs;
 
-/// Implements [`Method`]: request and answer, and the fields for the plan.
+/// Implements [`Method`]. Each row is `Request -> Answer`, followed by the two plan fields if the request has them.
 macro_rules! methods {
     ($($request:ident -> $answer:ident $(, $plan_only:ident, $plan_basis:ident)?;)+) => {$(
         impl crate::Method for crate::v1::$request {
@@ -159,7 +173,7 @@ macro_rules! methods {
 }
 pub(crate) use methods;
 
-/// Implements [`Plaintext`] for a message with these fields of the type `Confidential` or `Value`.
+/// Implements [`Plaintext`]. Each row lists a message, and those of its fields that are a `Confidential` or a `Value`.
 macro_rules! plaintext {
     ($($message:ident: $($field:ident)*;)+) => {$(
         impl crate::Plaintext for crate::v1::$message {
@@ -173,7 +187,7 @@ macro_rules! plaintext {
 }
 pub(crate) use plaintext;
 
-/// Implements [`Written`] for an answer with an index and these fields of [`Outcome`].
+/// Implements [`Written`]. Each row lists an answer, and the fields of [`Outcome`] that it has besides `index`.
 macro_rules! written {
     ($($answer:ident: $($field:ident)*;)+) => {$(
         impl crate::Written for crate::v1::$answer {
@@ -202,8 +216,8 @@ mod tests {
             shares: vec![confidential("one"), confidential("two")],
             ..Default::default()
         };
-        let found: Vec<_> = answer.plaintext().into_iter().map(|bytes| bytes.clone()).collect();
-        assert_eq!(found, [b"key", b"one", b"two"]);
+        let actual: Vec<_> = answer.plaintext().into_iter().map(|bytes| bytes.clone()).collect();
+        assert_eq!(actual, [b"key", b"one", b"two"]);
         let value = Some(Value::from_bytes(b"value".to_vec()));
         assert_eq!(v1::CreateSecretRequest { value, ..Default::default() }.plaintext(), [b"value"]);
         let value = Some(Value::generated(32));

@@ -1,11 +1,12 @@
 //! Defines the `Net` trait, through which managers and workers open and accept connections. Simulated tests replace it.
-//! TLS, deadlines and retries belong to the callers.
+//! The callers are responsible for TLS, deadlines and retries.
 
 use std::io;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
+/// A byte stream that can be both read and written.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
@@ -23,14 +24,15 @@ pub trait Net: Send + Sync {
 
 #[tonic::async_trait]
 pub trait Listener: Send {
-    /// The next connection and the address of its peer. After an error, which concerns one connection only, the
-    /// listener still works.
+    /// Waits for the next connection, and returns it with the peer's address. An error affects only one connection, so
+    /// the listener can still be used afterwards.
     async fn accept(&mut self) -> io::Result<(BoxStream, String)>;
 
     /// The address that was bound, with the actual port.
     fn address(&self) -> String;
 }
 
+/// Returns the hostname of this machine.
 pub fn hostname() -> io::Result<String> {
     std::fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned())
 }
@@ -61,9 +63,9 @@ struct BoundTcp {
 #[tonic::async_trait]
 impl Listener for BoundTcp {
     async fn accept(&mut self) -> io::Result<(BoxStream, String)> {
-        let (stream, from) = self.listener.accept().await?;
+        let (stream, peer_address) = self.listener.accept().await?;
         stream.set_nodelay(true)?;
-        Ok((Box::new(stream), from.to_string()))
+        Ok((Box::new(stream), peer_address.to_string()))
     }
 
     fn address(&self) -> String {

@@ -9,7 +9,7 @@ use crate::v1::{
 };
 
 impl Object {
-    /// The object's key in change messages. `None` for a kind that this client does not know.
+    /// Returns the key that identifies the object in change messages, or `None` if this client does not know its kind.
     pub fn key(&self) -> Option<ObjectKey> {
         let (kind, id) = match self.kind.as_ref()? {
             object::Kind::Cluster(cluster) => (Kind::Cluster, cluster.id.clone()),
@@ -32,9 +32,11 @@ impl Object {
 pub trait ClusterObject: Sized {
     const KIND: Kind;
 
+    /// Unwraps a generic object. Returns `None` if it is of another kind.
     fn of(object: Object) -> Option<Self>;
 }
 
+/// Implements the conversions to and from [`Object`]. Each row is `Message => Kind`, with `[*]` if it is boxed.
 macro_rules! objects {
     ($($message:ident => $kind:ident $([$unbox:tt])?),+ $(,)?) => {$(
         impl From<crate::v1::$message> for Object {
@@ -61,21 +63,24 @@ objects!(
 );
 
 impl FileRecord {
-    /// `node/task/secret/version/target`. The target comes last because it may contain slashes.
+    /// Returns the id `node/task/secret/version/target`. The target comes last because it may contain slashes.
     pub fn id(&self) -> String {
         let Self { node_id, task_id, secret_id, version, target, .. } = self;
         format!("{node_id}/{task_id}/{secret_id}/{version}/{target}")
     }
 
-    /// `Some` if the holding is about a value inside the file of a template.
+    /// If this record is about a value inside the expanded file of a template, returns the targets of both.
     pub fn insertion(&self) -> Option<Insertion<'_>> {
         let (template, input) = self.target.split_once(Insertion::SEPARATOR)?;
         Some(Insertion { template, input })
     }
 
-    /// The target of the file that contains the value.
+    /// Returns the target of the file that contains the value. For an inserted value, that is the template's file.
     pub fn file_target(&self) -> &str {
-        self.insertion().map_or(&self.target, |insertion| insertion.template)
+        match self.insertion() {
+            Some(insertion) => insertion.template,
+            None => &self.target,
+        }
     }
 }
 
@@ -89,10 +94,10 @@ pub struct Insertion<'a> {
 }
 
 impl Insertion<'_> {
-    /// No target of a file contains this.
+    /// Separates the two targets. It is unambiguous, because the target of a file cannot contain `..`.
     const SEPARATOR: &'static str = "/../";
 
-    /// The target of its receipts and its holding.
+    /// Returns the combined target that identifies the insertion in its receipts and in its file record.
     pub fn target(self) -> String {
         [self.template, self.input].join(Self::SEPARATOR)
     }
@@ -104,7 +109,7 @@ impl Task {
         TaskActivity::parse(&self.message) == Some(TaskActivity::Reloading)
     }
 
-    /// Whether the task is passing its files on to a Docker Swarm.
+    /// Whether the task is copying its files into a Docker Swarm.
     pub fn is_syncing(&self) -> bool {
         matches!(TaskActivity::parse(&self.message), Some(TaskActivity::Syncing { .. }))
     }
@@ -126,25 +131,26 @@ impl Secret {
         self.versions.iter().find(|version| version.number == number)
     }
 
-    /// The versions that have the value of this one, itself included, oldest first. A leak concerns them all, so what
-    /// `--trim` removes makes no difference.
+    /// Returns all versions that have the same value as `version`, including itself, oldest first. Values that differ
+    /// only in what `--trim` removes count as the same, because a leak of one exposes the others.
     pub fn versions_with_value_of(&self, version: &Version) -> impl DoubleEndedIterator<Item = &Version> {
-        let first = version.first_with_trimmed_value();
-        self.versions.iter().filter(move |other| other.first_with_trimmed_value() == first)
+        let oldest_number = version.first_with_trimmed_value();
+        self.versions.iter().filter(move |other| other.first_with_trimmed_value() == oldest_number)
     }
 }
 
 impl Version {
-    /// The number of the oldest version with the same value.
+    /// Returns the number of the oldest version with the same value, which may be this version itself.
     pub fn first_with_value(&self) -> u32 {
         if self.same_as == 0 { self.number } else { self.same_as }
     }
 
+    /// Returns the number of the oldest version with the same value, ignoring what `--trim` removes.
     fn first_with_trimmed_value(&self) -> u32 {
         if self.same_trimmed_as == 0 { self.first_with_value() } else { self.same_trimmed_as }
     }
 
-    /// Whether the managers still store its value.
+    /// Returns whether the managers still store the value of this version.
     pub fn has_value(&self) -> bool {
         !matches!(self.state(), VersionState::Revoked | VersionState::Destroyed)
     }
@@ -155,13 +161,17 @@ impl ServiceSpec {
     pub fn executor(&self) -> Executor {
         match self.run.as_ref().map(RunSpec::executor) {
             None | Some(Executor::Unspecified) => Executor::Process,
-            Some(named) => named,
+            Some(executor) => executor,
         }
     }
 
-    /// Program and arguments of a process, arguments of a container.
+    /// Returns the command line. For a process, it is the program and its arguments. For a container, it is only the
+    /// arguments.
     pub fn command(&self) -> &[String] {
-        self.run.as_ref().map_or(&[], |run| &run.command)
+        match &self.run {
+            Some(run) => &run.command,
+            None => &[],
+        }
     }
 
     pub fn grants_secret(&self, secret_id: &str) -> bool {

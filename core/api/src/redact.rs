@@ -1,8 +1,8 @@
 //! Keeps plaintext out of `Debug` output, and wipes it when its message is dropped. `Debug` shows sizes only. Messages
 //! that contain these types can derive `Debug`, and are wiped with them.
 //!
-//! Because these messages implement `Drop`, fields cannot be moved out of them. Take a field (`value.source.take()`,
-//! `token.take()`), and the new owner must wipe it. Buffers of the transport are not wiped here.
+//! Because these messages implement `Drop`, fields cannot be moved out of them. Use `value.source.take()` or
+//! `token.take()` instead; the new owner of the bytes must then wipe them. The transport's buffers are not wiped here.
 
 use std::fmt;
 
@@ -15,12 +15,12 @@ impl Value {
         Self { source: Some(Source::Bytes(bytes)) }
     }
 
-    /// The value of an entry at a source: `SOURCE:PATH#FIELD`.
+    /// A value that the leader reads from a source. `from` has the form `SOURCE:PATH#FIELD`.
     pub fn at_source(from: &str) -> Self {
         Self { source: Some(Source::From(from.to_owned())) }
     }
 
-    /// The value of a kept version of the secret that is rotated.
+    /// The value of an earlier version of the secret that is being rotated. The managers must still store that value.
     pub fn earlier(version: u32) -> Self {
         Self { source: Some(Source::Earlier(version)) }
     }

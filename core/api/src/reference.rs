@@ -1,14 +1,15 @@
-//! Tells how a user has named an object: by its name, by its id, or by the beginning of its id.
+//! Determines how a user has referred to an object: by its name, by its id, or by a prefix of its id.
 
-/// The shortest prefix of an id that selects an object for a grant or a change. Managers have the same limit.
+/// The minimum length of an id prefix that may select an object for a grant or a change. Managers use the same limit.
 pub const ID_PREFIX_MIN: usize = 6;
 
-/// Whether the reference has found the object only because the object's id begins with it.
+/// Returns whether the reference matches the object only as a prefix of its id, and not as its full id or its name.
 pub fn is_id_prefix(reference: &str, id: &str, name: &str) -> bool {
     id != reference && id.starts_with(reference) && !name.eq_ignore_ascii_case(reference)
 }
 
-/// Whether the reference may be a mistyped name with which the object's id begins by chance. It must change nothing.
+/// Returns whether the reference is an id prefix that is too short to select the object for a change. It could be a
+/// mistyped name that happens to match the start of the id.
 pub fn is_short_prefix(reference: &str, id: &str, name: &str) -> bool {
     reference.len() < ID_PREFIX_MIN && is_id_prefix(reference, id, name)
 }
@@ -27,8 +28,8 @@ mod tests {
             ("db", "DB", (false, false)),
             ("s912", "s912", (false, false)),
         ] {
-            let found = (is_id_prefix(reference, "db7k2x9q", name), is_short_prefix(reference, "db7k2x9q", name));
-            assert_eq!(found, expected, "{reference} {name}");
+            let actual = (is_id_prefix(reference, "db7k2x9q", name), is_short_prefix(reference, "db7k2x9q", name));
+            assert_eq!(actual, expected, "{reference} {name}");
         }
     }
 }

@@ -1,27 +1,29 @@
 //! Says for each method whether it changes anything, who may call it, and what the member of a team may do with it.
 //!
 //! Managers authorize calls with this table, the console offers its actions from it, and clients learn from it whether
-//! a lost answer leaves the outcome unknown. A method without a row does not compile.
+//! a lost answer leaves the outcome unknown. The crate does not compile if a method has no row in the table.
 
 use crate::Rpc;
 
-/// The row of one method.
+/// The access rules of one method.
 #[derive(Clone, Copy, Debug)]
 pub struct Rights {
-    /// False if the method changes nothing but the audit chain.
+    /// Whether the method changes anything. Adding an audit record does not count as a change.
     pub is_change: bool,
     pub callers: Callers,
-    /// What the method does, in words that follow "may not". `None` if only programs call it.
+    /// Describes the method as a phrase that can follow "may not". `None` for methods that only wardroom itself calls.
     pub action: Option<&'static str>,
 }
 
-/// Who may call a method. A role includes the higher ones. Only viewers and operators can be members of a team.
+/// Who may call a method. Each role also admits the higher roles, so `Viewers` admits operators and admins. Only
+/// viewers and operators can be members of a team, so only they have a [`TeamRule`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Callers {
     Viewers(TeamRule),
     Operators(TeamRule),
     Admins,
-    /// Admins at the machine's own socket, because the method concerns that machine's daemon.
+    /// Admins who are connected to the machine's local socket, because the method affects that machine's daemon.
+    // RENAME: LocalAdmins
     Machine,
     /// Workers and managers.
     Nodes,
@@ -34,7 +36,7 @@ pub enum Callers {
 /// which fields of the request are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TeamRule {
-    /// The request is not checked. The method leaves out of its answer what the member may not see.
+    /// The request is not checked. The method itself omits from its answer whatever the member may not see.
     AnyRequest,
     /// The team must own the existing secrets or configs that the request names.
     OwnSecrets,
@@ -47,6 +49,7 @@ pub enum TeamRule {
 }
 
 impl Rpc {
+    /// Returns the access rules of this method.
     #[allow(clippy::match_same_arms, reason = "each method has a row of its own")]
     pub const fn rights(self) -> Rights {
         use Callers::{Admins, Joiners, Machine, Managers, Nodes, Operators, Viewers};
@@ -94,7 +97,7 @@ impl Rpc {
             Self::StepDown => changes(Admins, "change the leader"),
             Self::TestReceiver => reads(Admins, "test receivers of alerts"),
             Self::TestSource => reads(Operators(OwnNames), "test sources"),
-            // Operators may change the networks. The method refuses all other changes of theirs.
+            // Operators may change only the networks. The method itself refuses any other change from them.
             Self::UpdateCluster => changes(Operators(OwnNames), "change the settings of the cluster"),
             Self::UpdateGrants => changes(Operators(OwnServices), "change which services may read a secret"),
             Self::UpdateMonitoring => changes(Admins, "change the settings of alerts"),
@@ -148,7 +151,8 @@ const fn changes(callers: Callers, action: &'static str) -> Rights {
     Rights { is_change: true, callers, action: Some(action) }
 }
 
-/// A method that only programs call. It counts as a change, which is the safe assumption after a lost answer.
+/// Returns the rules of a method that only wardroom itself calls. The method counts as a change, because that is the
+/// safe assumption if its answer is lost.
 const fn internal(callers: Callers) -> Rights {
     Rights { is_change: true, callers, action: None }
 }

@@ -1,7 +1,11 @@
-//! Picks the passwords and keys in a secret's value, and hashes parts of them to search for leaks.
+//! Extracts the passwords and keys from a secret's value, and hashes parts of them, so that clients can search for
+//! leaks without learning the values.
 //!
-//! A mark is a few bits of the hash of eight bytes of a value. The manager sends the marks to the client, the client
-//! sends back the passages of its text that match one, and the manager checks whether they contain a value.
+//! A *piece* is one password or key. Its *window* is its eight most distinctive bytes, and its *mark* is a few bits of
+//! the window's hash. The manager sends the marks to the client. Wherever the client's text matches a mark, the client
+//! sends back the surrounding *passage*, and the manager checks whether that passage contains the piece.
+
+use std::ops::Range;
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
@@ -9,22 +13,24 @@ use zeroize::Zeroizing;
 
 /// The number of bytes that are hashed for a mark.
 pub const WINDOW: usize = 8;
-/// The number of bytes of a passage before and after its window.
+/// The number of bytes that a passage includes on each side of its window.
 pub const CONTEXT_BYTES: usize = 56;
-/// The longest passage. In a longer one, a client could test many guessed values at once.
+/// The maximum length of a passage. With longer passages, a client could test many guessed values at once.
+// RENAME: PASSAGE_BYTES_MAX
 pub const PASSAGE: usize = 2 * CONTEXT_BYTES + WINDOW;
-/// The most passages in one request.
+/// The maximum number of passages in one request.
 pub const PASSAGES_MAX: usize = 4_000;
 
-/// The label of a secret whose value is not searched for.
+/// The label that excludes a secret from searches for leaked values.
 pub const NOT_SENSITIVE: &str = "wardroom.sensitive=false";
 
-/// A window with fewer different bytes is not a password, but for example a row of dots.
+/// The minimum number of distinct bytes in a window. Text with fewer, such as a row of dots, is not a password.
 const DISTINCT_BYTES_MIN: usize = 6;
-/// A shorter text of lower-case letters is a word, not a password: `postgres`, `verify-full`, `service_account`.
+/// The minimum length of a password that consists only of lower-case words. Shorter texts of that kind, such as
+/// `postgres`, `verify-full` or `service_account`, are taken for ordinary words.
 const SECRET_LETTERS_MIN: usize = 16;
-/// Names of settings that stand beside a password and are not secret, because many unrelated files contain their
-/// values.
+/// The names of settings that often appear next to a password, but are not secret. Searching for their values would
+/// report many unrelated files.
 const PUBLIC_SETTINGS: [&str; 31] = [
     "accountname",
     "address",
@@ -59,14 +65,16 @@ const PUBLIC_SETTINGS: [&str; 31] = [
     "username",
 ];
 
-/// A secret part of a value, cut to the length that a passage can contain.
+/// A secret part of a value, such as a password or one line of a private key.
 pub struct Piece {
+    /// The secret text, shortened if necessary so that it fits into a passage.
     pub text: Zeroizing<Vec<u8>>,
+    /// The most distinctive bytes of the text, from which its mark is computed.
     pub window: [u8; WINDOW],
 }
 
-/// The first `bits` of the window's hash.
-#[inline] // clients call it for every byte, and their crate is optimised further than this one
+/// Hashes the window with `key`, and returns the highest `bits` bits of the hash.
+#[inline] // Clients call this for every byte, and their crate is compiled with more optimization than this one.
 pub fn mark(window: [u8; WINDOW], key: u64, bits: u32) -> u32 {
     // Two rounds of multiply and shift are fast enough to hash every byte of an image, and distribute well enough for a
     // table.
@@ -76,189 +84,287 @@ pub fn mark(window: [u8; WINDOW], key: u64, bits: u32) -> u32 {
 }
 
 /// Returns each password, key and long line of a secret's value separately, because a leak often contains only one of
-/// them. Skips hosts, users and certificates, which are not secret. Only names inside the value decide that: the name
-/// of a secret says nothing reliable about its value.
+/// them. Hosts, users and certificates are skipped, because they are not secret. They are recognized by the names
+/// inside the value, since the name of the secret says nothing reliable about its value.
+// RENAME: extract_pieces
 pub fn pieces(value: &[u8]) -> Vec<Piece> {
-    let mut found = Vec::new();
+    let mut pieces = Vec::new();
     match (serde_json::from_slice(value), std::str::from_utf8(value)) {
-        (Ok(json @ (Value::Object(_) | Value::Array(_))), _) => in_json("", json, &mut found),
-        (_, Ok(text)) => in_text("", text, &mut found),
-        _ => found.extend(value.split(|byte| *byte == b'\n').filter_map(piece)),
+        (Ok(json @ (Value::Object(_) | Value::Array(_))), _) => collect_from_json("", json, &mut pieces),
+        (_, Ok(text)) => collect_from_text("", text, &mut pieces),
+        _ => {
+            for line in value.split(|byte| *byte == b'\n') {
+                collect_piece(line, &mut pieces);
+            }
+        }
     }
-    found
+    pieces
 }
 
-fn in_json(name: &str, value: Value, found: &mut Vec<Piece>) {
+/// Adds the pieces of every string in a JSON value. `name` is the name of the field that contains the value.
+fn collect_from_json(name: &str, value: Value, pieces: &mut Vec<Piece>) {
     match value {
-        Value::String(text) => in_text(name, &Zeroizing::new(text), found),
-        Value::Array(values) => values.into_iter().for_each(|value| in_json(name, value, found)),
-        Value::Object(fields) => fields.into_iter().for_each(|(name, value)| in_json(&name, value, found)),
+        Value::String(text) => collect_from_text(name, &Zeroizing::new(text), pieces),
+        Value::Array(elements) => {
+            for element in elements {
+                collect_from_json(name, element, pieces);
+            }
+        }
+        Value::Object(fields) => {
+            for (field_name, field_value) in fields {
+                collect_from_json(&field_name, field_value, pieces);
+            }
+        }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-fn in_text(name: &str, text: &str, found: &mut Vec<Piece>) {
-    // A single line is the secret itself, whatever it looks like.
+/// Adds the pieces of a text, which may be a single line, a configuration file or a PEM file. `name` is the name of the
+/// JSON field that contains the text, or empty.
+fn collect_from_text(name: &str, text: &str, pieces: &mut Vec<Piece>) {
+    // Only files have comments and sections. A single line is the secret itself, whatever it looks like.
     let is_file = text.trim().contains('\n');
     let mut is_in_section = false;
-    // The lines of a PEM block that differ between keys.
-    let mut telling = 0..usize::MAX;
-    let mut number = 0;
+    // Inside a PEM block only some lines are secret. `line_index` counts the data lines since the block began.
+    let mut secret_lines = ALL_LINES;
+    let mut line_index = 0;
+
     for line in text.lines().map(str::trim) {
-        // The frame lines are the same in every file.
-        if let Some(frame) = line.strip_prefix("-----") {
-            let is_open = ["CERTIFICATE", "PUBLIC KEY", "PARAMETERS"].iter().any(|kind| frame.contains(kind));
-            telling = match frame.trim_end_matches('-') {
-                // All keys of this type begin with the same line.
-                "BEGIN OPENSSH PRIVATE KEY" => 1..usize::MAX,
-                // The lines after the first contain the public half.
-                "BEGIN EC PRIVATE KEY" => 0..1,
-                frame if frame.starts_with("BEGIN") && is_open => 0..0,
-                _ => 0..usize::MAX,
-            };
-            number = 0;
+        if let Some(boundary) = line.strip_prefix("-----") {
+            secret_lines = secret_lines_after(boundary.trim_end_matches('-'));
+            line_index = 0;
             continue;
         }
-        is_in_section |= is_file && is_section(line);
-        if is_file && (is_section(line) || is_without_value(line, is_in_section)) {
+        if is_file && is_section_header(line) {
+            is_in_section = true;
             continue;
         }
-        if telling.contains(&number) {
-            let line = if is_file { without_comment_mark(line) } else { line };
-            for (name, value) in settings(name, line) {
-                in_setting(name, value, found);
+        if is_file && has_no_value(line, is_in_section) {
+            continue;
+        }
+
+        if secret_lines.contains(&line_index) {
+            let content = if is_file { uncomment_setting(line) } else { line };
+            for (setting_name, value) in split_settings(name, content) {
+                collect_from_setting(setting_name, value, pieces);
             }
         }
-        number += usize::from(!line.is_empty() && !line.contains(": "));
+        let is_pem_header = line.contains(": ");
+        if !line.is_empty() && !is_pem_header {
+            line_index += 1;
+        }
     }
 }
 
-/// Whether a line of a configuration file is a section such as `[client]`.
-fn is_section(line: &str) -> bool {
-    let line = line.split(['#', ';']).next().unwrap_or_default().trim_end();
-    let fits = |letter: char| letter.is_ascii_alphanumeric() || "[]-_.:/ ".contains(letter);
-    line.starts_with('[') && line.ends_with(']') && line.chars().all(fits)
+const ALL_LINES: Range<usize> = 0..usize::MAX;
+
+/// Returns the indexes of the secret lines that follow a PEM boundary such as `BEGIN PRIVATE KEY`.
+fn secret_lines_after(boundary: &str) -> Range<usize> {
+    let is_public_block = ["CERTIFICATE", "PUBLIC KEY", "PARAMETERS"].iter().any(|kind| boundary.contains(kind));
+    match boundary {
+        // All keys of this type begin with the same line.
+        "BEGIN OPENSSH PRIVATE KEY" => 1..usize::MAX,
+        // The lines after the first contain the public key.
+        "BEGIN EC PRIVATE KEY" => 0..1,
+        _ if boundary.starts_with("BEGIN") && is_public_block => 0..0,
+        _ => ALL_LINES,
+    }
 }
 
-/// Whether a line of a configuration file contains no value: a comment, `database:`, `PASSWORD=`, or below a section
-/// also an option such as `skip-name-resolve`. Unrelated files contain the same lines.
-fn is_without_value(line: &str, is_in_section: bool) -> bool {
+/// Returns whether a line of a configuration file starts a section, as `[client]` does.
+fn is_section_header(line: &str) -> bool {
+    let without_comment = line.split(['#', ';']).next().unwrap_or_default().trim_end();
+    without_comment.starts_with('[')
+        && without_comment.ends_with(']')
+        && is_alphanumeric_or(without_comment, "[]-_.:/ ")
+}
+
+/// Returns whether the text consists only of ASCII letters, digits and the characters of `punctuation`.
+fn is_alphanumeric_or(text: &str, punctuation: &str) -> bool {
+    text.chars().all(|character| character.is_ascii_alphanumeric() || punctuation.contains(character))
+}
+
+/// Returns whether a line of a configuration file contains no value, so that unrelated files may have the same line.
+/// Examples are a comment, `database:`, `PASSWORD=`, and inside a section also an option such as `skip-name-resolve`.
+fn has_no_value(line: &str, is_in_section: bool) -> bool {
     if line.starts_with("# ") || line.starts_with("; ") {
-        return setting(without_comment_mark(line)).is_none();
+        return parse_setting(uncomment_setting(line)).is_none();
     }
     let name = line.strip_prefix("- ").unwrap_or(line).trim_end_matches([':', '=', ' ']);
-    let has_only = |fits: fn(&u8) -> bool| name.bytes().all(|byte| fits(&byte) || b"-_.".contains(&byte));
-    let is_of_one_case = has_only(u8::is_ascii_lowercase) || has_only(u8::is_ascii_uppercase);
-    match line.as_bytes().last() {
-        Some(b':') => has_only(u8::is_ascii_alphabetic),
-        // A line of mixed letters can be base64.
-        Some(b'=') => is_of_one_case,
-        _ => is_in_section && is_of_one_case,
+    if line.ends_with(':') {
+        return is_identifier(name, u8::is_ascii_alphabetic);
     }
+    // A line with letters of both cases may be base64, which can also end with an equals sign.
+    let has_one_case = is_identifier(name, u8::is_ascii_lowercase) || is_identifier(name, u8::is_ascii_uppercase);
+    has_one_case && (line.ends_with('=') || is_in_section)
 }
 
-/// The setting in a comment, which can be an old password.
-fn without_comment_mark(line: &str) -> &str {
+/// Returns whether the text consists only of `-`, `_`, `.` and the letters that `is_allowed_letter` accepts.
+fn is_identifier(text: &str, is_allowed_letter: fn(&u8) -> bool) -> bool {
+    text.bytes().all(|byte| is_allowed_letter(&byte) || b"-_.".contains(&byte))
+}
+
+/// Removes the comment marker from a setting that is commented out, because the setting may contain an old password.
+/// Returns any other line unchanged.
+fn uncomment_setting(line: &str) -> &str {
     let text = line.trim_start_matches(['#', ';', ' ']);
-    if setting(text).is_some() { text } else { line }
+    if parse_setting(text).is_some() { text } else { line }
 }
 
-/// Splits a line into settings such as `password=x`, also several in a line: `host=db password=x`,
-/// `Server=db;Password=x`. Any other text is the value of `name`.
-fn settings<'t>(name: &'t str, line: &'t str) -> Vec<(&'t str, &'t str)> {
-    let between = if line.contains(';') { ';' } else { ' ' };
-    let others = line.match_indices(between).map(|(at, _)| at + 1);
-    let others = others.filter(|at| setting(start_of(&line[*at..])).is_some_and(|(name, _)| !name.contains(between)));
-    let begins: Vec<usize> = std::iter::once(0).chain(others).collect();
-    let ends = begins.iter().skip(1).map(|at| at - 1).chain([line.len()]);
-    let parts = begins.iter().zip(ends).map(|(from, to)| line[*from..to].trim_end_matches(between));
-    parts.map(|part| setting(part).unwrap_or((name, part))).collect()
+/// Splits a line into the names and values of its settings. A line may have several, as in `host=db password=x` or
+/// `Server=db;Password=x`. Text that is not a setting is returned as a value with the name `default_name`.
+fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t str)> {
+    let separator = if line.contains(';') { ';' } else { ' ' };
+
+    // A value may contain the separator, so split the line only where another setting follows.
+    let mut parts = Vec::new();
+    let mut part_start = 0;
+    for (index, _) in line.match_indices(separator) {
+        if starts_with_setting(&line[index + 1..], separator) {
+            parts.push(&line[part_start..index]);
+            part_start = index + 1;
+        }
+    }
+    parts.push(&line[part_start..]);
+
+    let trimmed_parts = parts.into_iter().map(|part| part.trim_end_matches(separator));
+    trimmed_parts.map(|part| parse_setting(part).unwrap_or((default_name, part))).collect()
 }
 
-/// Enough of a text to tell whether it begins with a setting. Reading a long line to its end for each of its words
-/// would take minutes.
-fn start_of(text: &str) -> &str {
-    const BYTES_MAX: usize = 128;
-    (0..=BYTES_MAX).rev().find_map(|end| text.get(..end.min(text.len()))).unwrap_or_default()
+/// Returns whether the text begins with a setting whose name does not contain the separator.
+fn starts_with_setting(text: &str, separator: char) -> bool {
+    // Look only at the start. Reading to the end of a long line once for each of its words would take minutes.
+    const LOOKAHEAD_BYTES: usize = 128;
+    let mut end = text.len().min(LOOKAHEAD_BYTES);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    parse_setting(&text[..end]).is_some_and(|(name, _)| !name.contains(separator))
 }
 
-fn setting(text: &str) -> Option<(&str, &str)> {
-    // An equals sign after a colon belongs to base64 in YAML, and separates no name.
-    let at_sign = text.split_once('=').filter(|(name, _)| !name.contains(": "));
-    let (name, value) = at_sign.or_else(|| text.split_once(": "))?;
+/// Splits `name=value` or `name: value` into the name and the value without its quotes. Returns `None` if the text is
+/// not a setting.
+fn parse_setting(text: &str) -> Option<(&str, &str)> {
+    let (name, value) = match text.split_once('=') {
+        Some((name, value)) if !name.contains(": ") => (name, value),
+        // If an equals sign comes after the colon, it is part of a YAML value, such as the padding of base64.
+        _ => text.split_once(": ")?,
+    };
     let name = name.trim();
     let value = value.trim();
-    let fits = |letter: char| letter.is_ascii_alphanumeric() || "_-. ".contains(letter);
-    // Text that ends with an equals sign is base64, not a setting.
-    let is_setting = !name.is_empty() && name.chars().all(fits) && !value.trim_matches('=').is_empty();
-    is_setting.then_some((name, value.trim_matches(['"', '\''])))
+
+    let is_valid_name = !name.is_empty() && is_alphanumeric_or(name, "_-. ");
+    // If the value is empty or has only equals signs, the text is probably base64 with its padding.
+    let has_value = !value.trim_matches('=').is_empty();
+    if is_valid_name && has_value { Some((name, value.trim_matches(['"', '\'']))) } else { None }
 }
 
-/// Whether the name of a setting says that its value is not secret.
-fn is_public(name: &str) -> bool {
+/// Returns whether the name of a setting shows that its value is not secret.
+fn is_public_setting(name: &str) -> bool {
+    const JSON_WEB_KEY_PUBLIC_FIELDS: [&str; 4] = ["kid", "n", "x", "y"];
     let name = name.to_lowercase();
-    let last = name.rsplit(['_', '-', '.', ' ']).next().unwrap_or_default();
-    // `db_password_user` is a password, and `secret_name` a name.
-    let names_secret = last != "name" && ["pass", "pwd", "secret", "token"].iter().any(|word| name.contains(word));
-    // `kid`, `n`, `x` and `y` are the public parts of a JSON Web Key.
-    PUBLIC_SETTINGS.contains(&name.as_str())
-        || PUBLIC_SETTINGS.contains(&last) && !names_secret
-        || ["kid", "n", "x", "y"].contains(&name.as_str())
+    if PUBLIC_SETTINGS.contains(&name.as_str()) || JSON_WEB_KEY_PUBLIC_FIELDS.contains(&name.as_str()) {
+        return true;
+    }
+
+    // Otherwise the last word decides, as in `db_host`. But `db_password_user` is a password, whereas `secret_name` is
+    // only a name.
+    let last_word = name.rsplit(['_', '-', '.', ' ']).next().unwrap_or_default();
+    let mentions_secret = ["pass", "pwd", "secret", "token"].iter().any(|word| name.contains(word));
+    PUBLIC_SETTINGS.contains(&last_word) && (last_word == "name" || !mentions_secret)
 }
 
-fn in_setting(name: &str, value: &str, found: &mut Vec<Piece>) {
-    let is_public = is_public(name);
-    // The password in a URL is secret under every name.
-    let Some((scheme, address)) = value.split_once("://") else {
-        found.extend(piece(value.as_bytes()).filter(|_| !is_public));
-        return;
-    };
-    let (place, path) = address.split_at(address.find(['/', '?', '#']).unwrap_or(address.len()));
-    let is_web = scheme.starts_with("http");
-    let credentials = place.rsplit_once('@').map(|(credentials, _)| credentials);
-    // In a web address, a token may take the place of the user.
-    let password = credentials.and_then(|credentials| match credentials.split_once(':') {
-        Some((_, password)) => Some(password),
-        None => is_web.then_some(credentials),
-    });
-    if let Some(password) = password {
-        let plain = Zeroizing::new(percent_decode_str(password).collect::<Vec<u8>>());
-        found.extend(piece(password.as_bytes()));
-        found.extend(piece(&plain).filter(|_| *plain != password.as_bytes()));
+/// Adds the secret parts of one setting's value.
+fn collect_from_setting(name: &str, value: &str, pieces: &mut Vec<Piece>) {
+    let is_public = is_public_setting(name);
+    // A URL is always examined, because a password in it is secret whatever the setting is called.
+    if let Some((scheme, after_scheme)) = value.split_once("://") {
+        collect_from_url(scheme, after_scheme, is_public, pieces);
+    } else if !is_public {
+        collect_piece(value.as_bytes(), pieces);
+    }
+}
+
+/// Adds the password of a URL. If it has none, adds the secrets in its path and its query. `is_public` says whether the
+/// URL is the value of a setting that is usually not secret.
+fn collect_from_url(scheme: &str, after_scheme: &str, is_public: bool, pieces: &mut Vec<Piece>) {
+    let is_http = scheme.starts_with("http");
+    let path_start = after_scheme.find(['/', '?', '#']).unwrap_or(after_scheme.len());
+    let (authority, path) = after_scheme.split_at(path_start);
+
+    if let Some(password) = password_in_authority(authority, is_http) {
+        // The password may leak as it is written in the URL, or without its percent-encoding.
+        let decoded = Zeroizing::new(percent_decode_str(password).collect::<Vec<u8>>());
+        collect_piece(password.as_bytes(), pieces);
+        if *decoded != password.as_bytes() {
+            collect_piece(&decoded, pieces);
+        }
         return;
     }
-    for part in path.split(['/', '?', '&', '#']) {
-        match setting(part) {
-            Some((name, value)) => in_setting(name, value, found),
-            // The token of a webhook.
-            None if is_web && !is_public && part.contains(|letter: char| letter.is_ascii_digit()) => {
-                found.extend(piece(part.as_bytes()));
-            }
-            None => {}
+
+    for segment in path.split(['/', '?', '&', '#']) {
+        if let Some((name, value)) = parse_setting(segment) {
+            collect_from_setting(name, value, pieces);
+        } else if is_http && !is_public && segment.contains(|character: char| character.is_ascii_digit()) {
+            // A path segment with digits may be the token of a webhook.
+            collect_piece(segment.as_bytes(), pieces);
         }
     }
 }
 
-/// Cuts the text around its window that looks least like a word. Returns `None` for plain words.
-fn piece(text: &[u8]) -> Option<Piece> {
+/// Returns the password in `USER:PASSWORD@HOST`. For an HTTP URL, also returns the token in `TOKEN@HOST`.
+fn password_in_authority(authority: &str, is_http: bool) -> Option<&str> {
+    let (credentials, _host) = authority.rsplit_once('@')?;
+    match credentials.split_once(':') {
+        Some((_user, password)) => Some(password),
+        None if is_http => Some(credentials),
+        None => None,
+    }
+}
+
+/// Adds the text as a piece, unless it does not look like a secret.
+fn collect_piece(text: &[u8], pieces: &mut Vec<Piece>) {
+    if let Some(piece) = cut_piece(text) {
+        pieces.push(piece);
+    }
+}
+
+/// Finds the most distinctive window of the text, and cuts a piece around it. Returns `None` if the text does not look
+/// like a secret.
+fn cut_piece(text: &[u8]) -> Option<Piece> {
     let text = text.trim_ascii();
-    let different = |window: &[u8]| (0..window.len()).filter(|at| !window[..*at].contains(&window[*at])).count();
-    let is_of_word = |byte: &u8| byte.is_ascii_lowercase() || b"-_. ".contains(byte);
-    let is_path = text.starts_with(b"/") && text.iter().all(|byte| is_of_word(byte) || *byte == b'/');
-    if is_path || text.len() < SECRET_LETTERS_MIN && text.iter().all(is_of_word) {
+    if is_word_or_path(text) {
         return None;
     }
-    let windows = text.windows(WINDOW).enumerate();
-    let (at, window) = windows.max_by_key(|(at, window)| {
+
+    // Prefer the window with the most distinct bytes, then one with digits, then the last one.
+    let (window_start, window) = text.windows(WINDOW).enumerate().max_by_key(|(start, window)| {
         let digits = window.iter().filter(|byte| byte.is_ascii_digit()).count();
-        (different(window), digits.min(3), *at)
+        (count_distinct_bytes(window), digits.min(3), *start)
     })?;
-    if different(window) < DISTINCT_BYTES_MIN {
+    if count_distinct_bytes(window) < DISTINCT_BYTES_MIN {
         return None;
     }
-    let from = at.saturating_sub(CONTEXT_BYTES / 2);
-    let to = (at + WINDOW + CONTEXT_BYTES / 2).min(text.len());
-    Some(Piece { text: Zeroizing::new(text[from..to].to_vec()), window: window.try_into().ok()? })
+
+    let start = window_start.saturating_sub(CONTEXT_BYTES / 2);
+    let end = (window_start + WINDOW + CONTEXT_BYTES / 2).min(text.len());
+    Some(Piece { text: Zeroizing::new(text[start..end].to_vec()), window: window.try_into().ok()? })
+}
+
+/// Returns whether the text is a short lower-case word or phrase, or an absolute path that consists of such words.
+fn is_word_or_path(text: &[u8]) -> bool {
+    let is_path = text.starts_with(b"/") && text.iter().all(|&byte| is_word_byte(byte) || byte == b'/');
+    let is_short_word = text.len() < SECRET_LETTERS_MIN && text.iter().all(|&byte| is_word_byte(byte));
+    is_path || is_short_word
+}
+
+fn is_word_byte(byte: u8) -> bool {
+    byte.is_ascii_lowercase() || b"-_. ".contains(&byte)
+}
+
+fn count_distinct_bytes(bytes: &[u8]) -> usize {
+    // Count each byte at its first occurrence.
+    (0..bytes.len()).filter(|&index| !bytes[..index].contains(&bytes[index])).count()
 }
 
 #[cfg(test)]

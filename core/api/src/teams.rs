@@ -3,16 +3,20 @@
 use crate::patterns::glob;
 use crate::{CONFIG, SOURCE};
 
-/// The label of a node that runs only the services of the team that it names.
+/// The label that reserves a node for the services of one team. Its value is the name of the team.
 pub const NODE_LABEL: &str = "wardroom.team";
 /// Docker's label with the name of the stack that an object belongs to.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
-/// Whether the patterns own the secret, config, service, network or volume with that name. No team owns a source.
+/// Returns whether a team with these patterns owns the secret, config, service, network or volume with this name. No
+/// team owns a source.
 pub fn owns(patterns: &[String], name: &str) -> bool {
     let name = name.to_lowercase();
-    let is_match = |name: &str| of_kind(patterns, false).any(|pattern| glob(&pattern, name));
-    !name.starts_with(SOURCE) && is_match(name.strip_prefix(CONFIG).unwrap_or(&name))
+    if name.starts_with(SOURCE) {
+        return false;
+    }
+    let name = name.strip_prefix(CONFIG).unwrap_or(&name);
+    patterns.iter().any(|pattern| !is_path_pattern(pattern) && glob(&pattern.to_lowercase(), name))
 }
 
 /// Why a team can read a secret or config.
@@ -23,7 +27,8 @@ pub enum TeamAccess<'a> {
     Shared(Vec<&'a str>),
 }
 
-/// Whether a team with these patterns can read the secret with that name, which is granted to `services`.
+/// Returns why a team with these patterns can read a secret, or `None` if it cannot. `services` are the names of the
+/// services to which the secret is granted.
 pub fn access<'a>(
     patterns: &[String],
     secret: &str,
@@ -32,28 +37,35 @@ pub fn access<'a>(
     if owns(patterns, secret) {
         return Some(TeamAccess::Owned);
     }
-    let own: Vec<&str> = services.into_iter().filter(|service| owns(patterns, service)).collect();
-    if own.is_empty() { None } else { Some(TeamAccess::Shared(own)) }
+    let team_services: Vec<&str> = services.into_iter().filter(|service| owns(patterns, service)).collect();
+    if team_services.is_empty() { None } else { Some(TeamAccess::Shared(team_services)) }
 }
 
-/// Whether the patterns own `SOURCE:PATH#FIELD`. A certificate's path is a list of names, and each must match.
+/// Returns whether a team with these patterns may use the value at `SOURCE:PATH#FIELD`. The path of a certificate is a
+/// comma-separated list of names, and each of them must match.
 pub fn owns_path(patterns: &[String], from: &str) -> bool {
-    let from = from.split('#').next().unwrap_or_default().to_lowercase();
-    let Some((source, paths)) = from.split_once(':') else { return false };
-    // A source could read these as a way out of the folder.
+    let without_field = from.split('#').next().unwrap_or_default().to_lowercase();
+    let Some((source, paths)) = without_field.split_once(':') else { return false };
+    // With these characters, a path could match a pattern and still lead outside of the team's directory at the source.
     if paths.contains("..") || paths.contains(['%', '?', '\\']) {
         return false;
     }
-    paths.split(',').all(|path| of_kind(patterns, true).any(|pattern| glob(&pattern, &format!("{source}:{path}"))))
+    paths.split(',').all(|path| matches_path_pattern(patterns, &format!("{source}:{path}")))
 }
 
-/// The name of the service in a task's name, such as `web.1`. The name of a service has no dot.
+/// Returns whether one of the patterns for paths matches `SOURCE:PATH`, which must be in lower case.
+fn matches_path_pattern(patterns: &[String], source_and_path: &str) -> bool {
+    patterns.iter().any(|pattern| is_path_pattern(pattern) && glob(&pattern.to_lowercase(), source_and_path))
+}
+
+/// Returns whether a pattern is for paths at a source, as `vault:kv/shop/*` is, rather than for the names of objects.
+fn is_path_pattern(pattern: &str) -> bool {
+    pattern.contains(':')
+}
+
+/// Returns the service part of a task's name, such as `web` for `web.1`. The name of a service never contains a dot.
 pub fn service_of_task(task: &str) -> &str {
     task.split('.').next().unwrap_or_default()
-}
-
-fn of_kind(patterns: &[String], for_paths: bool) -> impl Iterator<Item = String> {
-    patterns.iter().filter(move |pattern| pattern.contains(':') == for_paths).map(|pattern| pattern.to_lowercase())
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Lists the word for every value of the API's enums, with Docker's words where Docker has the enum. Command lines,
-//! stack files, JSON and both of Docker's APIs use this table in both directions.
+//! Lists the label for every value of the API's enums. If Docker has the same enum, the labels are Docker's. Command
+//! lines, stack files, JSON output and both adapters for Docker's API use this table to parse and to print values.
 
 use crate::v1::{
     Availability, CheckLevel, Executor, FailureAction, FileRecordState, LocalState, MountKind, NodeState, OnChange,
@@ -7,39 +7,51 @@ use crate::v1::{
     ServiceSpec, TaskState, UpdateState, VersionState,
 };
 
-/// Each word with the number of its value. If a word or a value is repeated, its first row counts.
+/// A table of labels, each with the protobuf number of its value. If a label or a number occurs twice, lookups return
+/// its first row, so later rows act as aliases.
+// RENAME: LabelTable
 pub type Words = &'static [(&'static str, i32)];
 
+/// An enum of the API whose values have labels.
 pub trait Word: Copy + Into<i32> + TryFrom<i32> {
     const WORDS: Words;
 
+    /// Returns the label of this value.
     fn word(self) -> &'static str {
         word_of(Self::WORDS, self.into())
     }
 
-    /// The value of a word, or `None` if there is no such word.
+    /// Returns the value that has this label, or `None` if there is no such label.
     fn of_word(text: &str) -> Option<Self> {
-        value_of(Self::WORDS, text).and_then(|value| Self::try_from(value).ok())
+        let number = value_of(Self::WORDS, text)?;
+        Self::try_from(number).ok()
     }
 }
 
-/// The word for a number in a message. A value that only newer managers know is `unknown`.
-pub fn word_of(words: Words, value: i32) -> &'static str {
-    words.iter().find(|(_, known)| *known == value).map_or("unknown", |(word, _)| word)
+/// Returns the label for the protobuf number of a value. A number that only newer managers know is labeled `unknown`.
+// RENAME: label_of_number
+pub fn word_of(table: Words, number: i32) -> &'static str {
+    match table.iter().find(|(_, row_number)| *row_number == number) {
+        Some((label, _)) => label,
+        None => "unknown",
+    }
 }
 
-pub fn value_of(words: Words, text: &str) -> Option<i32> {
-    words.iter().find(|(word, _)| *word == text).map(|(_, value)| *value)
+/// Returns the protobuf number of the value that has this label.
+// RENAME: number_of_label
+pub fn value_of(table: Words, label: &str) -> Option<i32> {
+    table.iter().find(|(row_label, _)| *row_label == label).map(|(_, number)| *number)
 }
 
-macro_rules! words {
-    ($($kind:ident: $($word:literal = $value:ident),+;)+) => {$(
+/// Implements [`Word`]. Each row is `Enum: "label" = Variant, ...;`.
+macro_rules! labels {
+    ($($kind:ident: $($label:literal = $value:ident),+;)+) => {$(
         impl Word for $kind {
-            const WORDS: Words = &[$(($word, Self::$value as i32)),+];
+            const WORDS: Words = &[$(($label, Self::$value as i32)),+];
         }
     )+};
 }
-words!(
+labels!(
     TaskState: "new" = New, "allocated" = New, "pending" = Pending, "assigned" = Assigned, "accepted" = Accepted,
         "preparing" = Preparing, "ready" = Ready, "starting" = Starting, "running" = Running, "complete" = Complete,
         "shutdown" = Shutdown, "failed" = Failed, "rejected" = Rejected, "remove" = Remove, "orphaned" = Orphaned;
@@ -70,7 +82,8 @@ words!(
     ReceiverKind: "webhook" = Webhook, "slack" = Slack, "alertmanager" = Alertmanager, "hook" = Hook;
 );
 
-/// Docker's modes of a service, with whether it has one task on every node, and whether its tasks end.
+/// Docker's service modes. Each row is the label, whether the mode is global (one task on every node), and whether it
+/// is a job (its tasks are expected to exit).
 pub const MODES: [(&str, bool, bool); 4] = [
     ("replicated", false, false),
     ("global", true, false),
@@ -79,10 +92,14 @@ pub const MODES: [(&str, bool, bool); 4] = [
 ];
 
 impl ServiceSpec {
-    /// Docker's word for the service's mode.
+    /// Returns Docker's label for the service's mode.
     pub fn mode(&self) -> &'static str {
-        let own = (self.global, self.is_job());
-        MODES.iter().find(|(_, global, job)| (*global, *job) == own).map_or("", |(word, ..)| word)
+        for (label, is_global, is_job) in MODES {
+            if is_global == self.global && is_job == self.is_job() {
+                return label;
+            }
+        }
+        ""
     }
 }
 

@@ -1,8 +1,9 @@
-//! Gives the cluster one time, by which it decides and which it records.
+//! Provides the cluster's time, which all managers use for their decisions and for the timestamps that they record.
 //!
-//! It is the leader's time. It begins with the managers' clocks, and then runs on steadily, so that a clock that jumps
-//! ends no wait and begins none anew. The other managers take it from the leader shortly before they propose a change.
-//! Only if the clocks keep telling another time does the leader correct it (`clock_check.rs`).
+//! The cluster's time is the leader's time. The leader starts it from the managers' clocks, and then advances it with a
+//! monotonic timer, so that a clock that jumps neither shortens nor extends any wait. The other managers adopt the
+//! leader's time shortly before they propose a change. The leader corrects the time only if the clocks keep disagreeing
+//! with it (see `clock_check.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,157 +17,192 @@ use wardroom_state::State;
 
 use crate::status_table::ManagerStatuses;
 
-/// Largest difference between a clock and the cluster's time that has no consequences.
+/// A clock may differ from the cluster's time by this much before the leader reacts to the difference.
 pub(crate) const TOLERANCE_MS: i64 = 10_000;
-/// How long after its start a manager's changes wait for the clocks of the others.
+/// How long after its start a manager delays changes while it waits to hear the clock of another manager.
 const CLOCKS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Cheap to clone. All clones share one time.
+/// This manager's view of the cluster's time. Cheap to clone. All clones share one time.
 #[derive(Clone)]
 pub(crate) struct ClusterTime {
+    /// This machine's own clock.
     clock: Arc<dyn Clock>,
     managers: ManagerStatuses,
     started: Instant,
-    /// `None` until this manager leads or has asked the leader.
+    /// The cluster's time. `None` until this manager leads or has received the leader's time.
     steady: Arc<watch::Sender<Option<SteadyTime>>>,
-    /// What the clocks told when this manager last heard another one.
-    agreed: Arc<Mutex<Option<SteadyTime>>>,
+    /// The last time on which the managers' clocks agreed. It is used while no other manager is reachable.
+    last_agreed: Arc<Mutex<Option<SteadyTime>>>,
 }
 
 impl ClusterTime {
     pub(crate) fn new(clock: Arc<dyn Clock>, managers: ManagerStatuses) -> Self {
-        Self { clock, managers, started: Instant::now(), steady: Arc::default(), agreed: Arc::default() }
+        Self { clock, managers, started: Instant::now(), steady: Arc::default(), last_agreed: Arc::default() }
     }
 
-    /// The cluster's time in Unix milliseconds, never before the state's last change. Call this while `state` is the
-    /// replica's current state.
+    /// Returns the cluster's time in Unix milliseconds. It is never earlier than the last change of `state`, which must
+    /// be the replica's current state.
     pub(crate) fn now_ms(&self, state: &State) -> i64 {
-        // A manager that is cut off since its start still has to report that, although nobody confirms its clock.
-        let is_late = self.started.elapsed() >= CLOCKS_TIMEOUT;
-        let own = || is_late.then(|| self.clock.now_ms());
-        self.confirmed_ms(state).or_else(own).unwrap_or(i64::MIN).max(state.at_ms())
+        let has_stopped_waiting = self.started.elapsed() >= CLOCKS_TIMEOUT;
+        let now_ms = match self.confirmed_ms(state) {
+            Some(confirmed_ms) => confirmed_ms,
+            // A manager that has been cut off since its start still needs a time to report that, so it falls back to
+            // its own clock.
+            None if has_stopped_waiting => self.clock.now_ms(),
+            None => state.at_ms(),
+        };
+        now_ms.max(state.at_ms())
     }
 
-    /// The same for a change. The state's time cannot simply go back, so a clock that nobody confirms does not count.
+    /// Returns the timestamp for a new change. Unlike [`Self::now_ms`], it never falls back to this manager's own
+    /// clock, because a wrong time that has entered the state is hard to take back.
+    // RENAME: change_timestamp_ms
     pub(crate) fn change_ms(&self, state: &State) -> i64 {
-        self.confirmed_ms(state).unwrap_or(i64::MIN).max(state.at_ms())
+        match self.confirmed_ms(state) {
+            Some(confirmed_ms) => confirmed_ms.max(state.at_ms()),
+            None => state.at_ms(),
+        }
     }
 
+    /// Returns the leader's time if this manager has it, and otherwise the time on which the clocks agree. Returns
+    /// `None` if neither is available.
     fn confirmed_ms(&self, state: &State) -> Option<i64> {
         if is_planted("time.own-clock") {
             return Some(self.clock.now_ms());
         }
         let now = Instant::now();
-        let mut now_ms = None;
+        let mut steady_ms = None;
         self.steady.send_if_modified(|steady| {
-            let waits = steady.is_some_and(|steady| steady.waits_for_clocks);
-            let reported = if waits { self.reported_ms(state, now) } else { None };
-            if let Some(reported_ms) = reported {
-                *steady = Some(SteadyTime::new(reported_ms, now));
+            let Some(steady) = steady else { return false };
+            // A leader that began without the other clocks switches to their time as soon as it has heard one.
+            let mut has_switched = false;
+            if steady.waits_for_clocks
+                && let Some(agreed_ms) = self.agreed_ms(state, now)
+            {
+                *steady = SteadyTime::new(agreed_ms, now);
+                has_switched = true;
             }
-            now_ms = steady.as_mut().map(|steady| steady.read(state.at_ms(), now));
-            reported.is_some()
+            steady_ms = Some(steady.sync_with_state(state.at_ms(), now));
+            has_switched
         });
-        now_ms.or_else(|| self.reported_ms(state, now))
+        if steady_ms.is_some() { steady_ms } else { self.agreed_ms(state, now) }
     }
 
-    /// Whether this manager has only the time of the last change before its start, because it has heard no other clock.
+    /// Returns whether the time is only an estimate from the last change of the state, because this manager has heard
+    /// neither the leader's time nor another manager's clock since it started.
     pub(crate) fn is_provisional(&self, state: &State) -> bool {
-        let is_taken = self.steady.borrow().is_some_and(|steady| !steady.waits_for_clocks);
-        !is_taken && self.reported_ms(state, Instant::now()).is_none()
+        let has_steady_time = self.steady.borrow().is_some_and(|steady| !steady.waits_for_clocks);
+        !has_steady_time && self.agreed_ms(state, Instant::now()).is_none()
     }
 
-    /// Returns once this manager has heard another one's clock, or has given up waiting for one.
+    /// Waits until this manager has heard another manager's clock, but at most until [`CLOCKS_TIMEOUT`] after its
+    /// start.
     pub(crate) async fn wait_for_clocks(&self) {
         let mut statuses = self.managers.subscribe();
-        let heard = statuses.wait_for(|table| !table.clocks.is_empty());
-        let _ = tokio::time::timeout_at(self.started + CLOCKS_TIMEOUT, heard).await;
+        let first_clock = statuses.wait_for(|table| !table.clocks.is_empty());
+        let _ = tokio::time::timeout_at(self.started + CLOCKS_TIMEOUT, first_clock).await;
     }
 
-    /// Begins a term of this manager.
+    /// Starts the cluster's time when this manager becomes the leader. It starts from the managers' clocks, or from the
+    /// last change of the state if no other clock has been heard yet.
+    // RENAME: begin_term
     pub(crate) fn begin(&self, state: &State) {
         let now = Instant::now();
-        let reported = self.reported_ms(state, now);
-        let mut steady = SteadyTime::new(reported.unwrap_or(i64::MIN), now);
-        steady.waits_for_clocks = reported.is_none();
-        steady.read(state.at_ms(), now);
+        let agreed_ms = self.agreed_ms(state, now);
+        let mut steady = SteadyTime::new(agreed_ms.unwrap_or(i64::MIN), now);
+        steady.waits_for_clocks = agreed_ms.is_none();
+        steady.sync_with_state(state.at_ms(), now);
         self.steady.send_replace(Some(steady));
     }
 
-    /// Takes over the leader's time. Leaders of older versions do not tell theirs, which is 0 here.
+    /// Adopts the leader's time. `leader_ms` is 0 if the leader runs an older release that does not send its time.
+    // RENAME: adopt_leader_time
     pub(crate) fn follow(&self, leader_ms: i64) {
-        let reported = (leader_ms > 0).then(|| SteadyTime::new(leader_ms, Instant::now()));
-        self.steady.send_replace(reported);
+        let leader_time = if leader_ms > 0 { Some(SteadyTime::new(leader_ms, Instant::now())) } else { None };
+        self.steady.send_replace(leader_time);
     }
 
-    /// Sets the time ahead, to that of the clocks.
+    /// Moves the cluster's time forward to `clocks_ms`, the time that the managers' clocks show.
     pub(crate) fn set_ahead(&self, clocks_ms: i64) {
         self.steady.send_replace(Some(SteadyTime::new(clocks_ms, Instant::now())));
     }
 
-    /// Wakes when the leader has set the time ahead, so that waits may end earlier.
+    /// Subscribes to corrections of the time. After a correction, a loop has to recompute how long it waits.
     pub(crate) fn corrections(&self) -> watch::Receiver<Option<SteadyTime>> {
         self.steady.subscribe()
     }
 
-    /// What the clocks tell, or `None` if this manager has heard none of the others since its start.
+    /// Returns the time on which the managers' clocks agree, or `None` if this manager has not heard any of the others
+    /// since its start.
     ///
-    /// One clock cannot move the result: it stays as it was unless more than half of the clocks are ahead of it, or
-    /// more than half behind.
-    pub(crate) fn reported_ms(&self, state: &State, now: Instant) -> Option<i64> {
+    /// The result is the median of the clocks, so a single wrong clock cannot move it. With an even number of clocks,
+    /// the previous result is kept as long as it lies between the two middle ones.
+    fn agreed_ms(&self, state: &State, now: Instant) -> Option<i64> {
         let mut clocks = self.managers.clocks_ms(now);
-        let mut agreed = self.agreed.lock();
-        let before_ms = agreed.map(|agreed| agreed.at(now));
-        let is_alone = || state.managers().nth(1).is_none() || self.managers.has_no_other_clock();
-        if clocks.is_empty() && !is_alone() {
-            return before_ms;
+        let mut last_agreed = self.last_agreed.lock();
+        let previous_ms = last_agreed.map(|time| time.ms_at(now));
+        if clocks.is_empty() && self.expects_other_clocks(state) {
+            return previous_ms;
         }
+
         clocks.push(self.clock.now_ms());
         clocks.sort_unstable();
-        let (earliest_ms, latest_ms) = (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2]);
-        let ms = before_ms.unwrap_or(state.at_ms()).clamp(earliest_ms, latest_ms);
-        *agreed = Some(SteadyTime::new(ms, now));
-        Some(ms)
+        let lower_median_ms = clocks[(clocks.len() - 1) / 2];
+        let upper_median_ms = clocks[clocks.len() / 2];
+        let agreed_ms = previous_ms.unwrap_or(state.at_ms()).clamp(lower_median_ms, upper_median_ms);
+
+        *last_agreed = Some(SteadyTime::new(agreed_ms, now));
+        Some(agreed_ms)
     }
 
-    /// The same, or else what this manager's own clock tells.
+    /// Returns whether there are other managers that can send their clocks.
+    fn expects_other_clocks(&self, state: &State) -> bool {
+        let has_several_managers = state.managers().nth(1).is_some();
+        has_several_managers && !self.managers.has_no_other_clock()
+    }
+
+    /// Returns the time on which the managers' clocks agree, or this manager's own clock if it has heard no other.
     pub(crate) fn clocks_ms(&self, state: &State, now: Instant) -> i64 {
-        self.reported_ms(state, now).unwrap_or_else(|| self.clock.now_ms())
+        self.agreed_ms(state, now).unwrap_or_else(|| self.clock.now_ms())
     }
 }
 
-/// A time that runs on by itself from one reading of the clocks.
+/// A time that is set once and then advances with the monotonic timer, regardless of what any clock does.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SteadyTime {
-    ms: i64,
-    at: Instant,
-    /// The state's time at the last reading.
-    state_ms: i64,
-    /// Whether it runs on from the state's time until the clocks are known.
+    /// The time at the instant `set_at`, in Unix milliseconds.
+    base_ms: i64,
+    set_at: Instant,
+    /// The state's time at the last call of [`Self::sync_with_state`].
+    last_state_ms: i64,
+    /// Whether this time was started from the state's last change, because no other clock had been heard yet.
     waits_for_clocks: bool,
 }
 
 impl SteadyTime {
-    fn new(ms: i64, at: Instant) -> Self {
-        Self { ms, at, state_ms: i64::MIN, waits_for_clocks: false }
+    fn new(base_ms: i64, set_at: Instant) -> Self {
+        Self { base_ms, set_at, last_state_ms: i64::MIN, waits_for_clocks: false }
     }
 
-    fn at(&self, now: Instant) -> i64 {
-        let passed = i64::try_from(now.saturating_duration_since(self.at).as_millis()).unwrap_or(i64::MAX);
-        self.ms.saturating_add(passed)
+    /// Returns the time at the instant `now`, in Unix milliseconds.
+    fn ms_at(&self, now: Instant) -> i64 {
+        let elapsed = now.saturating_duration_since(self.set_at);
+        self.base_ms.saturating_add(i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX))
     }
 
-    fn read(&mut self, state_ms: i64, now: Instant) -> i64 {
-        let ms = self.at(now);
-        let was_set_back = state_ms < self.state_ms;
-        self.state_ms = state_ms;
-        if was_set_back || ms < state_ms {
-            // Another thread may have taken its instant later, and have come first.
-            self.ms = state_ms;
-            self.at = self.at.max(now);
+    /// Returns the time at `now`. If the state's time is ahead of it, or was set back since the last call, this time
+    /// first restarts from the state's time.
+    fn sync_with_state(&mut self, state_ms: i64, now: Instant) -> i64 {
+        let now_ms = self.ms_at(now);
+        let was_set_back = state_ms < self.last_state_ms;
+        self.last_state_ms = state_ms;
+        if was_set_back || now_ms < state_ms {
+            self.base_ms = state_ms;
+            // Another thread may already have been here with a later instant. Going back would move the time ahead.
+            self.set_at = self.set_at.max(now);
             return state_ms;
         }
-        ms
+        now_ms
     }
 }
 
@@ -272,8 +308,8 @@ mod tests {
         let earlier = Instant::now();
         let now = Instant::now() + SECOND * 16;
         let mut steady = SteadyTime::new(100_000, now);
-        assert_eq!(steady.read(100_001, earlier), 100_001);
-        assert_eq!(steady.read(100_001, now), 100_001);
+        assert_eq!(steady.sync_with_state(100_001, earlier), 100_001);
+        assert_eq!(steady.sync_with_state(100_001, now), 100_001);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Defines a manager's settings, its outside dependencies, and the errors that keep it from starting.
+//! Defines a manager's settings, and its interfaces to the outside world.
 
 use std::sync::Arc;
 
@@ -22,14 +22,16 @@ pub struct ManagerConfig {
     /// `host:port` at which the other managers reach this one. If empty, the bound address is used.
     pub advertise: String,
     pub timing: Timing,
-    /// Most entries kept in the log that a snapshot covers already, so that a follower needs no snapshot after a short
-    /// absence.
+    /// The maximum number of entries that stay in the log although a snapshot already covers them. They let a follower
+    /// catch up after a short absence without receiving a snapshot.
+    // RENAME: retained_log_entries
     pub kept_entries: u64,
-    /// Whether it belongs to a demo or a local cluster, which gets no advice on good practice.
+    /// Whether the manager belongs to a demo or a local cluster. Such a cluster gets no advice on good practice.
     pub is_embedded: bool,
 }
 
-/// Raft's timings on quick disks, in milliseconds. Slow disks and distant managers lengthen them by themselves.
+/// Raft's timings for fast disks, in milliseconds. A manager lengthens them automatically if disks or the network are
+/// slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     pub heartbeat_ms: u64,
@@ -40,10 +42,10 @@ pub struct Timing {
 impl Timing {
     /// For managers on one machine or one local network with disks that sync in a few milliseconds.
     ///
-    /// A follower waits for the lease (`election_max_ms`), then for a random time between the two bounds. So elections
-    /// begin 260 to 320 ms after the last heartbeat, and writes are acknowledged again within half a second of a
-    /// leader's failure. A shorter heartbeat gains little, and appends of the largest size would miss it on a busy
-    /// disk.
+    /// A follower waits for the leader's lease (`election_max_ms`), and then for a random time between the two election
+    /// bounds. Elections therefore begin 260 to 320 ms after the last heartbeat, and writes are acknowledged again
+    /// within half a second of a leader's failure. A shorter heartbeat would gain little, and on a busy disk the
+    /// largest appends would take longer than one heartbeat.
     pub const fn fast() -> Self {
         Self { heartbeat_ms: 40, election_min_ms: 100, election_max_ms: 160 }
     }
@@ -68,10 +70,10 @@ pub struct Dependencies {
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
     pub net: Arc<dyn Net>,
-    /// Rooted at this manager's data directory.
+    /// The disk, with all paths relative to this manager's data directory.
     pub disk: Arc<dyn Disk>,
     /// Runs the log's writer: on a thread of its own, or as a task in a simulation.
     pub spawn: Spawn,
-    /// Generates the next values of secrets that are due.
+    /// Runs hook programs, queries sources, sends alerts and stores backups.
     pub hooks: Arc<dyn Hooks>,
 }

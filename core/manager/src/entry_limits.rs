@@ -1,35 +1,40 @@
 //! Limits the size of log entries, and decides which of them still fit on a full disk.
 
-/// Largest encoded proposal, in bytes. Every follower must receive an entry and write it to disk within one heartbeat.
-/// A larger entry would stay in the leader's log and block everything behind it. Values are at most 500 KB.
+/// The maximum size of an encoded proposal. Every follower must be able to receive an entry and write it to disk within
+/// one heartbeat. A larger entry would stay in the leader's log and block all later ones. Values are at most 500 KB.
 pub(crate) const PROPOSAL_BYTES_MAX: usize = 1 << 20;
-/// Part of the last space on a full disk that only small entries may use: those that Raft writes after an election, and
-/// most removals.
+/// The number of bytes on a nearly full disk that only small entries may use. Those include the entries that Raft needs
+/// to establish a leader, and most removals, which free up space.
+// RENAME: RESERVED_FOR_SMALL_ENTRIES
 pub(crate) const KEPT_FOR_SMALL_ENTRIES: usize = 256 << 10;
-/// Largest payload of a small entry. Without Raft's own entries after an election there would be no leader, and without
-/// removals no free space.
-const SMALL_ENTRY: usize = 4 << 10;
-/// Most bytes that an entry takes in the log beside its payload.
+/// The maximum payload size of an entry that counts as small.
+const SMALL_ENTRY_BYTES_MAX: usize = 4 << 10;
+/// The maximum number of bytes that an entry takes in the log in addition to its payload.
 pub(crate) const ENTRY_OVERHEAD: usize = 128;
 
-/// Space that a follower's full disk must have before the follower accepts entries with payloads of these sizes.
-pub(crate) fn needed_space(payloads: impl Iterator<Item = usize> + Clone) -> usize {
-    let kept = if payloads.clone().all(|payload| payload <= SMALL_ENTRY) { 0 } else { KEPT_FOR_SMALL_ENTRIES };
-    payloads.map(|payload| payload + ENTRY_OVERHEAD).sum::<usize>() + kept
+/// Returns how many free bytes a follower with a nearly full disk needs to accept entries with these payload sizes.
+pub(crate) fn needed_space(payload_sizes: impl Iterator<Item = usize> + Clone) -> usize {
+    let are_all_small = payload_sizes.clone().all(|size| size <= SMALL_ENTRY_BYTES_MAX);
+    let reserved_bytes = if are_all_small { 0 } else { KEPT_FOR_SMALL_ENTRIES };
+    let entry_bytes: usize = payload_sizes.map(|size| size + ENTRY_OVERHEAD).sum();
+    entry_bytes + reserved_bytes
 }
 
-/// Whether the entry of a proposal counts as small. Its payload is a few bytes longer than the proposal.
+/// Returns whether a proposal of this size makes a small entry. The entry's payload is a little larger than the
+/// proposal.
 pub(crate) fn is_small(proposal_bytes: usize) -> bool {
-    proposal_bytes + ENTRY_OVERHEAD <= SMALL_ENTRY
+    proposal_bytes + ENTRY_OVERHEAD <= SMALL_ENTRY_BYTES_MAX
 }
 
-/// Whether a follower with a full disk accepts a proposal. The disk takes `left` more bytes, including those of the
-/// `lag` entries that the follower has not acknowledged yet.
-pub(crate) fn fits_on_full_disk(left: u64, lag: Option<u64>, proposal_bytes: usize) -> bool {
-    let needed = needed_space(std::iter::once(proposal_bytes + ENTRY_OVERHEAD));
+/// Returns whether a follower with a nearly full disk will accept a proposal of this size.
+///
+/// `free_bytes` is the space that the follower last reported. `lag` is the number of entries that it has not
+/// acknowledged yet, if the leader knows it. Those entries will use some of that space.
+pub(crate) fn fits_on_full_disk(free_bytes: u64, lag: Option<u64>, proposal_bytes: usize) -> bool {
+    let needed_bytes = needed_space(std::iter::once(proposal_bytes + ENTRY_OVERHEAD));
     if is_small(proposal_bytes) {
-        return needed as u64 <= left;
+        return needed_bytes as u64 <= free_bytes;
     }
-    // One entry of the greatest size may be under way.
-    lag.is_some_and(|lag| lag <= 1) && (needed + PROPOSAL_BYTES_MAX) as u64 <= left
+    // Allow at most one unacknowledged entry, and assume that it has the maximum size.
+    lag.is_some_and(|lag| lag <= 1) && (needed_bytes + PROPOSAL_BYTES_MAX) as u64 <= free_bytes
 }

@@ -1,4 +1,5 @@
-//! Holds the reason why this manager cannot go on. Any of its parts may report one, and the process then has to end it.
+//! Holds the reason why this manager cannot continue. Any part of the manager may report one, and the process must then
+//! stop the manager.
 
 use tokio::sync::watch;
 use wardroom_keys::failpoint::is_planted;
@@ -8,18 +9,18 @@ use wardroom_keys::failpoint::is_planted;
 pub(crate) struct ManagerFailure(watch::Sender<Option<String>>);
 
 impl ManagerFailure {
-    /// Keeps only the first reason, because the later ones follow from it.
+    /// Reports a fatal error. Only the first reason is kept, because later errors are consequences of the first.
     pub(crate) fn report(&self, reason: String) {
         if is_planted("manager.hidden-failure") {
             return;
         }
-        self.0.send_if_modified(|known| {
-            let is_first = known.is_none();
-            if is_first {
-                tracing::error!(%reason, "this manager cannot continue");
-                *known = Some(reason);
+        self.0.send_if_modified(|stored_reason| {
+            if stored_reason.is_some() {
+                return false;
             }
-            is_first
+            tracing::error!(%reason, "this manager cannot continue");
+            *stored_reason = Some(reason);
+            true
         });
     }
 
@@ -27,9 +28,9 @@ impl ManagerFailure {
         self.0.subscribe()
     }
 
-    /// Waits until a reason is reported.
-    pub(crate) async fn reported(&self) {
-        // This cannot fail, because the sender exists.
+    /// Waits until a fatal error is reported.
+    pub(crate) async fn wait(&self) {
+        // This cannot fail, because `self` owns the sender.
         let _ = self.subscribe().wait_for(Option::is_some).await;
     }
 }

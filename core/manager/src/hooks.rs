@@ -9,39 +9,45 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt, ready};
 use wardroom_keys::SecretBytes;
 
-/// Access to the hook programs of this machine, and to outside sources.
+/// A manager's access to the hook programs of its machine, and to outside systems.
 ///
-/// An error is `NotFound` if a source lacks the value, `PermissionDenied` if it refuses the login or the access, and
-/// `Other` if another attempt would fail as well. Any other kind means that the source does not answer now. Of a hook's
-/// output an error contains only the end of its standard error, masked.
+/// The kind of an error tells the manager how to react:
+///
+/// - `NotFound`: the source does not have the value.
+/// - `PermissionDenied`: the source has refused the credentials or the access.
+/// - `Other`: the failure is permanent, so another attempt would fail as well.
+/// - Any other kind: the source is unreachable at the moment.
+///
+/// An error from a hook contains only the end of the hook's standard error, with secret values masked.
 pub trait Hooks: Send + Sync {
-    /// Runs the named hook for a secret and returns its output. Dropping the future ends the hook.
+    /// Runs the named hook to generate a value for a secret, and returns its output. Dropping the future stops it.
     fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>>;
 
-    /// Runs the named hook with a value of a secret on its standard input, to revoke that value at its provider.
+    /// Runs the named hook with an old value on its standard input, so that it revokes the value at its provider.
     fn retire<'a>(&'a self, _hook: &'a str, _value: OldValue<'a>) -> BoxFuture<'a, io::Result<()>> {
         ready(Err(io::Error::other("this manager has no hooks directory"))).boxed()
     }
 
-    /// Whether the source generates a new value for each request, as a database does. Other sources store one value.
+    /// Returns whether the source generates a new value for each request, as a database does. Other sources return a
+    /// value that they store.
     fn makes(&self, source: &SecretBytes) -> bool;
 
-    /// The two accounts of the role at this path, if the source is a database.
+    /// If the source is a database, returns the two accounts that alternate for the role at this path.
     fn accounts(&self, _source: &SecretBytes, _path: &str) -> Option<[String; 2]> {
         None
     }
 
-    /// Which of the [`Self::accounts`] a value logs in to.
+    /// Returns which of the two [`Self::accounts`] the credentials in `value` belong to.
     fn account_in(&self, _source: &SecretBytes, _path: &str, _value: &SecretBytes) -> Option<String> {
         None
     }
 
-    /// The statement with which an admin can do a step by hand.
+    /// Returns the SQL statement with which an admin can perform this step manually.
     fn sql_for(&self, _source: &SecretBytes, _step: AccountStep, _account: &str) -> String {
         String::new()
     }
 
-    /// Sends a request about a path to the source with this definition.
+    /// Sends a request about `path` to a source. `source` is the stored definition, which includes its credentials.
     fn ask<'a>(
         &'a self,
         source: SecretBytes,
@@ -54,8 +60,8 @@ pub trait Hooks: Send + Sync {
         ready(Err(io::Error::other("this manager cannot reach any issuer"))).boxed()
     }
 
-    /// Checks the identity token of a CI job with the keys that its issuer publishes, and returns its claims. A claim
-    /// that is a list has several values.
+    /// Verifies the identity token of a CI job with the keys that its issuer publishes, and returns the token's claims.
+    /// Each claim has one value, unless it is a list.
     fn job_claims<'a>(
         &'a self,
         _issuer: JobIssuer<'a>,
@@ -66,7 +72,7 @@ pub trait Hooks: Send + Sync {
         ready(Err(io::Error::other("this manager cannot reach any issuer"))).boxed()
     }
 
-    /// Sends an alert as JSON. An error never contains more of the address than its host.
+    /// Posts an alert as JSON. An error may contain the host of the address, but no other part of it.
     fn post<'a>(&'a self, _alert: AlertRequest<'a>) -> BoxFuture<'a, Result<(), AlertError>> {
         ready(Err(io::Error::other("this manager cannot reach any receiver").into())).boxed()
     }
@@ -76,22 +82,24 @@ pub trait Hooks: Send + Sync {
         ready(Err(io::Error::other("this manager has no hooks directory"))).boxed()
     }
 
-    /// Writes a new file. It has its name only once it is whole on the disk. Blocks, as the next method does.
+    /// Writes a new backup file, which appears under its name only once it is complete on the disk. This call blocks.
     fn write_backup(&self, _path: &Path, _bytes: &[u8]) -> io::Result<()> {
         Err(io::Error::other("this manager cannot write backups"))
     }
 
+    /// Deletes a backup file. This call blocks.
     fn remove_backup(&self, _path: &Path) -> io::Result<()> {
         Err(io::Error::other("this manager cannot remove backups"))
     }
 
-    /// Whether the file is known to be deleted. A missing directory may be a disk that is not mounted.
+    /// Returns whether the backup file is known to be deleted. If its directory is missing too, that is not known,
+    /// because the disk may just not be mounted.
     fn is_backup_gone(&self, _path: &Path) -> bool {
         false
     }
 }
 
-/// What a retire hook gets.
+/// The value that a retire hook has to revoke.
 #[derive(Clone, Copy)]
 pub struct OldValue<'a> {
     pub secret: &'a str,
@@ -102,11 +110,11 @@ pub struct OldValue<'a> {
 /// One request to a receiver of alerts.
 pub struct AlertRequest<'a> {
     pub address: &'a SecretBytes,
-    /// Signs the request.
+    /// The key with which the request is signed, if the receiver has one.
     pub key: Option<&'a SecretBytes>,
-    /// The only CAs that may issue the server's certificate. If empty, those of the machine may.
+    /// The only CAs that are trusted for the server's certificate. If empty, the machine's CAs are trusted.
     pub ca_pem: &'a str,
-    /// The same when a message is sent again.
+    /// The id of the message. It stays the same for retries, so that the receiver can detect duplicates.
     pub id: &'a str,
     pub body: &'a str,
 }
@@ -117,7 +125,7 @@ pub struct AlertRequest<'a> {
 pub struct AlertError {
     /// Its kind is `InvalidData` if the receiver will never accept this request.
     pub cause: io::Error,
-    /// How long the receiver wants no request.
+    /// How long the receiver has asked the sender to wait before the next request.
     pub retry_after: Option<Duration>,
 }
 
@@ -131,37 +139,40 @@ impl From<io::Error> for AlertError {
 #[derive(Clone, Copy, Debug)]
 pub struct JobIssuer<'a> {
     pub url: &'a str,
-    /// Certificates that are trusted for it besides those of the machine. May be empty.
+    /// CA certificates that are trusted for this issuer in addition to the machine's CAs. May be empty.
     pub ca_pem: &'a str,
 }
 
 /// A request to a source.
 pub enum SourceOperation<'a> {
-    /// Reads the value at the path. With an empty path, only the login is tested.
+    /// Reads the value at the path. With an empty path, only the source's credentials are tested.
     Read,
     /// Lists the paths below this one.
     List,
-    /// Renews the login if it expires soon, and tells when to do so again.
+    /// Renews the source's credentials if they expire soon. The reply says when to renew them next.
     Renew,
     /// Generates a new value.
+    // RENAME: Generate
     Make {
         /// The secret's current value.
         current: Option<SecretBytes>,
-        /// Secret random bytes for this request.
+        /// Secret random bytes from which the source may derive the new value.
+        // RENAME: entropy
         fresh: &'a [u8; 20],
         /// How long the new value will be used.
         max_age_ms: u64,
     },
-    /// Withdraws one of the role's two database accounts.
+    /// Performs one step of withdrawing the named account, which is one of the role's two database accounts.
     Withdraw(AccountStep, &'a str),
     /// Finds out whether the database accepts these credentials.
     TestLogin(SecretBytes),
 }
 
+/// A step in withdrawing a database account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccountStep {
     Disable,
-    /// Fails unless the account is disabled.
+    /// Ends the account's open sessions. This fails unless the account is already disabled.
     EndSessions,
 }
 
@@ -170,20 +181,23 @@ pub enum AccountStep {
 pub struct SourceReply {
     pub value: SecretBytes,
     pub paths: Vec<String>,
-    /// A problem that the source will soon have unless an operator acts.
+    /// Describes a problem that the source will soon have unless an operator acts. Empty if there is none.
     pub remark: String,
-    /// After which time the login has to be renewed. `None` if it need not be.
+    /// How soon the source's credentials have to be renewed. `None` if they need no renewal.
     pub renew_after: Option<Duration>,
-    /// When a login ends that cannot be renewed for ever, in Unix milliseconds. 0 if that is not known.
+    /// When the source's credentials expire and can no longer be renewed, in Unix milliseconds. 0 if that is not known.
     pub credentials_expire_at_ms: i64,
-    /// From when on the source refuses the value that it has created, in Unix milliseconds.
+    /// When the value that the source has generated expires, in Unix milliseconds.
+    // RENAME: value_expires_at_ms
     pub value_ends_at_ms: Option<i64>,
+    /// How many sessions [`AccountStep::EndSessions`] has ended.
     pub sessions_ended: u32,
-    /// Whether the credentials of [`SourceOperation::TestLogin`] were refused.
+    /// Whether the database refused the credentials of [`SourceOperation::TestLogin`].
+    // RENAME: is_login_refused
     pub is_refused: bool,
 }
 
-/// Refuses every request, for managers without hooks, as in a simulation.
+/// Hooks that refuse every request. They are for managers without access to the outside, as in a simulation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoHooks;
 

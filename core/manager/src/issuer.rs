@@ -1,5 +1,5 @@
-//! Issues node certificates from the cluster's newest root, for the process that runs a manager. Older roots stay
-//! trusted while the state lists them; their signatures link them to the newest root.
+//! Issues node certificates from the cluster's newest root CA, on behalf of the process that runs a manager. Older
+//! roots stay trusted while the state lists them, and each of them has cross-signed its successor.
 
 use std::time::Duration;
 
@@ -11,39 +11,43 @@ use wardroom_state::model::node::Certificate;
 
 use crate::{Manager, RootError};
 
-/// The newest root with its key, and the certificates that are sent along.
+/// Issues node certificates. It holds the newest root with its key, and the certificates that a node needs besides its
+/// own.
 pub struct Issuer {
     root: Root,
-    /// Newest first.
+    /// All trusted root certificates, newest first.
     roots_pem: String,
-    /// From the newest root's own certificate to the oldest one.
+    /// The cross-signed certificates that link the newest root to the older ones, newest first.
     intermediates_pem: String,
-    life: Duration,
-    /// The index of the state from which the role is taken. It is 0 for the founders of a cluster.
+    lifetime: Duration,
+    /// The Raft index at which the node had the role in its certificate. It is 0 for the first nodes of a cluster.
     state_index: u64,
 }
 
 impl Issuer {
-    /// `root` is the newest root of `cluster`.
+    /// Creates an issuer for `cluster`. `root` must be the cluster's newest root.
     pub fn new(root: Root, cluster: &Cluster) -> Self {
-        let older = cluster.retiring.iter().rev().map(|root| root.certificate.as_str());
-        let crossed = cluster.retiring.iter().rev().map(|older| older.cross_signed.as_str());
-        Self {
-            root,
-            roots_pem: std::iter::once(cluster.root_certificate.as_str()).chain(older).collect(),
-            intermediates_pem: crossed.collect(),
-            life: Duration::from_millis(cluster.certificate_lifetime_ms),
-            state_index: 0,
+        let mut roots_pem = cluster.root_certificate.clone();
+        let mut intermediates_pem = String::new();
+        for older_root in cluster.retiring.iter().rev() {
+            roots_pem.push_str(&older_root.certificate);
+            intermediates_pem.push_str(&older_root.cross_signed);
         }
+        let lifetime = Duration::from_millis(cluster.certificate_lifetime_ms);
+        Self { root, roots_pem, intermediates_pem, lifetime, state_index: 0 }
     }
 
-    /// Issues certificates that have the index of `present`, from which their role is taken. Without the index, a
-    /// manager that has missed the holder's promotion would take it for a worker, and refuse its entries.
-    fn replacing(self, present: Option<&CertificateInfo>) -> Self {
-        Self { state_index: present.map_or(0, |facts| facts.state_index), ..self }
+    /// Copies the state index of the node's current certificate into the new ones. Without the index, a manager that
+    /// has missed the node's promotion would still take the node for a worker, and refuse its log entries.
+    fn with_state_index_of(mut self, current: Option<&CertificateInfo>) -> Self {
+        self.state_index = match current {
+            Some(certificate) => certificate.state_index,
+            None => 0,
+        };
+        self
     }
 
-    /// Creates a key and issues a certificate for it. Also returns the certificate as the state records it.
+    /// Generates a key and issues a certificate for it. Returns the files for the node, and the record for the state.
     pub fn issue(
         &self,
         node_id: &str,
@@ -51,43 +55,55 @@ impl Issuer {
         now_ms: i64,
         random: &dyn Random,
     ) -> Result<(NodeFiles, Certificate), IssueError> {
-        let asked = KeyRequest::generate(random);
-        let request = IssueRequest { node_id, role, lifetime: self.life, now_ms };
-        let signed = self.root.sign(&asked.csr_pem, &request, &self.intermediates_pem, self.state_index)?;
-        let files =
-            NodeFiles { root_pem: self.roots_pem.clone(), certificate_pem: signed.certificate_pem, key: asked.key };
+        let key_request = KeyRequest::generate(random);
+        let request = IssueRequest { node_id, role, lifetime: self.lifetime, now_ms };
+        let signed = self.root.sign(&key_request.csr_pem, &request, &self.intermediates_pem, self.state_index)?;
+        let files = NodeFiles {
+            root_pem: self.roots_pem.clone(),
+            certificate_pem: signed.certificate_pem,
+            key: key_request.key,
+        };
         Ok((files, recorded(signed.facts, signed.key_fingerprint)))
     }
 }
 
-/// Issues another certificate for a node, if the managers would refuse its present one: it has expired, a clock was
-/// ahead when it was issued, or they do not trust its root any more. The last can happen to a node that was stopped
-/// before it could save the certificate of a new root. `present` is `None` if the certificate is useless for another
-/// reason.
+/// Issues a new certificate for a node if the managers would refuse its current one. Pass `None` as `current` to force
+/// a new certificate. Returns `None` if the current one is still good, or if the cluster has not been created yet.
+// RENAME: reissue_if_refused
 pub fn replacement(
     manager: &Manager,
     node_id: &str,
     role: Role,
-    present: Option<&CertificateInfo>,
+    current: Option<&CertificateInfo>,
     now_ms: i64,
     random: &dyn Random,
 ) -> Result<Option<(NodeFiles, Certificate)>, RootError> {
-    let is_refused = |facts: &CertificateInfo, cluster: &Cluster| {
-        let mut roots = cluster.retiring.iter().map(|root| &root.key_id).chain([&cluster.root_key_id]);
-        let now_ms = if is_planted("issuer.only-expired") { now_ms.max(facts.not_before_ms) } else { now_ms };
-        // Clusters that were created before certificates named their root have no key id.
-        !facts.is_valid_at(now_ms) || !roots.any(|root| root.is_empty() || *root == facts.issuer)
-    };
-    let cluster = manager.replica().read(|state| state.cluster().cloned());
-    let needs_other = |cluster: &Cluster| present.is_none_or(|facts| is_refused(facts, cluster));
-    let Some(cluster) = cluster.filter(needs_other) else { return Ok(None) };
+    let Some(cluster) = manager.replica().read(|state| state.cluster().cloned()) else { return Ok(None) };
+    if current.is_some_and(|certificate| is_accepted(certificate, &cluster, now_ms)) {
+        return Ok(None);
+    }
+
     let root = manager.root(&cluster)?;
-    Ok(Some(Issuer::new(root, &cluster).replacing(present).issue(node_id, role, now_ms, random)?))
+    let issuer = Issuer::new(root, &cluster).with_state_index_of(current);
+    Ok(Some(issuer.issue(node_id, role, now_ms, random)?))
 }
 
-/// Converts a certificate's facts to the format of the state.
-pub fn recorded(facts: CertificateInfo, key_fingerprint: String) -> Certificate {
-    let CertificateInfo { fingerprint, not_before_ms, not_after_ms, issuer, state_index: _ } = facts;
+/// Returns whether the managers accept the certificate.
+///
+/// They refuse it if it has expired, if it is not valid yet because a clock was ahead when it was issued, or if they no
+/// longer trust its root. The last happens to a node that was stopped before it could save a certificate of a new root.
+fn is_accepted(certificate: &CertificateInfo, cluster: &Cluster, now_ms: i64) -> bool {
+    let now_ms = if is_planted("issuer.only-expired") { now_ms.max(certificate.not_before_ms) } else { now_ms };
+    let mut trusted_key_ids = cluster.retiring.iter().map(|root| &root.key_id).chain([&cluster.root_key_id]);
+    // The key id is empty in clusters that were created before certificates named their root.
+    let has_trusted_root = trusted_key_ids.any(|key_id| key_id.is_empty() || *key_id == certificate.issuer);
+    certificate.is_valid_at(now_ms) && has_trusted_root
+}
+
+/// Converts the fields of a certificate to the record that the state stores.
+// RENAME: to_certificate_record
+pub fn recorded(info: CertificateInfo, key_fingerprint: String) -> Certificate {
+    let CertificateInfo { fingerprint, not_before_ms, not_after_ms, issuer, state_index: _ } = info;
     Certificate { fingerprint, key_fingerprint, issuer, not_before_ms, not_after_ms }
 }
 
@@ -108,13 +124,14 @@ mod tests {
         let issuer = |state_index| {
             let root = Root::create("c1", &SystemClock, &OsRandom).unwrap();
             let roots_pem = root.certificate_pem().to_owned();
-            Issuer { root, roots_pem, intermediates_pem: String::new(), life: wardroom_ca::NODE_LIFETIME, state_index }
+            let lifetime = wardroom_ca::NODE_LIFETIME;
+            Issuer { root, roots_pem, intermediates_pem: String::new(), lifetime, state_index }
         };
         let issue = |issuer: Issuer| {
             let (files, _) = issuer.issue("m2", Role::Manager, now_ms, &OsRandom).unwrap();
             NodeTls::new(&files.root_pem, &files.certificate_pem, &files.key, Arc::new(SystemClock)).unwrap().facts()
         };
         let at_promotion = issue(issuer(41));
-        assert_eq!(issue(issuer(0).replacing(Some(&at_promotion))).state_index, 41);
+        assert_eq!(issue(issuer(0).with_state_index_of(Some(&at_promotion))).state_index, 41);
     }
 }

@@ -27,11 +27,11 @@
 //! | `context/` | the handles and tables that all of the above share |
 //! | `propose/` | gets a command committed, on any manager |
 //! | `raft/` | consensus and its storage; the only user of openraft |
-//! | `net/` | connections, and who is at their other end |
+//! | `net/` | connections, and the identity of their peers |
 //! | `cluster_time`, `status_table`, `replica` | what this manager knows: the time, the managers, the state |
 //! | [`backup`], `root_ca` | the format of backups; the root's key |
 //! | `auth/`, `wire/` | who may call what; conversion between the state and the protos |
-//! | `config`, `hooks`, `failure`, `entry_limits`, `single_flight`, `opaque` | settings, seams and small shared types |
+//! | `config`, `hooks`, `failure`, `entry_limits`, `single_flight`, `opaque` | settings, I/O traits and small types |
 
 mod auth;
 pub mod backup;

@@ -1,14 +1,14 @@
-//! Hides large types from the compiler's proofs of `Send` and `Sync`.
+//! Shortens compile times by hiding large types from the compiler's checks for `Send` and `Sync`.
 
 use std::borrow::Borrow;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Shares a value as an [`Arc`] does, but is known to be `Send` and `Sync` without a look at its fields.
+/// A shared pointer like [`Arc`], which the compiler knows to be `Send` and `Sync` without inspecting `T`.
 ///
-/// Each future of a gRPC handler holds the manager's context. Inside a method of an `async_trait`, the compiler does
-/// not remember that the context is `Sync`, and proves it again for every awaited future, through all types of the
-/// state and of Raft. With those behind this type, the proof is made once, in [`Self::new`].
+/// The future of every gRPC handler holds the manager's context. Inside the methods of an `async_trait`, the compiler
+/// does not remember that the context is `Sync`. It checks that again for every awaited future, through all types of
+/// the state and of Raft. If those types are wrapped in this one, they are checked only once, in [`Self::new`].
 pub(crate) struct Opaque<T>(Arc<dyn Borrow<T> + Send + Sync>);
 
 impl<T: Send + Sync + 'static> Opaque<T> {

@@ -16,138 +16,177 @@ use wardroom_state::model::task::Task;
 use crate::replica::Changes;
 use crate::wire::own_networks;
 
-/// What unended tasks use on the nodes. It follows each change, so a new task is placed without a look at all others.
+/// Counts the resources that unfinished tasks use on the nodes. It is updated with each change of the state, so that a
+/// new task can be placed without scanning all other tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
-    of_tasks: BTreeMap<TaskId, Vec<Use>>,
-    counts: Counts,
-    /// The tasks on nodes that are down. They use nothing, and wait for room on another node.
+    by_task: BTreeMap<TaskId, Vec<Resource>>,
+    counts: ResourceCounts,
+    /// The replicated tasks on nodes that are down. They use no resources, and wait for space on another node.
     unreachable: BTreeMap<TaskId, ServiceId>,
 }
 
-/// How many tasks have each use.
-type Counts = BTreeMap<Use, usize>;
+/// How many tasks use each resource.
+type ResourceCounts = BTreeMap<Resource, usize>;
 
+/// Something that a task uses, and that affects where other tasks are placed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
-    /// A node, by a task that should run.
+enum Resource {
+    /// Used by every task that should be running on the node.
     Node(NodeId),
-    /// The same for the tasks of one service.
-    Service(ServiceId, NodeId),
-    /// A published port of an engine.
-    Port(String, String),
-    /// A network of an engine that workers create for services, by a task that should run.
-    Network(String, String),
+    /// Used by every task of this service that should be running on the node.
+    ServiceOnNode(ServiceId, NodeId),
+    /// A published port, such as `80/tcp`. A task uses it until the task has ended.
+    Port { engine: String, port: String },
+    /// A network that a worker creates for services. It is used by every attached task that should be running.
+    Network { engine: String, name: String },
 }
 
 impl Usage {
+    // RENAME: from_state
     pub(crate) fn of(state: &State) -> Self {
         let mut usage = Self::default();
-        state.tasks().keys().for_each(|task| usage.update(state, task));
+        for id in state.tasks().keys() {
+            usage.update_task(state, id);
+        }
         usage
     }
 
+    /// Updates the counts for all tasks that the changes may have affected.
+    // RENAME: apply_changes
     pub(crate) fn follow(&mut self, state: &State, changes: &Changes) {
         if changes.everything {
             *self = Self::of(state);
         }
         for key in &changes.keys {
             match key {
-                ObjectKey::Task(id) => self.update(state, id),
-                ObjectKey::Service(id) => state.tasks_of(id).for_each(|task| self.update(state, &task.id)),
-                // The node may have another engine.
-                ObjectKey::Node(id) => state.tasks_on(id).for_each(|task| self.update(state, &task.id)),
+                ObjectKey::Task(id) => self.update_task(state, id),
+                ObjectKey::Service(id) => state.tasks_of(id).for_each(|task| self.update_task(state, &task.id)),
+                // The node may have gone down, come back, or reported another engine.
+                ObjectKey::Node(id) => state.tasks_on(id).for_each(|task| self.update_task(state, &task.id)),
                 _ => {}
             }
         }
     }
 
-    /// The replicated services with a task that another node may take over.
+    /// Returns the replicated services that have a task on a node that is down. Another node may take over such a task.
     pub(crate) fn services_to_move(&self) -> impl Iterator<Item = &ServiceId> {
         self.unreachable.values()
     }
 
-    fn update(&mut self, state: &State, id: &TaskId) {
-        for used in self.of_tasks.remove(id).unwrap_or_default() {
-            match self.counts.get_mut(&used) {
-                Some(count @ 2..) => *count -= 1,
-                _ => _ = self.counts.remove(&used),
-            }
+    /// Replaces what was counted for the task with what it uses in `state`.
+    fn update_task(&mut self, state: &State, id: &TaskId) {
+        self.remove_task(id);
+
+        let Some(task) = state.tasks().get(id) else { return };
+        if task.status.state.is_final() {
+            return;
         }
-        let task = state.tasks().get(id).filter(|task| !task.status.state.is_final());
-        self.unreachable.remove(id);
-        if let Some(task) = task.filter(|task| state.is_unreachable(task)) {
+        if state.is_unreachable(task) {
+            // Tasks of global services have slot 0, and never move.
             if task.slot != 0 {
                 self.unreachable.insert(id.clone(), task.service.clone());
             }
             return;
         }
-        let uses = task.and_then(|task| {
-            let service = state.services().get(&task.service)?;
-            Some(uses(state, service, service.run_of(task.generation)?, task.node.as_ref()?, task.is_live()))
-        });
-        if let Some(uses) = uses {
-            count(&mut self.counts, &uses);
-            self.of_tasks.insert(id.clone(), uses);
+        if let Some(resources) = resources_of_task(state, task) {
+            add_to_counts(&mut self.counts, &resources);
+            self.by_task.insert(id.clone(), resources);
         }
     }
-}
 
-fn count(counts: &mut Counts, uses: &[Use]) {
-    for used in uses {
-        *counts.entry(used.clone()).or_default() += 1;
+    fn remove_task(&mut self, id: &TaskId) {
+        for resource in self.by_task.remove(id).unwrap_or_default() {
+            if let Some(count) = self.counts.get_mut(&resource)
+                && *count > 1
+            {
+                *count -= 1;
+            } else {
+                self.counts.remove(&resource);
+            }
+        }
+        self.unreachable.remove(id);
     }
 }
 
-/// What a task of the service uses on the node.
-fn uses(state: &State, service: &Service, run: &RunSpec, node: &NodeId, is_live: bool) -> Vec<Use> {
-    let engine = engine(state, node);
-    let mut uses: Vec<Use> = published(run).map(|port| Use::Port(engine.to_owned(), describe_port(*port))).collect();
-    if is_live {
-        let networks = own_networks(&service.spec.run).into_iter();
-        uses.extend(networks.map(|network| Use::Network(engine.to_owned(), network)));
-        uses.extend([Use::Node(node.clone()), Use::Service(service.id.clone(), node.clone())]);
+fn add_to_counts(counts: &mut ResourceCounts, resources: &[Resource]) {
+    for resource in resources {
+        *counts.entry(resource.clone()).or_default() += 1;
     }
-    uses
 }
 
-/// The engine of a node. Several nodes of one machine share an engine, with its ports and networks. A node that reports
-/// no engine counts as its own.
-fn engine<'a>(state: &'a State, node: &'a NodeId) -> &'a str {
-    state.node_facts(node).get("engine.id").map_or(node.as_str(), String::as_str)
+/// Returns the resources that a task uses. Returns `None` if it has no node, or if its service or run spec is gone.
+fn resources_of_task(state: &State, task: &Task) -> Option<Vec<Resource>> {
+    let service = state.services().get(&task.service)?;
+    let run = service.run_of(task.generation)?;
+    let node = task.node.as_ref()?;
+    if task.is_live() {
+        Some(live_task_resources(state, service, run, node))
+    } else {
+        // A task that is shutting down only blocks its ports.
+        Some(port_resources(run, engine_id(state, node)))
+    }
 }
 
-/// Chooses the nodes for the new tasks of one round.
-pub(crate) struct Placement<'a> {
-    state: &'a State,
-    usage: &'a Usage,
-    /// The uses of the tasks that were placed in this round.
-    placed: Counts,
+/// Returns the resources of a task of the service that should be running on the node.
+fn live_task_resources(state: &State, service: &Service, run: &RunSpec, node: &NodeId) -> Vec<Resource> {
+    let engine = engine_id(state, node);
+    let mut resources = port_resources(run, engine);
+    for name in own_networks(&service.spec.run) {
+        resources.push(Resource::Network { engine: engine.to_owned(), name });
+    }
+    resources.push(Resource::Node(node.clone()));
+    resources.push(Resource::ServiceOnNode(service.id.clone(), node.clone()));
+    resources
 }
 
-/// Most names in one reason, because the message of a task is short.
-const NAMED: usize = 3;
-/// The time in which a client creates the next services of a stack.
+fn port_resources(run: &RunSpec, engine: &str) -> Vec<Resource> {
+    published_ports(run).map(|port| Resource::Port { engine: engine.to_owned(), port }).collect()
+}
+
+/// Returns the id of a node's Docker Engine, or the node's own id if it reports no engine. Several nodes on one machine
+/// share an engine, and therefore its ports and networks.
+fn engine_id<'a>(state: &'a State, node: &'a NodeId) -> &'a str {
+    match state.node_facts(node).get("engine.id") {
+        Some(id) => id,
+        None => node.as_str(),
+    }
+}
+
+/// The maximum number of details, such as hostnames, in one reason. The status message of a task has to be short.
+const DETAILS_MAX: usize = 3;
+/// How long a client may take to create the remaining services of a stack after it has created one of them.
 pub(crate) const STACK_DEPLOY_MS: i64 = 5_000;
 
-fn takes_tasks(node: &Node) -> bool {
+fn accepts_new_tasks(node: &Node) -> bool {
     node.runs_tasks && node.state == NodeState::Ready && node.availability == Availability::Active
 }
 
+/// Returns whether the node may run the service and meets its constraints. The node's state and availability are not
+/// checked.
+// RENAME: is_node_eligible
 pub(crate) fn satisfies(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
-    let facts = state.node_facts(&node.id);
-    admits(state, node, spec) && spec.constraints.iter().all(|constraint| constraint.matches(node, facts))
+    let node_facts = state.node_facts(&node.id);
+    is_allowed_on(state, node, spec) && spec.constraints.iter().all(|constraint| constraint.matches(node, node_facts))
 }
 
-/// A node of a team runs only that team's services.
-fn admits(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
-    let team = node.labels.get(teams::NODE_LABEL).and_then(|team| state.teams().patterns.get(team));
+/// Returns whether the service may run on the node, apart from its constraints. A runner runs only its own service, and
+/// a node of a team runs only that team's services.
+fn is_allowed_on(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
     state.admits_service(&node.id, spec)
-        && team.is_none_or(|patterns| teams::owns(patterns, &spec.name))
+        && !is_reserved_for_other_team(state, node, spec)
         && !waits_for_old_cluster(state, spec)
 }
 
-/// A restored cluster would put older values into a Docker Swarm that the old cluster may still sync.
+/// Returns whether the node is reserved for an existing team that does not own the service.
+fn is_reserved_for_other_team(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
+    let Some(team) = node.labels.get(teams::NODE_LABEL) else { return false };
+    let Some(patterns) = state.teams().patterns.get(team) else { return false };
+    !teams::owns(patterns, &spec.name)
+}
+
+/// Returns whether the service syncs a Docker Swarm, and must not run because this cluster was restored from a backup.
+/// The old cluster may still sync the same Swarm, and this one would overwrite its values with older ones.
 fn waits_for_old_cluster(state: &State, spec: &ServiceSpec) -> bool {
     spec.run.executor.is_swarm() && state.outside_held_since_ms().is_some()
 }
@@ -156,18 +195,22 @@ fn is_swarm_manager(state: &State, node: &NodeId) -> bool {
     state.node_facts(node).contains_key(SWARM_MANAGER_FACT)
 }
 
-/// The nodes to which a service of the swarm executor is limited, even if they are down. Nodes report the role of their
-/// engine only when they connect. So if none is known to be a manager, the result is empty and each node gets a try.
+/// For a service of the swarm executor, returns the eligible nodes whose engine is a manager of a Docker Swarm, even if
+/// they are down. The service is limited to these nodes.
+///
+/// An empty result means no limit. That also applies if no Swarm manager is known, because nodes report the role of
+/// their engine only when they connect, so any of them may have become a manager since.
 fn swarm_managers<'a>(state: &'a State, spec: &ServiceSpec) -> Vec<&'a Node> {
     if !spec.run.executor.is_swarm() {
         return Vec::new();
     }
-    let fits = |node: &&Node| node.runs_tasks && is_swarm_manager(state, &node.id) && satisfies(state, node, spec);
-    state.nodes().values().filter(fits).collect()
+    let nodes = state.nodes().values();
+    nodes.filter(|node| node.runs_tasks && is_swarm_manager(state, &node.id) && satisfies(state, node, spec)).collect()
 }
 
-/// When a task of a service of the swarm executor was last created on the node.
-fn last_try_ms(state: &State, service: &Service, node: &NodeId) -> Option<i64> {
+/// For a service of the swarm executor, returns when a task of it was last created on the node. Returns `None` if there
+/// was no such task, and for all other services.
+fn last_swarm_attempt_ms(state: &State, service: &Service, node: &NodeId) -> Option<i64> {
     if !service.spec.run.executor.is_swarm() {
         return None;
     }
@@ -175,24 +218,35 @@ fn last_try_ms(state: &State, service: &Service, node: &NodeId) -> Option<i64> {
     tasks.map(|task| task.created_at_ms).max()
 }
 
-/// The service's networks that workers create, and that another service uses too.
+/// Returns the networks that workers create for this service, and that another service uses too.
 fn shared_networks(state: &State, service: &Service) -> Vec<String> {
-    let others = || state.services().values().filter(|other| other.id != service.id);
     let mut networks = own_networks(&service.spec.run);
-    networks.retain(|network| others().any(|other| other.spec.run.networks.contains(network)));
+    networks.retain(|network| {
+        state.services().values().any(|other| other.id != service.id && other.spec.run.networks.contains(network))
+    });
     networks
 }
 
-/// Until when a new service of a stack gets only its first task. Clients create the services of a stack one by one, so
-/// it may be about to share a network, and replicas that were spread by then could not reach the other services.
+/// Returns until when a new service of a stack may have only its first task, or `None` if it need not wait.
+///
+/// Clients create the services of a stack one by one, so another service may be about to join this one's network.
+/// Networks do not span machines, so replicas that were already spread over the nodes could not reach that service.
 pub(crate) fn awaits_stack_until_ms(state: &State, service: &Service, now_ms: i64) -> Option<i64> {
     let until_ms = service.created_at_ms.saturating_add(STACK_DEPLOY_MS);
-    let is_new = now_ms < until_ms && service.spec.labels.contains_key(STACK_LABEL);
-    let may_share = is_new && !own_networks(&service.spec.run).is_empty() && shared_networks(state, service).is_empty();
-    (may_share && suitable_nodes(state, service).nth(1).is_some()).then_some(until_ms)
+    if now_ms >= until_ms || !service.spec.labels.contains_key(STACK_LABEL) {
+        return None;
+    }
+    let has_only_unshared_networks =
+        !own_networks(&service.spec.run).is_empty() && shared_networks(state, service).is_empty();
+    if !has_only_unshared_networks {
+        return None;
+    }
+    let could_spread = suitable_nodes(state, service).nth(1).is_some();
+    if could_spread { Some(until_ms) } else { None }
 }
 
-/// Whether a service may have been waiting for its stack. A change of another service or of a node can end the wait.
+/// Returns whether a service may be waiting for the rest of its stack, because it is new and lacks a task in a slot
+/// after the first. Such a service has to be checked again whenever another service or a node changes.
 pub(crate) fn may_await_stack(state: &State, id: &ServiceId, now_ms: i64) -> bool {
     let Some(service) = state.services().get(id) else { return false };
     let Mode::Replicated(replicas) = service.spec.mode else { return false };
@@ -200,155 +254,194 @@ pub(crate) fn may_await_stack(state: &State, id: &ServiceId, now_ms: i64) -> boo
     is_new && (2..=replicas).any(|slot| state.tasks_of(id).all(|task| task.slot != slot))
 }
 
-/// The ports of the node that a task publishes.
-fn published(run: &RunSpec) -> impl Iterator<Item = &Port> {
-    run.ports.iter().filter(|port| port.published != 0)
+/// Returns the ports that a task publishes on its node, each in the form `80/tcp`.
+fn published_ports(run: &RunSpec) -> impl Iterator<Item = String> {
+    run.ports.iter().filter(|port| port.published != 0).map(|port| describe_port(*port))
 }
 
-/// Whether a node keeps the service's tasks. A paused node keeps them, and a drained one does not. No node keeps a task
-/// whose constraints it no longer satisfies.
+/// Returns whether the service's existing tasks may stay on the node. They may stay on a paused node, but not on a
+/// drained node, nor on a node that no longer meets the service's constraints.
 pub(crate) fn keeps_tasks(state: &State, id: &NodeId, service: &Service) -> bool {
-    let node = state.nodes().get(id);
-    node.is_some_and(|node| keeps_any(node) && satisfies(state, node, &service.spec))
+    let Some(node) = state.nodes().get(id) else { return false };
+    keeps_existing_tasks(node) && satisfies(state, node, &service.spec)
 }
 
-fn keeps_any(node: &Node) -> bool {
+fn keeps_existing_tasks(node: &Node) -> bool {
     node.runs_tasks && node.availability != Availability::Drain
 }
 
-/// Whether a task has to move because of an update: its node satisfies the previous constraints and not the new ones.
-/// The task then moves when its turn comes. Tasks of global services do not move.
+/// Returns whether a task has to move because of an update: its node meets the service's previous constraints, but not
+/// the new ones. The task then moves when the update reaches it. Tasks of global services never move.
 pub(crate) fn is_displaced(state: &State, service: &Service, task: &Task) -> bool {
-    let node = task.node.as_ref().and_then(|id| state.nodes().get(id));
-    let (Some(node), Some(before)) = (node, &service.previous) else {
-        return false;
-    };
-    let fits = |spec| satisfies(state, node, spec);
-    service.spec.mode != Mode::Global && keeps_any(node) && !fits(&service.spec) && fits(before)
+    let Some(node_id) = &task.node else { return false };
+    let Some(node) = state.nodes().get(node_id) else { return false };
+    let Some(previous_spec) = &service.previous else { return false };
+    service.spec.mode != Mode::Global
+        && keeps_existing_tasks(node)
+        && !satisfies(state, node, &service.spec)
+        && satisfies(state, node, previous_spec)
 }
 
-/// The nodes that accept tasks of a service, in id order.
+/// Returns the nodes that accept new tasks of the service, ordered by id.
 pub(crate) fn suitable_nodes<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a NodeId> {
     let nodes = state.nodes().iter();
-    nodes.filter(|(_, node)| takes_tasks(node) && satisfies(state, node, &service.spec)).map(|(id, _)| id)
+    nodes.filter(|(_, node)| accepts_new_tasks(node) && satisfies(state, node, &service.spec)).map(|(id, _)| id)
+}
+
+/// Chooses the nodes for the new tasks of one round of reconciliation.
+pub(crate) struct Placement<'a> {
+    state: &'a State,
+    usage: &'a Usage,
+    /// The resources of the tasks that were placed in this round, which `usage` does not include yet.
+    placed: ResourceCounts,
+}
+
+/// How well a node suits a new task. The lowest rank is the best, and the fields are compared in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NodeRank<'a> {
+    /// A service of the swarm executor tries the nodes in turn, starting with those that it has never tried.
+    last_swarm_attempt_ms: Option<i64>,
+    /// Networks do not span machines, so prefer a node where other services already use the service's shared networks.
+    lacks_other_services_on_network: bool,
+    /// Otherwise prefer a node where at least the service itself uses them.
+    lacks_tasks_on_network: bool,
+    tasks_of_service: usize,
+    all_tasks: usize,
+    node: &'a NodeId,
 }
 
 impl<'a> Placement<'a> {
     pub(crate) fn new(state: &'a State, usage: &'a Usage) -> Self {
-        Self { state, usage, placed: Counts::new() }
+        Self { state, usage, placed: ResourceCounts::new() }
     }
 
-    fn count(&self, used: &Use) -> usize {
-        let counts = [&self.usage.counts, &self.placed];
-        counts.into_iter().filter_map(|counts| counts.get(used)).sum()
+    /// Returns how many tasks use the resource, including those that were placed in this round.
+    fn count_tasks(&self, resource: &Resource) -> usize {
+        let existing = self.usage.counts.get(resource).copied().unwrap_or(0);
+        let newly_placed = self.placed.get(resource).copied().unwrap_or(0);
+        existing + newly_placed
     }
 
-    fn of_service(&self, service: &Service, node: &NodeId) -> usize {
-        self.count(&Use::Service(service.id.clone(), node.clone()))
+    fn count_tasks_of_service(&self, service: &Service, node: &NodeId) -> usize {
+        self.count_tasks(&Resource::ServiceOnNode(service.id.clone(), node.clone()))
     }
 
-    fn is_full(&self, service: &Service, node: &NodeId) -> bool {
-        let most = usize::try_from(service.spec.max_per_node).unwrap_or(usize::MAX);
-        most != 0 && self.of_service(service, node) >= most
+    /// Returns whether the node has as many tasks of the service as `max_per_node` allows. A limit of 0 means no limit.
+    fn is_at_replica_limit(&self, service: &Service, node: &NodeId) -> bool {
+        let limit = usize::try_from(service.spec.max_per_node).unwrap_or(usize::MAX);
+        limit != 0 && self.count_tasks_of_service(service, node) >= limit
     }
 
-    /// The service's ports that other tasks publish on the node.
-    fn taken_ports(&self, service: &Service, node: &NodeId) -> impl Iterator<Item = String> {
-        let ports = published(&service.spec.run).map(|port| describe_port(*port));
-        ports.filter(|port| self.count(&Use::Port(engine(self.state, node).to_owned(), port.clone())) > 0)
+    /// Returns those of the service's ports that other tasks already publish on the node.
+    fn ports_in_use(&self, service: &Service, node: &NodeId) -> impl Iterator<Item = String> {
+        published_ports(&service.spec.run).filter(|port| {
+            let engine = engine_id(self.state, node).to_owned();
+            self.count_tasks(&Resource::Port { engine, port: port.clone() }) > 0
+        })
     }
 
     /// Chooses the node for one more task of `service`, and counts the task there from now on. Returns `None` if no
     /// node accepts it.
+    // RENAME: place_task
     pub(crate) fn pick(&mut self, service: &Service) -> Option<NodeId> {
         let networks = shared_networks(self.state, service);
-        // Networks do not span machines, so the best node has the other services, and the next best has this one.
-        let neighbours = |node: &NodeId| {
-            let engine = engine(self.state, node);
-            let counts = networks.iter().map(|network| self.count(&Use::Network(engine.to_owned(), network.clone())));
-            let tasks = counts.max().unwrap_or(0);
-            (tasks > self.of_service(service, node), tasks > 0)
-        };
-        let managers = swarm_managers(self.state, &service.spec);
+        let needs_swarm_manager = !swarm_managers(self.state, &service.spec).is_empty();
         let node = suitable_nodes(self.state, service)
-            .filter(|node| managers.is_empty() || is_swarm_manager(self.state, node))
-            .filter(|node| !self.is_full(service, node) && self.taken_ports(service, node).next().is_none())
-            .min_by_key(|node| {
-                let load = self.count(&Use::Node((*node).clone()));
-                (
-                    last_try_ms(self.state, service, node),
-                    Reverse(neighbours(node)),
-                    self.of_service(service, node),
-                    load,
-                    *node,
-                )
-            })?;
-        count(&mut self.placed, &uses(self.state, service, &service.spec.run, node, true));
+            .filter(|node| !needs_swarm_manager || is_swarm_manager(self.state, node))
+            .filter(|node| !self.is_at_replica_limit(service, node))
+            .filter(|node| self.ports_in_use(service, node).next().is_none())
+            .min_by_key(|node| self.rank(service, &networks, node))?;
+
+        let resources = live_task_resources(self.state, service, &service.spec.run, node);
+        add_to_counts(&mut self.placed, &resources);
         Some(node.clone())
     }
 
-    /// Explains why no node accepts a task of `service`, with Docker's texts and the obstacles. Each node counts for
-    /// the first reason against it.
+    /// Ranks the node for a new task of the service. `networks` are those that it shares with other services.
+    fn rank(&self, service: &Service, networks: &[String], node: &'a NodeId) -> NodeRank<'a> {
+        let engine = engine_id(self.state, node);
+        let tasks_on_network = networks
+            .iter()
+            .map(|name| self.count_tasks(&Resource::Network { engine: engine.to_owned(), name: name.clone() }))
+            .max()
+            .unwrap_or(0);
+        let tasks_of_service = self.count_tasks_of_service(service, node);
+        NodeRank {
+            last_swarm_attempt_ms: last_swarm_attempt_ms(self.state, service, node),
+            lacks_other_services_on_network: tasks_on_network <= tasks_of_service,
+            lacks_tasks_on_network: tasks_on_network == 0,
+            tasks_of_service,
+            all_tasks: self.count_tasks(&Resource::Node(node.clone())),
+            node,
+        }
+    }
+
+    /// Explains why no node accepts a task of `service`. Where Docker has a message for a reason, it is used here too.
+    // RENAME: explain_no_node
     pub(crate) fn reason(&self, service: &Service) -> String {
         if waits_for_old_cluster(self.state, &service.spec) {
             let advice = "confirm that the old cluster is shut down with `wardroom swarm update --old-cluster-gone`";
             return format!("a restored cluster does not change a Docker Swarm; {advice}");
         }
+
         let managers = swarm_managers(self.state, &service.spec);
-        if let Some(node) = managers.first().filter(|_| !managers.iter().copied().any(takes_tasks)) {
-            return format!(
-                "no suitable node (the Docker Swarm's manager {} is {})",
-                node.hostname,
-                why_unavailable(node)
-            );
+        if let Some(manager) = managers.first()
+            && !managers.iter().any(|node| accepts_new_tasks(node))
+        {
+            let condition = why_unavailable(manager);
+            return format!("no suitable node (the Docker Swarm's manager {} is {condition})", manager.hostname);
         }
-        let mut unavailable = Reason::default();
-        let mut unfit = Reason::default();
-        let mut full = Reason::default();
-        let mut taken = Reason::default();
-        let is_possible = |node: &&Node| node.runs_tasks && admits(self.state, node, &service.spec);
-        for node in self.state.nodes().values().filter(is_possible) {
-            if !takes_tasks(node) {
-                unavailable.add([format!("{} is {}", node.hostname, why_unavailable(node))]);
-            } else if !satisfies(self.state, node, &service.spec) {
-                let constraints = service.spec.constraints.iter();
-                unfit.add(
-                    constraints
-                        .filter(|constraint| !constraint.matches(node, self.state.node_facts(&node.id)))
-                        .map(ToString::to_string),
-                );
-            } else if self.is_full(service, &node.id) {
-                full.add([]);
-            } else {
-                let ports: Vec<String> = self.taken_ports(service, &node.id).collect();
-                if !ports.is_empty() {
-                    taken.add(ports);
-                }
-            }
+
+        let mut reasons = self.group_rejected_nodes(service).into_reasons();
+        let reserved = self.nodes_of_other_teams(service);
+        if reserved.count > 0 {
+            reasons.push(reserved.with_details(format!("{} of other teams", reserved.count_text())));
         }
-        let mut reasons = vec![
-            (full.nodes, full.describe("max replicas per node limit exceed on {nodes}")),
-            (taken.nodes, taken.describe("host-mode port already in use on {nodes}")),
-            (unfit.nodes, unfit.describe("scheduling constraints not satisfied on {nodes}")),
-            (unavailable.nodes, unavailable.describe("{nodes} not available for new tasks")),
-        ];
-        reasons.retain(|(nodes, _)| *nodes > 0);
-        // Put the reason that concerns most nodes first.
-        reasons.sort_by_key(|(nodes, _)| Reverse(*nodes));
-        let mut reasons: Vec<String> = reasons.into_iter().map(|(_, reason)| reason).collect();
-        let is_of_others = |node: &&Node| {
-            takes_tasks(node) && node.labels.contains_key(teams::NODE_LABEL) && !admits(self.state, node, &service.spec)
-        };
-        let mut reserved = Reason::default();
-        self.state.nodes().values().filter(is_of_others).for_each(|node| reserved.add([node.hostname.clone()]));
-        reasons.extend((reserved.nodes > 0).then(|| reserved.describe("{nodes} of other teams")));
         if reasons.is_empty() {
             reasons.push("no node can run tasks; `wardroom swarm join-token worker` shows how to add one".to_owned());
         }
         format!("no suitable node ({})", reasons.join("; "))
     }
+
+    /// Groups the nodes on which the service is allowed by the first reason why they do not accept its task.
+    fn group_rejected_nodes(&self, service: &Service) -> RejectedNodes {
+        let mut rejected = RejectedNodes::default();
+        for node in self.state.nodes().values() {
+            if !node.runs_tasks || !is_allowed_on(self.state, node, &service.spec) {
+                continue;
+            }
+            if !accepts_new_tasks(node) {
+                rejected.unavailable.add_node([format!("{} is {}", node.hostname, why_unavailable(node))]);
+            } else if !satisfies(self.state, node, &service.spec) {
+                let node_facts = self.state.node_facts(&node.id);
+                let unmet = service.spec.constraints.iter().filter(|constraint| !constraint.matches(node, node_facts));
+                rejected.constraints_unmet.add_node(unmet.map(ToString::to_string));
+            } else if self.is_at_replica_limit(service, &node.id) {
+                rejected.at_replica_limit.add_node([]);
+            } else {
+                let ports: Vec<String> = self.ports_in_use(service, &node.id).collect();
+                if !ports.is_empty() {
+                    rejected.port_in_use.add_node(ports);
+                }
+            }
+        }
+        rejected
+    }
+
+    /// Returns the available nodes that belong to a team, and on which the service is not allowed.
+    fn nodes_of_other_teams(&self, service: &Service) -> NodeGroup {
+        let mut group = NodeGroup::default();
+        for node in self.state.nodes().values() {
+            let belongs_to_team = node.labels.contains_key(teams::NODE_LABEL);
+            if accepts_new_tasks(node) && belongs_to_team && !is_allowed_on(self.state, node, &service.spec) {
+                group.add_node([node.hostname.clone()]);
+            }
+        }
+        group
+    }
 }
 
+/// Describes the condition of a node that does not accept new tasks.
 fn why_unavailable(node: &Node) -> &'static str {
     match (node.state, node.availability) {
         (NodeState::Ready, Availability::Drain) => "drained",
@@ -367,30 +460,61 @@ fn describe_port(port: Port) -> String {
     format!("{}/{protocol}", port.published)
 }
 
-/// One reason against some of the nodes.
+/// The nodes that do not accept a task, grouped by the reason.
 #[derive(Default)]
-struct Reason {
-    nodes: usize,
+struct RejectedNodes {
+    at_replica_limit: NodeGroup,
+    port_in_use: NodeGroup,
+    constraints_unmet: NodeGroup,
+    unavailable: NodeGroup,
+}
+
+impl RejectedNodes {
+    /// Describes each group that has any nodes, the largest group first.
+    fn into_reasons(self) -> Vec<String> {
+        let Self { at_replica_limit, port_in_use, constraints_unmet, unavailable } = self;
+        let mut groups = vec![
+            (format!("max replicas per node limit exceed on {}", at_replica_limit.count_text()), at_replica_limit),
+            (format!("host-mode port already in use on {}", port_in_use.count_text()), port_in_use),
+            (format!("scheduling constraints not satisfied on {}", constraints_unmet.count_text()), constraints_unmet),
+            (format!("{} not available for new tasks", unavailable.count_text()), unavailable),
+        ];
+        groups.retain(|(_, group)| group.count > 0);
+        groups.sort_by_key(|(_, group)| Reverse(group.count));
+        groups.into_iter().map(|(summary, group)| group.with_details(summary)).collect()
+    }
+}
+
+/// A number of nodes that reject a task for the same reason.
+#[derive(Default)]
+struct NodeGroup {
+    count: usize,
+    /// The hostnames, ports or constraints that explain the reason.
     details: BTreeSet<String>,
 }
 
-impl Reason {
-    fn add(&mut self, details: impl IntoIterator<Item = String>) {
-        self.nodes += 1;
+impl NodeGroup {
+    fn add_node(&mut self, details: impl IntoIterator<Item = String>) {
+        self.count += 1;
         self.details.extend(details);
     }
 
+    /// Returns a text such as `2 nodes`.
+    fn count_text(&self) -> String {
+        format!("{} {}", self.count, plural(self.count, "node"))
+    }
+
+    /// Appends the first few details to a summary, as in
     /// `scheduling constraints not satisfied on 2 nodes: node.role==manager`.
-    fn describe(&self, text: &str) -> String {
-        let nodes = plural(self.nodes, "node");
-        let mut describe = text.replace("{nodes}", &format!("{} {nodes}", self.nodes));
-        let named: Vec<&str> = self.details.iter().take(NAMED).map(String::as_str).collect();
-        if !named.is_empty() {
-            describe = format!("{describe}: {}", named.join(", "));
+    fn with_details(&self, summary: String) -> String {
+        if self.details.is_empty() {
+            return summary;
         }
-        if self.details.len() > NAMED {
-            describe.push_str(" and more");
+        let first_details: Vec<&str> = self.details.iter().take(DETAILS_MAX).map(String::as_str).collect();
+        let mut text = format!("{summary}: {}", first_details.join(", "));
+        if self.details.len() > DETAILS_MAX {
+            text.push_str(" and more");
         }
-        describe
+        text
     }
 }

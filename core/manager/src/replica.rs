@@ -1,4 +1,4 @@
-//! Holds this manager's copy of the state, and tells subscribers what changes.
+//! Holds this manager's copy of the state, and notifies subscribers of its changes.
 //!
 //! The state machine applies committed entries under one lock, and publishes the changes before it releases the lock.
 //! So [`Replica::follow`] returns a state and then exactly the later changes, without a gap or a duplicate. The lock is
@@ -22,86 +22,94 @@ use crate::opaque::Opaque;
 /// How many applied entries a subscriber or a client may fall behind before it has to read the whole state again.
 const BACKLOG: usize = 1024;
 
+/// The first state format whose digest is cheap to compute, however large the state is.
+const FIRST_FORMAT_WITH_CHEAP_DIGEST: u8 = 5;
+
 /// The changes of one applied entry.
 #[derive(Debug)]
 pub struct Applied {
     /// Raft index of the entry.
     pub index: u64,
     pub events: Vec<Event>,
-    /// The whole state was replaced by a snapshot. The events do not list the changes, so subscribers must read the
-    /// state again.
+    /// Whether the whole state was replaced by a snapshot. In that case there are no events, and subscribers must read
+    /// the state again.
     pub replaced: bool,
 }
 
 impl Applied {
-    /// Whether objects that the caller wants have changed, or maybe all of them.
-    pub(crate) fn touches(&self, wants: impl Fn(&ObjectKey) -> bool) -> bool {
-        self.replaced || self.events.iter().map(Event::key).any(wants)
+    /// Returns whether the entry may have changed an object for which `is_relevant` returns true.
+    pub(crate) fn touches(&self, is_relevant: impl Fn(&ObjectKey) -> bool) -> bool {
+        self.replaced || self.events.iter().map(Event::key).any(is_relevant)
     }
 }
 
-/// Waits for a change that concerns the caller. Discards all others that are queued, because the caller's next scan of
-/// the state covers them. Returns `false` if the replica is gone.
+/// Waits for an entry for which `is_relevant` returns true, or until the caller may have missed one. Then discards all
+/// queued entries, because the caller's next scan of the state covers them. Returns `false` if the replica is gone.
 pub(crate) async fn next_change(
-    applied: &mut broadcast::Receiver<Arc<Applied>>,
-    concerns: impl Fn(&Applied) -> bool,
+    receiver: &mut broadcast::Receiver<Arc<Applied>>,
+    is_relevant: impl Fn(&Applied) -> bool,
 ) -> bool {
     loop {
-        match applied.recv().await {
-            Ok(applied) if !applied.replaced && !concerns(&applied) => {}
+        match receiver.recv().await {
+            Ok(applied) if !applied.replaced && !is_relevant(&applied) => {}
             Ok(_) | Err(RecvError::Lagged(_)) => break,
             Err(RecvError::Closed) => return false,
         }
     }
-    skip(applied);
+    skip(receiver);
     true
 }
 
-/// Discards queued notifications, because the next scan of the state covers all of them.
-pub(crate) fn skip(applied: &mut broadcast::Receiver<Arc<Applied>>) {
-    while !matches!(applied.try_recv(), Err(TryRecvError::Empty | TryRecvError::Closed)) {}
+/// Discards all queued notifications. Call this before a scan of the whole state, which covers them all.
+// RENAME: discard_queued
+pub(crate) fn skip(receiver: &mut broadcast::Receiver<Arc<Applied>>) {
+    while let Ok(_) | Err(TryRecvError::Lagged(_)) = receiver.try_recv() {}
 }
 
-/// The objects that have changed since a loop last looked at the state, without audit records.
+/// Collects the objects that have changed since a loop last scanned the state. Audit records are left out.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
-    /// Whether all objects may have changed, because the events do not tell.
+    /// Whether any object may have changed, because the state was replaced or some notifications were missed.
     pub(crate) everything: bool,
     pub(crate) keys: BTreeSet<ObjectKey>,
 }
 
 impl Changes {
-    /// For a loop that has not looked at the state yet.
+    /// Marks every object as changed. This is the initial value for a loop that has not scanned the state yet.
     pub(crate) fn everything() -> Self {
         Self { everything: true, keys: BTreeSet::new() }
     }
 
-    pub(crate) fn touches(&self, wants: impl Fn(&ObjectKey) -> bool) -> bool {
-        self.everything || self.keys.iter().any(wants)
+    /// Returns whether an object for which `is_relevant` returns true may have changed.
+    pub(crate) fn touches(&self, is_relevant: impl Fn(&ObjectKey) -> bool) -> bool {
+        self.everything || self.keys.iter().any(is_relevant)
     }
 
-    /// Whether a node may have room now, or a task may have given up a port or a place that another one waits for.
+    /// Returns whether the changes may allow a waiting task to be placed, for example because a node has become
+    /// available or another task has released a port.
+    // RENAME: may_free_capacity
     pub(crate) fn may_make_room(&self) -> bool {
         self.touches(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Task(_) | ObjectKey::Service(_)))
     }
 
-    /// Waits until something has changed. Returns `false` if the replica is gone.
-    pub(crate) async fn next(&mut self, applied: &mut broadcast::Receiver<Arc<Applied>>) -> bool {
+    /// Waits until there is at least one change, and adds all that are queued. Returns `false` if the replica is gone.
+    // RENAME: wait_for_any
+    pub(crate) async fn next(&mut self, receiver: &mut broadcast::Receiver<Arc<Applied>>) -> bool {
         while !self.everything && self.keys.is_empty() {
-            match applied.recv().await {
+            match receiver.recv().await {
                 Ok(applied) => self.add(&applied),
                 Err(RecvError::Lagged(_)) => self.everything = true,
                 Err(RecvError::Closed) => return false,
             }
         }
-        self.take_queued(applied);
+        self.take_queued(receiver);
         true
     }
 
-    /// Adds the changes that were applied already.
-    pub(crate) fn take_queued(&mut self, applied: &mut broadcast::Receiver<Arc<Applied>>) {
+    /// Adds the changes that are queued in the receiver, without waiting for more.
+    pub(crate) fn take_queued(&mut self, receiver: &mut broadcast::Receiver<Arc<Applied>>) {
         loop {
-            match applied.try_recv() {
+            match receiver.try_recv() {
                 Ok(applied) => self.add(&applied),
                 Err(TryRecvError::Lagged(_)) => self.everything = true,
                 Err(TryRecvError::Empty | TryRecvError::Closed) => return,
@@ -116,11 +124,11 @@ impl Changes {
     }
 }
 
-/// The newest changes, for clients that reconnect.
+/// The most recent changes, from which a client that reconnects can catch up without a snapshot.
 #[derive(Default)]
 struct RecentChanges {
-    /// All changes after this index are known.
-    floor: u64,
+    /// `entries` contains every change after this index.
+    complete_after: u64,
     entries: VecDeque<Arc<Applied>>,
 }
 
@@ -130,25 +138,32 @@ impl RecentChanges {
         if self.entries.len() > BACKLOG
             && let Some(dropped) = self.entries.pop_front()
         {
-            self.floor = dropped.index;
+            self.complete_after = dropped.index;
         }
     }
 
-    /// The last event of each object after `index`, in their order. `None` if not all are known any more.
+    /// Returns the last event of each object that has changed after `index`, oldest first. Returns `None` if some of
+    /// those changes are no longer stored.
     fn after(&self, index: u64) -> Option<Vec<Event>> {
-        if index < self.floor {
+        if index < self.complete_after {
             return None;
         }
         let first = self.entries.partition_point(|applied| applied.index <= index);
         let newest_first = self.entries.range(first..).rev().flat_map(|applied| applied.events.iter().rev());
-        let mut seen = BTreeSet::new();
-        let mut events: Vec<Event> = newest_first.filter(|event| seen.insert(event.key())).cloned().collect();
+
+        let mut seen_objects = BTreeSet::new();
+        let mut events = Vec::new();
+        for event in newest_first {
+            if seen_objects.insert(event.key()) {
+                events.push(event.clone());
+            }
+        }
         events.reverse();
         Some(events)
     }
 }
 
-/// Cheap to clone. All clones share one state.
+/// This manager's copy of the replicated state. Cheap to clone. All clones share one state.
 #[derive(Clone)]
 pub struct Replica(Opaque<Inner>);
 
@@ -157,10 +172,10 @@ struct Inner {
     /// Index of the last applied entry, including Raft's internal entries. `None` before the first.
     index: watch::Sender<Option<u64>>,
     applied: broadcast::Sender<Arc<Applied>>,
-    /// Changed only while `state` is locked for writing.
+    /// This is changed only while `state` is locked for writing, so that readers see both at the same index.
     recent: Mutex<RecentChanges>,
     /// The last result of [`Replica::digest`].
-    digest: Mutex<Option<(u64, [u8; 32])>>,
+    cached_digest: Mutex<Option<(u64, [u8; 32])>>,
 }
 
 impl Replica {
@@ -170,7 +185,7 @@ impl Replica {
             index: watch::Sender::new(None),
             applied: broadcast::Sender::new(BACKLOG),
             recent: Mutex::default(),
-            digest: Mutex::default(),
+            cached_digest: Mutex::default(),
         }))
     }
 
@@ -184,20 +199,31 @@ impl Replica {
         self.0.index.borrow().unwrap_or(0)
     }
 
-    /// The state's index and digest. Before format 5 a digest takes as long as the state is large. It is computed once
-    /// for each index then, and from a copy, so that entries are applied meanwhile.
+    /// Returns the state's index and its digest.
+    ///
+    /// In older formats, the digest hashes the whole state, which is slow. It is therefore computed only once for each
+    /// index, and from a copy of the state, so that entries can be applied meanwhile.
     pub(crate) fn digest(&self) -> (u64, [u8; 32]) {
-        let of = |state: &State| (state.index(), state.digest());
-        let mut last = self.0.digest.lock();
-        let copy = self.read(|state| match *last {
-            _ if state.format() >= 5 => Err(of(state)),
-            Some(known) if known.0 == state.index() => Err(known),
-            _ => Ok(state.clone()),
-        });
-        *last.insert(copy.map_or_else(|known| known, |state| of(&state)))
+        let mut cached = self.0.cached_digest.lock();
+        let state = self.0.state.read();
+        let index = state.index();
+        let digest = if state.format() >= FIRST_FORMAT_WITH_CHEAP_DIGEST {
+            state.digest()
+        } else if let Some((cached_index, cached_digest)) = *cached
+            && cached_index == index
+        {
+            cached_digest
+        } else {
+            let copy = State::clone(&state);
+            drop(state);
+            copy.digest()
+        };
+        *cached = Some((index, digest));
+        (index, digest)
     }
 
-    /// Follows the index of the last applied entry, which is `None` before the first.
+    /// Subscribes to the index of the last applied entry, which is `None` before the first entry.
+    // RENAME: subscribe_index
     pub fn indices(&self) -> watch::Receiver<Option<u64>> {
         self.0.index.subscribe()
     }
@@ -207,26 +233,32 @@ impl Replica {
         self.0.applied.subscribe()
     }
 
-    /// Reads the state and subscribes to exactly the later changes.
+    /// Reads the state and subscribes in one step, so that the subscription has exactly the changes after that state.
+    // RENAME: read_and_subscribe
     pub fn follow<R>(&self, read: impl FnOnce(&State) -> R) -> (R, broadcast::Receiver<Arc<Applied>>) {
         let state = self.0.state.read();
         let changes = self.0.applied.subscribe();
         (read(&state), changes)
     }
 
-    /// Reads the state with the last event of each object that has changed after `index`, in the order of these events.
-    /// Without an index, or if it is too old, there are no events, and the caller has to read the whole state.
+    /// Calls `read` with the state, and with the last event of each object that has changed after `index`, oldest
+    /// first. If `index` is `None` or too old, the events are `None`, and the caller has to use the whole state.
     pub(crate) fn read_since<R>(&self, index: Option<u64>, read: impl FnOnce(&State, Option<Vec<Event>>) -> R) -> R {
         let state = self.0.state.read();
-        let events = index.and_then(|index| self.0.recent.lock().after(index));
+        let events = match index {
+            Some(index) => self.0.recent.lock().after(index),
+            None => None,
+        };
         read(&state, events)
     }
 
-    /// Returns once the entry at `index` is applied here. Call this with a deadline, because that may never happen.
+    /// Waits until this manager has applied the entry at `index`. That may never happen, so use a timeout.
     pub async fn wait_index(&self, index: u64) {
-        let mut moving = self.0.index.subscribe();
-        let reached = moving.wait_for(|at| at.is_some_and(|at| at >= index)).await;
-        reached.map(|_| ()).expect("the replica owns the sender and is borrowed here");
+        let mut receiver = self.0.index.subscribe();
+        receiver
+            .wait_for(|last_applied| last_applied.is_some_and(|last_applied| last_applied >= index))
+            .await
+            .expect("the replica owns the sender and is borrowed here");
     }
 
     /// Applies one committed proposal. A refused proposal advances the index too.
@@ -243,7 +275,8 @@ impl Replica {
         outcome
     }
 
-    /// Records one of Raft's internal entries, which does not change the state.
+    /// Advances the index past one of Raft's internal entries, which changes nothing else in the state.
+    // RENAME: apply_internal_entry
     pub(crate) fn pass(&self, index: u64) {
         self.0.state.write().pass_over(index);
         self.0.index.send_replace(Some(index));
@@ -253,35 +286,40 @@ impl Replica {
     pub(crate) fn replace(&self, index: u64, state: State) {
         let mut current = self.0.state.write();
         *current = state;
-        *self.0.recent.lock() = RecentChanges { floor: index, entries: VecDeque::new() };
+        *self.0.recent.lock() = RecentChanges { complete_after: index, entries: VecDeque::new() };
         let applied = Applied { index, events: Vec::new(), replaced: true };
         let _ = self.0.applied.send(Arc::new(applied));
         self.0.index.send_replace(Some(index));
     }
 }
 
-/// Number of objects that need no pause.
-const FREE: usize = 100;
-/// Pause after a round for each further object: several times the cost of looking at it.
+/// A scan of up to this many objects is not followed by a pause.
+const OBJECTS_WITHOUT_PAUSE: usize = 100;
+/// The pause for each further object of a scan. It is several times as long as scanning the object takes.
 const PAUSE_PER_OBJECT: Duration = Duration::from_micros(40);
 
-/// Limits how often a loop looks at many objects. One round handles all changes since the last one, so a burst of
-/// changes that concern the same objects costs few rounds.
+/// Makes a loop pause after it has scanned many objects. The next scan handles all changes that arrived during the
+/// pause, so a burst of changes causes only a few scans.
 #[derive(Default)]
-pub(crate) struct ScanThrottle(Option<Instant>);
+pub(crate) struct ScanThrottle {
+    next_scan_at: Option<Instant>,
+}
 
 impl ScanThrottle {
-    /// Waits until the next round may begin.
+    /// Waits until the next scan may begin.
     pub(crate) async fn wait(&self) {
-        if let Some(next) = self.0.filter(|next| *next > Instant::now()) {
-            tokio::time::sleep_until(next).await;
+        if let Some(next_scan_at) = self.next_scan_at
+            && next_scan_at > Instant::now()
+        {
+            tokio::time::sleep_until(next_scan_at).await;
         }
     }
 
-    /// Records that so many objects were just looked at.
+    /// Starts the pause after a scan of this many objects.
     pub(crate) fn record_scan(&mut self, objects: usize) {
-        let pause = PAUSE_PER_OBJECT.saturating_mul(u32::try_from(objects.saturating_sub(FREE)).unwrap_or(u32::MAX));
-        self.0 = Some(Instant::now() + pause);
+        let further_objects = u32::try_from(objects.saturating_sub(OBJECTS_WITHOUT_PAUSE)).unwrap_or(u32::MAX);
+        let pause = PAUSE_PER_OBJECT.saturating_mul(further_objects);
+        self.next_scan_at = Some(Instant::now() + pause);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Opens the cluster's root CA key and unlock keys, which the state keeps encrypted.
+//! Decrypts the key of the cluster's root CA, which the state stores encrypted with the master key.
 
 use wardroom_ca::{IssueError, Root};
 use wardroom_keys::{DecryptError, MasterKey};
@@ -7,11 +7,15 @@ use wardroom_state::model::cluster::Cluster;
 #[derive(Debug, thiserror::Error)]
 pub enum RootError {
     #[error("this manager's keyring cannot decrypt the root key; restore the keyring of this cluster")]
+    // RENAME: Decrypt
     Encrypted(#[from] DecryptError),
     #[error(transparent)]
+    // RENAME: Issue
     Parts(#[from] IssueError),
 }
 
+/// Returns the cluster's newest root CA, with its decrypted key.
+// RENAME: decrypt_root
 pub fn open(master_key: &MasterKey, cluster: &Cluster) -> Result<Root, RootError> {
     let key = master_key.decrypt_root_key(cluster.id.as_str(), &cluster.encrypted_root_key)?;
     Ok(Root::from_parts(&cluster.root_certificate, key)?)

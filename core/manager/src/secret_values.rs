@@ -1,4 +1,4 @@
-//! Checks, encrypts and decrypts the values of secrets, whether an operator, a hook or a source has given them.
+//! Checks, encrypts and decrypts the values of secrets, whether they come from an operator, a hook or a source.
 
 use wardroom_api::ValueCheck;
 use wardroom_ca::ForeignCertificate;
@@ -16,8 +16,9 @@ use crate::wire::value_origin::ValueOrigin;
 /// Encrypts a value as a new version of the secret.
 pub(crate) fn encrypt(context: &Context, secret: &SecretId, value: &SecretBytes, origin: ValueOrigin) -> NewVersion {
     let id = origin.version_id(context.new_id());
-    let names = ValueContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: id.as_str() };
-    let encrypted = context.keyring.master_key().encrypt(&*context.random, &names, value);
+    let value_context =
+        ValueContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: id.as_str() };
+    let encrypted = context.keyring.master_key().encrypt(&*context.random, &value_context, value);
     NewVersion {
         size: u32::try_from(value.len()).expect("validated sizes are below 512000"),
         encrypted: EncryptedValue::new(&encrypted.wrapped_key, &encrypted.ciphertext, encrypted.key_check),
@@ -27,46 +28,69 @@ pub(crate) fn encrypt(context: &Context, secret: &SecretId, value: &SecretBytes,
     }
 }
 
-/// The most names of a certificate that are kept, and the most characters of each.
-const NAMES_MAX: usize = 8;
-const NAME_MAX: usize = 253;
+/// The maximum number of a certificate's names that the state stores.
+const CERTIFICATE_NAMES_MAX: usize = 8;
+/// The maximum number of characters that are stored of each name.
+const CERTIFICATE_NAME_CHARS_MAX: usize = 253;
+/// The first state format that can store the expiry date of a value.
+const FIRST_FORMAT_WITH_EXPIRY: u8 = 6;
 
-/// The command that records when a new value ends: at the given time, or else as its certificates say. Before
-/// format 6 no end can be recorded, and a given one is refused.
+/// Returns the command that records when a new value expires, or `None` if there is no date to record.
+///
+/// The date is `requested_ms`, or else the expiry date of the certificate in the value. If the cluster's format cannot
+/// store a date yet, that of a certificate is ignored, whereas the command for a requested date will be refused.
+// RENAME: set_expiry_command
 pub(crate) fn end_of(
     context: &Context,
     secret: &SecretId,
     version: &NewVersion,
     value: &SecretBytes,
-    given_ms: Option<i64>,
+    requested_ms: Option<i64>,
 ) -> Result<Option<Command>, Failure> {
-    given_ms.map_or(Ok(()), |at_ms| check_end(value, at_ms))?;
+    if let Some(requested_ms) = requested_ms {
+        check_end(value, requested_ms)?;
+    }
+
     let certificate = ForeignCertificate::of(value.expose());
-    let read_ms = certificate.as_ref().map(|certificate| certificate.not_after_ms);
-    let Some(at_ms) = given_ms.or_else(|| read_ms.filter(|_| context.replica.read(State::format) >= 6)) else {
+    let at_ms = if let Some(requested_ms) = requested_ms {
+        requested_ms
+    } else if let Some(certificate) = &certificate
+        && context.replica.read(State::format) >= FIRST_FORMAT_WITH_EXPIRY
+    {
+        certificate.not_after_ms
+    } else {
         return Ok(None);
     };
-    let names = certificate.into_iter().flat_map(|certificate| certificate.names).take(NAMES_MAX);
-    let names = names.map(|name| name.chars().take(NAME_MAX).collect()).collect();
-    let end = Some(ValueEnd { at_ms, names });
-    Ok(Some(Command::SetValueEnd { secret: secret.clone(), version: version.id.clone(), end }))
+
+    let names = certificate.as_ref().map(truncated_names).unwrap_or_default();
+    let expiry = ValueEnd { at_ms, names };
+    Ok(Some(Command::SetValueEnd { secret: secret.clone(), version: version.id.clone(), end: Some(expiry) }))
 }
 
-/// Refuses a date that would hide the end of a certificate. 0 stands for never.
-pub(crate) fn check_end(value: &SecretBytes, at_ms: i64) -> Result<(), Failure> {
-    match ForeignCertificate::of(value.expose()).filter(|it| !it.is_bundle).map(|certificate| certificate.not_after_ms)
-    {
-        Some(end_ms) if at_ms == 0 || at_ms > end_ms => Err(Failure::invalid(format!(
+/// Returns the certificate's names, limited in number and length to what the state stores.
+fn truncated_names(certificate: &ForeignCertificate) -> Vec<String> {
+    let names = certificate.names.iter().take(CERTIFICATE_NAMES_MAX);
+    names.map(|name| name.chars().take(CERTIFICATE_NAME_CHARS_MAX).collect()).collect()
+}
+
+/// Refuses an expiry date that is later than that of the certificate in the value, because it would suppress the
+/// warning about the certificate. A date of 0 means never. Any date is allowed for a bundle of CAs.
+// RENAME: check_expiry_date
+pub(crate) fn check_end(value: &SecretBytes, expires_at_ms: i64) -> Result<(), Failure> {
+    let Some(certificate) = ForeignCertificate::of(value.expose()) else { return Ok(()) };
+    let outlasts_certificate = expires_at_ms == 0 || expires_at_ms > certificate.not_after_ms;
+    if outlasts_certificate && !certificate.is_bundle {
+        return Err(Failure::invalid(format!(
             "the value is a certificate that expires on {} UTC; do not specify a later date, or mute its finding \
              instead",
-            wardroom_view::time::date(end_ms)
-        ))),
-        _ => Ok(()),
+            wardroom_view::time::date(certificate.not_after_ms)
+        )));
     }
+    Ok(())
 }
 
-/// Why a value that only stands for a secret must not replace the current one. Configs and the logins of sources may
-/// name other stores.
+/// Returns an error message if the new value is only a placeholder for a secret, and must not replace the current one.
+/// Configs and the credentials of sources are exempt, because they may legitimately refer to other stores.
 pub(crate) fn placeholder_refusal(secret: &Secret, current: &SecretBytes, new: &SecretBytes) -> Option<String> {
     if secret.name.starts_with(CONFIG) || secret.name.starts_with(SOURCE) {
         return None;
@@ -74,19 +98,23 @@ pub(crate) fn placeholder_refusal(secret: &Secret, current: &SecretBytes, new: &
     Placeholder::refusal(new.expose(), Some(current.expose()), &secret.name, &secret.labels)
 }
 
-/// What a rotation's plan says of its new value. `has_date`: the operator has given one.
+/// Returns the warnings that the plan of a rotation shows about the new value. `has_expiry_date` says whether the
+/// operator has specified a date for it.
+// RENAME: new_value_warnings
 pub(crate) fn warnings(
     state: &State,
     secret: &Secret,
     value: &SecretBytes,
-    has_date: bool,
+    has_expiry_date: bool,
     now_ms: i64,
 ) -> Vec<String> {
     let problems = ForeignCertificate::problems(value.expose(), now_ms);
     let mut texts: Vec<String> =
         problems.iter().map(|problem| ValueCheck::Problem(&problem.to_string()).to_string()).collect();
-    if let Some(current) = secret.current.filter(|number| state.value_end(&secret.id, *number).is_some())
-        && !has_date
+
+    if let Some(current) = secret.current
+        && state.value_end(&secret.id, current).is_some()
+        && !has_expiry_date
         && ForeignCertificate::of(value.expose()).is_none()
     {
         let problem =
@@ -96,26 +124,30 @@ pub(crate) fn warnings(
     texts
 }
 
-/// Decrypts a value, for a config's reader or for a request to a source.
+/// Decrypts the value of a version, so that the manager itself can use it.
+// RENAME: decrypt
 pub(super) fn open(
     context: &Context,
     secret: &SecretId,
     version: &VersionId,
     encrypted: &EncryptedValue,
 ) -> Result<SecretBytes, Failure> {
-    let names =
+    let value_context =
         ValueContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: version.as_str() };
-    let root = context.keyring.master_key();
-    let opened = root.open(&names, encrypted.wrapped_key(), encrypted.ciphertext());
-    let opened = opened.map_err(|error| Failure::precondition(error.to_string()))?;
-    Ok(opened.value)
+    let master_key = context.keyring.master_key();
+    let decrypted = master_key
+        .open(&value_context, encrypted.wrapped_key(), encrypted.ciphertext())
+        .map_err(|error| Failure::precondition(error.to_string()))?;
+    Ok(decrypted.value)
 }
 
-/// Checks that a template is UTF-8 text, because workers expand it.
+/// Refuses the value of a template unless it is UTF-8 text, because workers could not expand it.
 pub(crate) fn check_template(template: Template, value: &SecretBytes) -> Result<(), Failure> {
     check_is_text(template, || std::str::from_utf8(value.expose()).is_ok())
 }
 
+/// Like [`check_template`], for callers that know only whether the value is text. `is_text` is called only for
+/// templates.
 pub(super) fn check_is_text(template: Template, is_text: impl FnOnce() -> bool) -> Result<(), Failure> {
     if template == Template::Golang && !is_text() {
         return Err(Failure::invalid("the value of a secret with a template driver must be UTF-8 text"));

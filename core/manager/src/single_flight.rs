@@ -5,32 +5,37 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Mutex;
 
-/// A request that many callers make at once. No caller gets the result of a request that began before its call.
+/// Combines the identical requests of concurrent callers into one. A caller never gets the result of a request that
+/// began before its own call.
 pub(crate) struct SingleFlight<T> {
-    /// How many requests were started.
+    /// How many requests have been started. This is also the sequence number of the newest request.
     pub(crate) started: AtomicU64,
-    /// The number of the last finished request, and its result.
-    last: Mutex<Option<(u64, T)>>,
+    /// The sequence number and the result of the last finished request. It stays locked while a request runs.
+    last_result: Mutex<Option<(u64, T)>>,
 }
 
 impl<T> Default for SingleFlight<T> {
     fn default() -> Self {
-        Self { started: AtomicU64::default(), last: Mutex::default() }
+        Self { started: AtomicU64::default(), last_result: Mutex::default() }
     }
 }
 
 impl<T: Clone> SingleFlight<T> {
-    /// Returns the result of a request that began after this call, by `request` or by another caller.
+    /// Runs `request`, unless another caller has started and finished one since this call began. In that case, returns
+    /// that result instead.
     pub(crate) async fn get(&self, request: impl Future<Output = T>) -> T {
-        let started = self.started.load(Ordering::SeqCst);
-        let mut last = self.last.lock().await;
-        // An earlier request may have been answered before something that this caller has to see.
-        if let Some((_, result)) = last.as_ref().filter(|(number, _)| *number > started) {
+        let started_before_call = self.started.load(Ordering::SeqCst);
+        let mut last_result = self.last_result.lock().await;
+        // A request that began before this call is not good enough, because it may miss what this caller has to see.
+        if let Some((number, result)) = &*last_result
+            && *number > started_before_call
+        {
             return result.clone();
         }
+
         let number = self.started.fetch_add(1, Ordering::SeqCst) + 1;
         let result = request.await;
-        *last = Some((number, result.clone()));
+        *last_result = Some((number, result.clone()));
         result
     }
 }

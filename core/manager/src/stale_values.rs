@@ -1,7 +1,7 @@
-//! Decides which running programs still use an old value, by what they last read. With `on-change=auto` their tasks are
-//! replaced, after they had the service's monitor time to read the new value.
+//! Decides which running programs still use an old value, based on the version that they read last. With
+//! `on-change=auto`, a program gets the service's monitor time to read the new value, and then its task is replaced.
 //!
-//! All decisions follow from the reads that workers report for each version, so a new leader decides the same.
+//! All decisions depend only on the reads that workers have reported, so a new leader makes the same decisions.
 
 use wardroom_state::State;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState, Reading};
@@ -14,82 +14,104 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 pub(crate) enum VersionInUse {
     /// The program has read no version of the file.
     None,
-    /// The present version; read at this time (Unix milliseconds).
+    /// The program last read the version that is in the file now, at this time in Unix milliseconds.
+    // RENAME: Current
     Present(i64),
-    /// An earlier version; read at this time.
+    /// The program last read this earlier version, at this time in Unix milliseconds.
     Earlier(FileRecordKey, i64),
-    /// Unknown, because the worker cannot see which programs read files.
+    /// The program may have read an earlier version, because the worker could not watch the file.
     Unknown,
 }
 
-/// Since when the task has a receipt that matches the version of the file.
+/// Returns since when the task's copy of the file is present and verified by a receipt, or `None` if it is not.
 pub(crate) fn verified_since_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64> {
     let (_, file_record) = state.file_records_of_task(&task.id).find(|(key, _)| key.is_of(file))?;
-    (file_record.state == FileRecordState::Present && file_record.verified).then_some(file_record.since_ms)
+    if file_record.state == FileRecordState::Present && file_record.verified {
+        Some(file_record.since_ms)
+    } else {
+        None
+    }
 }
 
-pub(crate) fn uses(state: &State, task: &Task, file: &SecretFile) -> VersionInUse {
-    let is_present = |key: &FileRecordKey| key.secret == file.secret && key.version == file.version;
-    uses_at(state, task, &file.target, is_present)
+/// Returns which version of the file the task's program uses.
+fn version_in_use(state: &State, task: &Task, file: &SecretFile) -> VersionInUse {
+    find_version_in_use(state, task, &file.target, |key| key.secret == file.secret && key.version == file.version)
 }
 
-/// Does the same for the time after another version has replaced the file.
+/// Returns which version the task's program will be using right after a new version has replaced the file at `target`.
+// RENAME: version_in_use_after_swap
 pub(crate) fn will_use(state: &State, task: &Task, target: &str) -> VersionInUse {
-    uses_at(state, task, target, |_| false)
+    // After the swap, every version that the task has had so far is an earlier one.
+    find_version_in_use(state, task, target, |_| false)
 }
 
-fn uses_at(state: &State, task: &Task, target: &str, is_present: impl Fn(&FileRecordKey) -> bool) -> VersionInUse {
+/// Finds the version at `target` that the task's program read last. `is_current` says whether a file record is about
+/// the version that is in the file now.
+fn find_version_in_use(
+    state: &State,
+    task: &Task,
+    target: &str,
+    is_current: impl Fn(&FileRecordKey) -> bool,
+) -> VersionInUse {
+    // A task that syncs a Docker Swarm has no program. The Swarm's containers are tracked separately, as copies.
     if state.syncs_swarm(task) {
-        // It has no program. The Swarm's containers never change their version, and are known from the copies.
         return VersionInUse::None;
     }
-    let versions = state.file_records_of_task(&task.id).filter(|(key, _)| key.target == target);
-    let versions: Vec<(&FileRecordKey, Option<Reading>)> = versions.map(|(key, _)| (key, state.reading(key))).collect();
-    let reads = versions.iter().filter_map(|(key, reading)| match reading {
-        Some(Reading::Read(at_ms)) => Some((*at_ms, is_present(key), *key)),
-        _ => None,
-    });
-    match reads.max() {
-        Some((at_ms, true, _)) => return VersionInUse::Present(at_ms),
-        Some((at_ms, false, key)) => return VersionInUse::Earlier(key.clone(), at_ms),
-        None => {}
+
+    let mut reads = Vec::new();
+    let mut may_have_missed_read = false;
+    for (key, _) in state.file_records_of_task(&task.id).filter(|(key, _)| key.target == target) {
+        match state.reading(key) {
+            Some(Reading::Read(at_ms)) => reads.push((key, at_ms)),
+            // Reads stay recorded as long as the task runs, so the program has certainly not read this version.
+            Some(Reading::Watched) => {}
+            None => may_have_missed_read |= !is_current(key),
+        }
     }
-    // Reads stay recorded for as long as the task runs, even if the version is destroyed.
-    let mut earlier = versions.iter().filter(|(key, _)| !is_present(key));
-    if earlier.all(|(_, reading)| *reading == Some(Reading::Watched)) {
-        VersionInUse::None
-    } else {
-        VersionInUse::Unknown
+
+    // If two reads have the same time, the current version counts as the later one.
+    match reads.into_iter().max_by_key(|&(key, at_ms)| (at_ms, is_current(key), key)) {
+        Some((key, at_ms)) if is_current(key) => VersionInUse::Present(at_ms),
+        Some((key, at_ms)) => VersionInUse::Earlier(key.clone(), at_ms),
+        None if may_have_missed_read => VersionInUse::Unknown,
+        None => VersionInUse::None,
     }
 }
 
-/// Whether a program uses an old value of the file, or may do so, and has it from a file or a template with
-/// `on-change=auto`. Its task is replaced unless the program reads the new value.
+/// Returns whether the task has to be replaced unless its program reads the new value. That is so if the program uses,
+/// or may use, an old value of the file or of a value inserted into it, and that value has `on-change=auto`.
 pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
     let is_replaceable = !service.spec.one_off && service.spec.run.executor != Executor::Files;
-    let is_stale = |copy: &SecretFile| copy.on_change == OnChange::Auto && may_be_stale(state, task, copy);
-    is_replaceable && state.with_insertions(task, file).iter().any(is_stale)
+    if !is_replaceable {
+        return false;
+    }
+    let copies = state.with_insertions(task, file);
+    copies.iter().any(|copy| copy.on_change == OnChange::Auto && may_be_stale(state, task, copy))
 }
 
 fn may_be_stale(state: &State, task: &Task, file: &SecretFile) -> bool {
-    matches!(uses(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown)
+    matches!(version_in_use(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown)
 }
 
-/// When a running task that may use an old value is to be replaced: after the monitor time.
+/// Returns when a running task that may use an old value is due to be replaced. Its program first gets the service's
+/// monitor time to read the new value. Returns `None` for other tasks, and until the new file is verified.
 pub(crate) fn replace_at_ms(state: &State, service: &Service, task: &Task, file: &SecretFile) -> Option<i64> {
     if task.status.state != TaskState::Running || !may_use_old_value(state, service, task, file) {
         return None;
     }
-    let since_ms = verified_since_ms(state, task, file)?.max(task.status.running_since_ms);
-    Some(since_ms.saturating_add_unsigned(service.spec.update.monitor_ms))
+    let readable_since_ms = verified_since_ms(state, task, file)?.max(task.status.running_since_ms);
+    Some(readable_since_ms.saturating_add_unsigned(service.spec.update.monitor_ms))
 }
 
-/// Whether the program uses a version whose rotation was rolled back.
+/// Returns whether the task's program uses a version whose rotation was rolled back.
 pub(crate) fn uses_failed_version(state: &State, task: &Task) -> bool {
-    let failed = |key: &FileRecordKey| {
-        let version = state.version(&key.secret, key.version);
-        version.is_some_and(|version| version.state == VersionState::Failed)
-    };
-    let mut files = task.files.iter().flat_map(|file| state.with_insertions(task, file));
-    files.any(|file| matches!(uses(state, task, &file), VersionInUse::Earlier(key, _) if failed(&key)))
+    for file in task.files.iter().flat_map(|file| state.with_insertions(task, file)) {
+        if let VersionInUse::Earlier(key, _) = version_in_use(state, task, &file)
+            && let Some(version) = state.version(&key.secret, key.version)
+            && version.state == VersionState::Failed
+        {
+            return true;
+        }
+    }
+    false
 }

@@ -1,4 +1,4 @@
-//! Keeps the latest status of every manager, and wakes readers when one is new.
+//! Stores the latest status of every manager, and notifies subscribers when one changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,62 +10,92 @@ use wardroom_api::v1;
 
 use crate::entry_limits::KEPT_FOR_SMALL_ENTRIES;
 
-/// The format of the first version whose repeated status has a new time.
+/// The first format in which managers send their current time with every status, even if nothing else has changed.
+// RENAME: FIRST_FORMAT_WITH_CLOCK
 pub(crate) const FIRST_WITH_TIME: u32 = 5;
 
 /// A manager's latest status, or the reason why there is none.
 #[derive(Clone, Debug)]
 pub enum StatusEntry {
     Status(Arc<v1::ManagerStatus>),
+    // RENAME: Unreachable
     Lost(String),
 }
 
-/// The latest status of every manager by node id, each with the revision at which it arrived.
+/// What this manager knows about all managers. The maps are keyed by node id.
 #[derive(Clone, Debug, Default)]
 pub struct StatusTable {
+    /// Increases whenever an entry is added or changed.
     pub revision: u64,
+    /// The latest status of every manager, each with the revision at which it arrived.
     pub entries: BTreeMap<String, (u64, StatusEntry)>,
-    /// The clocks of the other managers that answer: Unix milliseconds, and when they were heard.
-    pub(crate) clocks: BTreeMap<String, (i64, Instant)>,
-    /// Whether Raft has no other member.
+    /// The last clock reading of each other manager that is reachable.
+    pub(crate) clocks: BTreeMap<String, ClockReading>,
+    /// Whether this manager is the only member of Raft.
     pub(crate) is_only_member: bool,
-    /// On the leader: bytes that the full disks of the other managers still take, as they answered last.
-    pub(crate) disks_left: BTreeMap<String, u64>,
-    /// On the leader: when each of the other managers last accepted log entries, or had all of them.
-    pub(crate) progress: BTreeMap<String, Instant>,
+    /// On the leader: the free bytes that each follower with a nearly full disk has last reported.
+    pub(crate) free_disk_bytes: BTreeMap<String, u64>,
+    /// On the leader: when each follower last accepted log entries, or confirmed that it had all of them.
+    pub(crate) last_progress: BTreeMap<String, Instant>,
+}
+
+/// The time that another manager's clock showed, and when this manager received it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClockReading {
+    unix_ms: i64,
+    received_at: Instant,
+}
+
+impl ClockReading {
+    fn received_now(unix_ms: i64) -> Self {
+        Self { unix_ms, received_at: Instant::now() }
+    }
+
+    /// Estimates what the clock shows at `now`, in Unix milliseconds.
+    fn extrapolate_ms(&self, now: Instant) -> i64 {
+        let elapsed = now.saturating_duration_since(self.received_at);
+        self.unix_ms.saturating_add(i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX))
+    }
 }
 
 impl StatusTable {
-    /// The statuses that are newer than `revision`. 0 returns all.
+    /// Returns the entries that have changed after `revision`, each with its node id. Pass 0 to get all entries.
     pub fn since(&self, revision: u64) -> impl Iterator<Item = (&str, &StatusEntry)> {
-        self.entries.iter().filter(move |(_, (at, _))| *at > revision).map(|(node, (_, entry))| (node.as_str(), entry))
+        self.entries
+            .iter()
+            .filter(move |(_, (entry_revision, _))| *entry_revision > revision)
+            .map(|(node_id, (_, entry))| (node_id.as_str(), entry))
     }
 
+    /// Returns the status of each reachable manager, with its node id.
     pub(crate) fn statuses(&self) -> impl Iterator<Item = (&str, &v1::ManagerStatus)> {
-        self.since(0).filter_map(|(node, entry)| match entry {
-            StatusEntry::Status(status) => Some((node, &**status)),
+        self.since(0).filter_map(|(node_id, entry)| match entry {
+            StatusEntry::Status(status) => Some((node_id, &**status)),
             StatusEntry::Lost(_) => None,
         })
     }
 
-    fn note(&mut self, node_id: &str, entry: StatusEntry) -> bool {
-        let known = match (self.entries.get(node_id), &entry) {
-            (Some((_, StatusEntry::Status(old))), StatusEntry::Status(new)) => same(old, new),
+    /// Stores the entry, unless it differs from the stored one only in timestamps. Returns whether it was stored.
+    fn update(&mut self, node_id: &str, entry: StatusEntry) -> bool {
+        let is_unchanged = match (self.entries.get(node_id), &entry) {
+            (Some((_, StatusEntry::Status(old))), StatusEntry::Status(new)) => {
+                without_timestamps(old) == without_timestamps(new)
+            }
             (Some((_, StatusEntry::Lost(old))), StatusEntry::Lost(new)) => old == new,
             _ => false,
         };
-        if !known {
-            self.revision += 1;
-            self.entries.insert(node_id.to_owned(), (self.revision, entry));
+        if is_unchanged {
+            return false;
         }
-        !known
+        self.revision += 1;
+        self.entries.insert(node_id.to_owned(), (self.revision, entry));
+        true
     }
 }
 
-/// Whether two statuses are equal, except for timestamps that always change.
-fn same(a: &v1::ManagerStatus, b: &v1::ManagerStatus) -> bool {
-    let still = |status: &v1::ManagerStatus| v1::ManagerStatus { at_ms: 0, quorum_acked_ms: 0, ..status.clone() };
-    still(a) == still(b)
+/// Returns a copy of the status without the timestamps that change every time.
+fn without_timestamps(status: &v1::ManagerStatus) -> v1::ManagerStatus {
+    v1::ManagerStatus { at_ms: 0, quorum_acked_ms: 0, ..status.clone() }
 }
 
 /// The statuses of all managers. Cheap to clone. All clones share one table.
@@ -77,93 +107,112 @@ impl ManagerStatuses {
         Self(Arc::new(watch::Sender::new(StatusTable::default())))
     }
 
-    /// The current table, with a notification for each new status.
+    /// Returns a receiver that has the current table, and is notified whenever a status changes.
     pub fn subscribe(&self) -> watch::Receiver<StatusTable> {
         self.0.subscribe()
     }
 
+    /// Stores a manager's status. If the manager has become unreachable, its clock reading is discarded.
+    // RENAME: record_status
     pub(crate) fn note(&self, node_id: &str, entry: StatusEntry) {
         self.0.send_if_modified(|table| {
             if let StatusEntry::Lost(_) = entry {
                 table.clocks.remove(node_id);
             }
-            table.note(node_id, entry)
+            table.update(node_id, entry)
         });
     }
 
-    /// The managers with a full disk by node id: their hostname, and the bytes that the disk still takes.
+    /// Returns the hostname and the free bytes of each manager whose disk is nearly full, by node id.
+    // RENAME: with_full_disk
     pub(crate) fn full(&self) -> BTreeMap<String, (String, u64)> {
         let table = self.0.borrow();
-        let full = table.statuses().filter_map(|(node, status)| {
-            // A status does not contain the number, but there is space for small entries.
-            let reported = status.is_disk_full.then_some(KEPT_FOR_SMALL_ENTRIES as u64);
-            let left = table.disks_left.get(node).copied().or(reported)?;
-            Some((node.to_owned(), (status.hostname.clone(), left)))
-        });
-        full.collect()
+        let mut managers = BTreeMap::new();
+        for (node_id, status) in table.statuses() {
+            let free_bytes = match table.free_disk_bytes.get(node_id) {
+                Some(free_bytes) => *free_bytes,
+                // A status does not say how much is free, so assume that only the reserve for small entries is left.
+                None if status.is_disk_full => KEPT_FOR_SMALL_ENTRIES as u64,
+                None => continue,
+            };
+            managers.insert(node_id.to_owned(), (status.hostname.clone(), free_bytes));
+        }
+        managers
     }
 
-    /// Records how many more bytes a manager's disk takes; `None` if it is not full.
-    pub(crate) fn note_disk(&self, node_id: &str, left: Option<u64>) {
-        self.0.send_if_modified(|table| {
-            match left {
-                Some(left) => drop(table.disks_left.insert(node_id.to_owned(), left)),
-                None => drop(table.disks_left.remove(node_id)),
+    /// Records how many bytes are free on a manager's nearly full disk. Pass `None` if the disk has enough space.
+    // RENAME: record_free_disk_bytes
+    pub(crate) fn note_disk(&self, node_id: &str, free_bytes: Option<u64>) {
+        self.modify_without_notifying(|table| {
+            if let Some(free_bytes) = free_bytes {
+                table.free_disk_bytes.insert(node_id.to_owned(), free_bytes);
+            } else {
+                table.free_disk_bytes.remove(node_id);
             }
-            false
         });
     }
 
     /// Records that a manager has just accepted log entries, or has all of them.
+    // RENAME: record_progress
     pub(crate) fn note_progress(&self, node_id: &str) {
-        self.0.send_if_modified(|table| {
-            table.progress.insert(node_id.to_owned(), Instant::now());
-            false
+        self.modify_without_notifying(|table| {
+            table.last_progress.insert(node_id.to_owned(), Instant::now());
         });
     }
 
-    /// Whether a manager has accepted log entries, or had all of them, within that time.
-    pub(crate) fn has_progressed(&self, node_id: &str, within: Duration) -> bool {
-        self.0.borrow().progress.get(node_id).is_some_and(|at| at.elapsed() < within)
+    /// Returns whether a manager has accepted log entries, or had all of them, within the last `period`.
+    pub(crate) fn has_progressed(&self, node_id: &str, period: Duration) -> bool {
+        self.0.borrow().last_progress.get(node_id).is_some_and(|progress_at| progress_at.elapsed() < period)
     }
 
-    pub(crate) fn note_clock(&self, node_id: &str, at_ms: i64) {
-        self.0.send_if_modified(|table| {
-            table.clocks.insert(node_id.to_owned(), (at_ms, Instant::now()));
-            false
+    /// Records the time that another manager's clock shows now.
+    // RENAME: record_clock
+    pub(crate) fn note_clock(&self, node_id: &str, unix_ms: i64) {
+        self.modify_without_notifying(|table| {
+            table.clocks.insert(node_id.to_owned(), ClockReading::received_now(unix_ms));
         });
     }
 
-    /// Records that every clock that was heard shows this time now.
-    pub(crate) fn note_all_clocks(&self, at_ms: i64) {
-        self.0.send_if_modified(|table| {
-            table.clocks.values_mut().for_each(|clock| *clock = (at_ms, Instant::now()));
-            false
+    /// Replaces the readings of all other managers' clocks with this time.
+    pub(crate) fn set_all_clocks(&self, unix_ms: i64) {
+        self.modify_without_notifying(|table| {
+            for reading in table.clocks.values_mut() {
+                *reading = ClockReading::received_now(unix_ms);
+            }
         });
     }
 
-    /// What the clocks of the other managers show at `now`, in Unix milliseconds.
+    /// Estimates what the clocks of the other reachable managers show at `now`, in Unix milliseconds.
     pub(crate) fn clocks_ms(&self, now: Instant) -> Vec<i64> {
-        let passed = |at: Instant| i64::try_from(now.saturating_duration_since(at).as_millis()).unwrap_or(i64::MAX);
-        self.0.borrow().clocks.values().map(|(at_ms, at)| at_ms.saturating_add(passed(*at))).collect()
+        self.0.borrow().clocks.values().map(|reading| reading.extrapolate_ms(now)).collect()
     }
 
-    /// Whether it is pointless to wait for another clock: there is no other manager, or it runs an older version.
+    /// Returns whether it is pointless to wait for another manager's clock, because there is no other manager, or
+    /// because one of them runs a release that does not send its clock.
     pub(crate) fn has_no_other_clock(&self) -> bool {
         let table = self.0.borrow();
         table.is_only_member || table.statuses().any(|(_, status)| status.format < FIRST_WITH_TIME)
     }
 
     /// Forgets all managers that are not among Raft's `members`.
+    // RENAME: retain_members
     pub(crate) fn keep(&self, members: &BTreeSet<&str>) {
         self.0.send_if_modified(|table| {
             table.is_only_member = members.len() == 1;
             table.clocks.retain(|node_id, _| members.contains(node_id.as_str()));
-            table.disks_left.retain(|node_id, _| members.contains(node_id.as_str()));
-            table.progress.retain(|node_id, _| members.contains(node_id.as_str()));
-            let before = table.entries.len();
+            table.free_disk_bytes.retain(|node_id, _| members.contains(node_id.as_str()));
+            table.last_progress.retain(|node_id, _| members.contains(node_id.as_str()));
+            let count_before = table.entries.len();
             table.entries.retain(|node_id, _| members.contains(node_id.as_str()));
-            table.entries.len() != before
+            table.entries.len() != count_before
+        });
+    }
+
+    /// Changes the table without waking its subscribers, which are interested only in statuses.
+    fn modify_without_notifying(&self, modify: impl FnOnce(&mut StatusTable)) {
+        self.0.send_if_modified(|table| {
+            modify(table);
+            false
         });
     }
 }
@@ -179,12 +228,12 @@ mod tests {
     #[test]
     fn a_status_is_new_when_more_than_its_time_has_changed() {
         let mut table = StatusTable::default();
-        assert!(table.note("a", status(1, 10)));
-        assert!(!table.note("a", status(1, 20)));
-        assert!(table.note("a", status(2, 30)));
-        assert!(table.note("a", StatusEntry::Lost("gone".into())));
-        assert!(!table.note("a", StatusEntry::Lost("gone".into())));
-        assert!(table.note("a", status(2, 40)));
+        assert!(table.update("a", status(1, 10)));
+        assert!(!table.update("a", status(1, 20)));
+        assert!(table.update("a", status(2, 30)));
+        assert!(table.update("a", StatusEntry::Lost("gone".into())));
+        assert!(!table.update("a", StatusEntry::Lost("gone".into())));
+        assert!(table.update("a", status(2, 40)));
         assert_eq!(table.revision, 4);
     }
 
@@ -205,10 +254,10 @@ mod tests {
     #[test]
     fn a_subscriber_gets_only_newer_statuses() {
         let mut table = StatusTable::default();
-        table.note("a", status(1, 0));
-        table.note("b", status(1, 0));
+        table.update("a", status(1, 0));
+        table.update("b", status(1, 0));
         let seen = table.revision;
-        table.note("a", status(2, 0));
+        table.update("a", status(2, 0));
         let reported: Vec<&str> = table.since(seen).map(|(node, _)| node).collect();
         assert_eq!(reported, ["a"]);
         assert_eq!(table.since(0).count(), 2);

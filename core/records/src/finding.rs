@@ -1,10 +1,11 @@
-//! Defines how serious a finding is, and the recorded findings from which clients take more than the text.
+//! Defines the severity of findings, and the findings whose stored text clients need to parse.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Ordered from worst to least. The state stores the position of a variant.
+/// How serious a finding is. The variants are ordered from most to least serious. Do not reorder them, because the
+/// replicated state stores the position of a variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Severity {
     /// Something does not work now.
@@ -13,11 +14,12 @@ pub enum Severity {
     Warning,
     /// Useful to know, and harmless.
     Notice,
-    /// Nothing is broken, but good practice is different.
+    /// Nothing is broken, but the setup does not follow good practice.
     Advice,
 }
 
 impl Severity {
+    // RENAME: label
     pub fn word(self) -> &'static str {
         match self {
             Self::Failure => "failure",
@@ -27,7 +29,7 @@ impl Severity {
         }
     }
 
-    /// Whether something is broken, or will be.
+    /// Returns whether the finding is a failure or a warning, which means that something is broken or will break.
     pub fn is_problem(self) -> bool {
         self <= Self::Warning
     }
@@ -43,8 +45,9 @@ pub struct FormerAccess<'a> {
 impl<'a> FormerAccess<'a> {
     pub fn parse(text: &'a str) -> Option<Self> {
         let (operator, values) = text.strip_prefix("the removed operator ")?.split_once(" could read ")?;
-        // Earlier releases separate thousands.
-        let readable_values = values.split(' ').next()?.replace(',', "").parse().ok()?;
+        let count = values.split(' ').next()?;
+        // Earlier releases wrote the count with thousands separators, as in `1,200`.
+        let readable_values = count.replace(',', "").parse().ok()?;
         Some(Self { operator, readable_values })
     }
 }

@@ -1,8 +1,8 @@
-//! Defines the facts that managers record and clients read, and is the only place that knows their stored text.
+//! Defines the records that managers write and clients read. This is the only crate that knows their stored text.
 //!
-//! That text is a storage format, although people can read it: audit records are hashed, all managers of a cluster of
-//! mixed releases must write the same bytes, and old records are never rewritten. To change what users see, change
-//! `core/view`, which builds its sentences from these types.
+//! Although people can read that text, it is a storage format and must not change: audit records are hashed, managers
+//! of different releases in one cluster must write the same bytes, and old records are never rewritten. To change what
+//! users see, change `core/view`, which builds its sentences from these types.
 //!
 //! | part | what it defines |
 //! |---|---|
@@ -13,7 +13,7 @@
 //! | [`node`] | why a node is not ready, and the hostname of a runner |
 //! | [`file_record`] | the name of a removed secret in the records of its files |
 //! | [`plan`] | what a plan has found out about the new value of a secret |
-//! | [`finding`] | how serious a finding is, and the facts of a recorded one |
+//! | [`finding`] | the severity of findings, and the fields of a stored finding |
 
 pub mod audit;
 pub mod file_record;

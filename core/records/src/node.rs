@@ -1,4 +1,4 @@
-//! Defines the texts about a node that managers and clients take facts from.
+//! Defines the status messages and hostnames of nodes that managers and clients need to parse.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ pub enum NodeMessage {
 }
 
 impl NodeMessage {
-    /// Returns `None` for all other status messages, which are only for people.
+    /// Parses a node's status message. Returns `None` for any other message, which is free text for people.
     pub fn parse(message: &str) -> Option<Self> {
         match message {
             LEFT => Some(Self::Left),
@@ -34,7 +34,7 @@ impl fmt::Display for NodeMessage {
     }
 }
 
-/// The hostname that clients see for a runner while it is a node. `Display` writes it.
+/// The hostname that clients see for the node of a runner. `Display` writes it as `OPERATOR on MACHINE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunnerHostname<'a> {
     pub operator: &'a str,

@@ -1,4 +1,4 @@
-//! Defines the checks of a rotation's plan that clients act on.
+//! Defines those checks in the plan of a rotation that clients need to recognize.
 
 use std::fmt;
 
@@ -12,16 +12,17 @@ const NEW_VALUE: &str = "the new value ";
 pub enum ValueCheck<'a> {
     /// This earlier version had the same value.
     UsedBefore { version: u32 },
-    /// On a Docker Swarm, the stack's file had the same value before its last deployment, as this version.
+    /// On a Docker Swarm: the stack's file contains a value that was already deployed earlier, as this version.
     DeployedBefore { version: u32 },
-    /// On a Docker Swarm, this version had the last value from the stack's file, and was deleted.
+    /// On a Docker Swarm: the value cannot be compared with the one that was last deployed from the stack's file,
+    /// because that version was deleted.
     NotComparable { version: u32 },
     /// Anything else that is wrong with the value. The text continues a sentence that begins with "the new value".
     Problem(&'a str),
 }
 
 impl<'a> ValueCheck<'a> {
-    /// Returns `None` for a check that is not about the value.
+    /// Parses the text of a check. Returns `None` if the check is not about the value.
     pub fn parse(text: &'a str) -> Option<Self> {
         if let Some(number) = text.strip_prefix(USED_BEFORE) {
             Some(Self::UsedBefore { version: number.parse().ok()? })

@@ -1,8 +1,8 @@
-//! Defines the messages of a rotation from which clients take more than the text.
+//! Defines the status messages of a rotation that clients need to parse.
 
 use std::fmt;
 
-/// Why a rotation waits, or has failed. `Display` writes the stored message.
+/// Why a rotation is waiting or has failed. `Display` writes the stored message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RotationMessage<'a> {
     /// Tasks of the service cannot get the new version, because its update is paused.
@@ -33,50 +33,66 @@ pub enum RotationMessage<'a> {
     },
 }
 
-const WAITS: [&str; 2] = ["waits for the update of service ", ", which is paused"];
-const STILL_USES: [&str; 2] =
-    ["service ", " still uses the previous version; its tasks are replaced once its paused update is resumed"];
-const NOT_SYNCED: [&str; 2] = ["waits for the Docker Swarm: service ", " has no running task"];
-const SWARM_BUSY: [&str; 2] = ["waits for the Docker Swarm: ", ""];
-const SWARM_BLOCKED: [&str; 2] = ["waits for an operator of the Docker Swarm: ", ""];
-const ROLLED_BACK: [&str; 2] = ["rolled back due to ", ""];
-const FAILED: [&str; 2] = ["failed due to ", ""];
+/// The format of a message: one variable field between two fixed texts.
+#[derive(Clone, Copy)]
+struct MessageFormat {
+    prefix: &'static str,
+    suffix: &'static str,
+}
+
+impl MessageFormat {
+    /// Returns the variable field of the message, or `None` if the message has another format.
+    fn extract_field(self, message: &str) -> Option<&str> {
+        message.strip_prefix(self.prefix)?.strip_suffix(self.suffix)
+    }
+}
+
+const UPDATE_PAUSED: MessageFormat =
+    MessageFormat { prefix: "waits for the update of service ", suffix: ", which is paused" };
+const READERS_PAUSED: MessageFormat = MessageFormat {
+    prefix: "service ",
+    suffix: " still uses the previous version; its tasks are replaced once its paused update is resumed",
+};
+const SWARM_NOT_SYNCED: MessageFormat =
+    MessageFormat { prefix: "waits for the Docker Swarm: service ", suffix: " has no running task" };
+const SWARM_BUSY: MessageFormat = MessageFormat { prefix: "waits for the Docker Swarm: ", suffix: "" };
+const SWARM_BLOCKED: MessageFormat =
+    MessageFormat { prefix: "waits for an operator of the Docker Swarm: ", suffix: "" };
+const ROLLED_BACK: MessageFormat = MessageFormat { prefix: "rolled back due to ", suffix: "" };
+const FAILED: MessageFormat = MessageFormat { prefix: "failed due to ", suffix: "" };
 
 impl<'a> RotationMessage<'a> {
     pub fn parse(text: &'a str) -> Option<Self> {
-        if let Some(service) = between(text, WAITS) {
+        if let Some(service) = UPDATE_PAUSED.extract_field(text) {
             Some(Self::UpdatePaused { service })
-        } else if let Some(service) = between(text, STILL_USES) {
+        } else if let Some(service) = READERS_PAUSED.extract_field(text) {
             Some(Self::ReadersPaused { service })
-        } else if let Some(service) = between(text, NOT_SYNCED) {
+        } else if let Some(service) = SWARM_NOT_SYNCED.extract_field(text) {
             Some(Self::SwarmNotSynced { service })
-        } else if let Some(cause) = between(text, SWARM_BUSY) {
+        } else if let Some(cause) = SWARM_BUSY.extract_field(text) {
             Some(Self::SwarmBusy { cause })
-        } else if let Some(cause) = between(text, SWARM_BLOCKED) {
+        } else if let Some(cause) = SWARM_BLOCKED.extract_field(text) {
             Some(Self::SwarmBlocked { cause })
-        } else if let Some(cause) = between(text, ROLLED_BACK) {
+        } else if let Some(cause) = ROLLED_BACK.extract_field(text) {
             Some(Self::RolledBack { cause })
         } else {
-            between(text, FAILED).map(|cause| Self::Failed { cause })
+            FAILED.extract_field(text).map(|cause| Self::Failed { cause })
         }
     }
 }
 
-fn between<'a>(text: &'a str, [prefix, suffix]: [&str; 2]) -> Option<&'a str> {
-    text.strip_prefix(prefix)?.strip_suffix(suffix)
-}
-
 impl fmt::Display for RotationMessage<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ([prefix, suffix], field) = match self {
-            Self::UpdatePaused { service } => (WAITS, service),
-            Self::ReadersPaused { service } => (STILL_USES, service),
-            Self::SwarmNotSynced { service } => (NOT_SYNCED, service),
+        let (format, field) = match self {
+            Self::UpdatePaused { service } => (UPDATE_PAUSED, service),
+            Self::ReadersPaused { service } => (READERS_PAUSED, service),
+            Self::SwarmNotSynced { service } => (SWARM_NOT_SYNCED, service),
             Self::SwarmBusy { cause } => (SWARM_BUSY, cause),
             Self::SwarmBlocked { cause } => (SWARM_BLOCKED, cause),
             Self::RolledBack { cause } => (ROLLED_BACK, cause),
             Self::Failed { cause } => (FAILED, cause),
         };
+        let MessageFormat { prefix, suffix } = format;
         write!(f, "{prefix}{field}{suffix}")
     }
 }

@@ -9,7 +9,7 @@ const STUCK: &str = "the way back is stuck";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LostSwarmNode<'a> {
     pub hostname: &'a str,
-    /// A removed node never returns. A node with the same hostname is another one.
+    /// Whether the node was removed from the Swarm. It never returns, even if a new node gets the same hostname.
     pub is_removed: bool,
 }
 
@@ -24,7 +24,8 @@ impl<'a> LostSwarmNode<'a> {
 
 impl fmt::Display for LostSwarmNode<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.hostname, if self.is_removed { REMOVED } else { "" })
+        let suffix = if self.is_removed { REMOVED } else { "" };
+        write!(f, "{}{suffix}", self.hostname)
     }
 }
 

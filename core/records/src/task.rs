@@ -6,7 +6,7 @@ const RELOADING: &str = "reloading";
 const RELOADED: &str = "reloaded";
 const SYNCING: &str = "syncing";
 
-/// How far a running task is in passing on a change of its files. Workers report it as the task's status message,
+/// The progress of a running task in applying a change of its files. Workers report it as the task's status message,
 /// which `Display` writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TaskActivity<'a> {
@@ -15,13 +15,13 @@ pub enum TaskActivity<'a> {
     Reloading,
     /// A task of `wardroom run` has confirmed that its program works with the task's current files.
     Reloaded,
-    /// A task of the swarm executor is passing its files on, and the Docker Swarm's tasks do not run with them yet.
-    /// `waits_for` describes the delay to people, and may be empty.
+    /// A task of the swarm executor is copying its files into a Docker Swarm, whose tasks do not use them yet.
+    /// `waits_for` explains the delay to people, and may be empty.
     Syncing { waits_for: &'a str },
 }
 
 impl<'a> TaskActivity<'a> {
-    /// Returns `None` for all other status messages, which are only for people.
+    /// Parses a task's status message. Returns `None` for any other message, which is free text for people.
     pub fn parse(message: &'a str) -> Option<Self> {
         match message {
             RELOADING => Some(Self::Reloading),

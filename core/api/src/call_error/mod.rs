@@ -1,7 +1,7 @@
 //! Turns gRPC statuses into errors with a kind and a hint. The texts come from the manager and never
 //! contain any part of a secret's value.
 //!
-//! Managers of all releases send only a code and a text, so this module is the one place that recognises those texts.
+//! Managers of all releases send only a code and a text, so this module is the only place that interprets those texts.
 //! Other code matches on a [`CallError`], its [`CallKind`], its [`Cause`] or its [`Obstacle`].
 
 mod obstacle;
@@ -18,19 +18,19 @@ pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible tha
     sure more than half of the managers are online.";
 /// The text with which a manager refuses a call that only the leader can handle.
 pub const NOT_LEADER: &str = "not the leader";
-/// The first sentence of a locked manager's refusal, sent with UNAVAILABLE or `FAILED_PRECONDITION`.
+/// The first sentence of a locked manager's error. Managers send it with UNAVAILABLE or `FAILED_PRECONDITION`.
 pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used.";
 
 /// Docker's text for an unlock key that is well-formed but wrong.
 pub const WRONG_KEY: &str = "swarm could not be unlocked: invalid key provided";
 
-/// Part of every text with which a manager says that it does not know whether a change is made.
+/// This phrase occurs in every error in which a manager says that it does not know whether a change was made.
 const UNCONFIRMED: &str = "before you repeat it";
-/// The beginning of the text of a manager that has stopped during a call.
-const STOPPED: &str = "this manager has stopped";
-const LOST: &str = "the connection to the manager was lost";
+/// The prefix of the error that a manager returns if it stops during a call.
+const MANAGER_STOPPED: &str = "this manager has stopped";
+const CONNECTION_LOST: &str = "the connection to the manager was lost";
 
-/// Why a call failed. The text is the manager's own, or describes the failure on this side of the connection.
+/// Why a call failed. The text comes from the manager, or describes a failure on the client's side of the connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub enum CallError {
@@ -40,7 +40,7 @@ pub enum CallError {
     /// The manager does not offer the call, because its release is older or because it is not a daemon.
     #[error("this manager does not support this call{}{}", if .0.is_empty() { "" } else { ": " }, .0)]
     UnknownCall(String),
-    /// The state of the cluster does not allow it now.
+    /// The current state of the cluster does not allow the call.
     Precondition(String),
     /// The object has changed since it was read or planned.
     Conflict(String),
@@ -49,17 +49,18 @@ pub enum CallError {
     NoQuorum(String),
     Timeout(String),
     /// A call that changes nothing was not answered in time.
+    // RENAME: ReadTimeout
     UnansweredRead(String),
-    /// A change was sent, and may have been made, or still be made.
+    /// A change was sent, but the client cannot tell whether it has been applied or will still be applied.
     OutcomeUnknown(String),
-    /// A secret is removed or revoked, but one of its credentials may still work.
+    /// A secret was removed or revoked, but one of its credentials may still work at the other system.
     Unfinished(String),
     /// The connection could not be made.
     #[error(transparent)]
     Socket(#[from] ConnectFailure),
     /// The connection broke, or the manager is shutting down.
     Unavailable(String),
-    /// The manager answers, but the source of a value does not.
+    /// The manager responded, but the source of a value is unreachable.
     SourceUnavailable(String),
     Internal(String),
 }
@@ -71,7 +72,7 @@ pub struct ConnectFailure {
     pub address: String,
     pub cause: String,
     pub hint: String,
-    /// Whether a manager has refused the caller's certificate.
+    /// Whether the connection failed because a manager rejected the caller's certificate.
     pub is_denied: bool,
 }
 
@@ -81,7 +82,7 @@ impl ConnectFailure {
     }
 }
 
-/// [`CallError`] without its text.
+/// The category of a [`CallError`], without its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CallKind {
     NotFound,
@@ -106,7 +107,7 @@ pub enum Cause {
     AtSource,
     SourceNotFound,
     ServiceNotFound,
-    /// As in Docker's API, a service with an unknown secret is an invalid request.
+    /// A service grants a secret that does not exist. As in Docker's API, that counts as an invalid request.
     GrantedSecretNotFound,
     UnknownJoinToken,
     RunnerTokenExpired,
@@ -116,7 +117,7 @@ pub enum Cause {
     NoLeader,
 }
 
-/// The text for a feature that a Docker Swarm lacks, with the way to get it.
+/// Returns the error message for a feature that a Docker Swarm lacks. The message also says how to get the feature.
 pub fn not_on_docker_swarm(feature: &str) -> String {
     format!(
         "a Docker Swarm has no {feature}; a wardroom cluster does, and can sync its secrets into the Swarm: see \
@@ -124,35 +125,40 @@ pub fn not_on_docker_swarm(feature: &str) -> String {
     )
 }
 
-/// The text of an error that comes from a source.
+/// Formats the message for an error that comes from a source.
 pub fn source_error(source: &str, cause: impl Display) -> String {
     format!("source {source}: {cause}")
 }
 
-/// The cause in the text of a [`source_error`].
+/// Extracts the cause from a message that [`source_error`] has formatted. Returns `None` for any other message.
 pub fn cause_at_source(text: &str) -> Option<&str> {
     let (source, cause) = text.strip_prefix("source ")?.split_once(": ")?;
     if source.contains(' ') { None } else { Some(cause) }
 }
 
-/// Whether a manager has refused the call, and changed nothing, because it is not the leader.
+/// Returns whether a manager refused the call because it is not the leader. Such a call has changed nothing.
 pub fn is_not_leader(status: &Status) -> bool {
     status.message() == NOT_LEADER
 }
 
-fn is_of_source(text: &str) -> bool {
+fn is_source_error(text: &str) -> bool {
     cause_at_source(text).is_some()
 }
 
-/// Whether the text begins like `db is removed, but` or `db v2 is revoked, but`.
+/// Returns whether the error reports a removal or revocation that succeeded only in part. Such an error begins like
+/// `db is removed, but` or `db v2 is revoked, but`.
 fn is_unfinished(text: &str) -> bool {
-    text.split_once(", but ").is_some_and(|(done, _)| done.ends_with(" is removed") || done.ends_with(" is revoked"))
+    let Some((finished_part, _)) = text.split_once(", but ") else { return false };
+    finished_part.ends_with(" is removed") || finished_part.ends_with(" is revoked")
 }
 
-/// Whether a manager or a Docker Engine may have got the call, and has not answered it.
-fn has_broken_off(text: &str) -> bool {
-    let of_engine = text.strip_prefix("Docker: ");
-    text.starts_with(LOST) || text.starts_with(STOPPED) || of_engine.is_some_and(|why| !why.starts_with("cannot "))
+/// Returns whether the error means that a manager or a Docker Engine may have received the call, but did not answer.
+fn was_interrupted(text: &str) -> bool {
+    if let Some(engine_error) = text.strip_prefix("Docker: ") {
+        // An error such as `cannot connect to the engine` means that the call was never sent.
+        return !engine_error.starts_with("cannot ");
+    }
+    text.starts_with(CONNECTION_LOST) || text.starts_with(MANAGER_STOPPED)
 }
 
 impl CallError {
@@ -176,10 +182,12 @@ impl CallError {
         }
     }
 
-    /// The crate that writes each of these texts tests that it is recognised here.
+    /// Returns the specific cause of the error, if it is one that callers handle specially.
+    ///
+    /// The cause is derived from the text. Each crate that writes one of these texts tests that it is recognized here.
     pub fn cause(&self) -> Option<Cause> {
         Some(match self {
-            Self::NotFound(text) | Self::PermissionDenied(text) if is_of_source(text) => Cause::AtSource,
+            Self::NotFound(text) | Self::PermissionDenied(text) if is_source_error(text) => Cause::AtSource,
             Self::NotFound(text) if text.starts_with("source ") => Cause::SourceNotFound,
             Self::NotFound(text) if text.starts_with("service ") => Cause::ServiceNotFound,
             Self::Invalid(text) if text.starts_with("secret not found: ") => Cause::GrantedSecretNotFound,
@@ -196,44 +204,54 @@ impl CallError {
         })
     }
 
-    /// The error of a call that changes nothing. After its timeout there is nothing to check.
+    /// Adapts the error to a call that changes nothing. After a timeout of such a call, the user can simply try again.
     #[must_use]
-    pub fn of_read(self) -> Self {
+    pub fn for_read(self) -> Self {
         match self {
             Self::Timeout(text) => Self::UnansweredRead(text),
             other => other,
         }
     }
 
-    /// The error of a call that changes something. Only a refusal says that it has not.
+    /// Adapts the error to a call that changes something. After a timeout or an interrupted call, the change may have
+    /// been applied anyway, so these errors become [`Self::OutcomeUnknown`].
     #[must_use]
+    // RENAME: for_change
     pub fn of_change(self) -> Self {
-        let unknown = |text| Self::OutcomeUnknown(format!("{text}; it is unknown whether the change was made"));
         match self {
             Self::Timeout(text) | Self::NoQuorum(text) | Self::Unavailable(text) if text.contains(UNCONFIRMED) => {
                 Self::OutcomeUnknown(text)
             }
-            Self::NoQuorum(text) | Self::Unavailable(text) if has_broken_off(&text) => unknown(text),
-            Self::Timeout(text) => unknown(text),
+            Self::NoQuorum(text) | Self::Unavailable(text) if was_interrupted(&text) => Self::outcome_unknown(&text),
+            Self::Timeout(text) => Self::outcome_unknown(&text),
             other => other,
         }
     }
 
-    /// The error of a call after another one of the same command has made a change. Without the cluster's answer, the
-    /// command cannot say what has become of that.
+    fn outcome_unknown(cause: &str) -> Self {
+        Self::OutcomeUnknown(format!("{cause}; it is unknown whether the change was made"))
+    }
+
+    /// Adapts the error to a command that has already made a change with an earlier call. If the cluster has become
+    /// unreachable, the command cannot report the result of that change, so the error becomes
+    /// [`Self::OutcomeUnknown`].
     #[must_use]
     pub fn after_change(self) -> Self {
-        match self.kind() {
-            CallKind::NoQuorum | CallKind::Unavailable | CallKind::Socket | CallKind::Timeout
-                if !matches!(self, Self::OutcomeUnknown(_) | Self::Unfinished(_)) =>
-            {
-                Self::OutcomeUnknown(format!("a change was made, but the command could not finish: {self}"))
-            }
-            _ => self,
+        let already_mentions_change = matches!(self, Self::OutcomeUnknown(_) | Self::Unfinished(_));
+        if self.is_temporary() && !already_mentions_change {
+            Self::OutcomeUnknown(format!("a change was made, but the command could not finish: {self}"))
+        } else {
+            self
         }
     }
 
-    /// A sentence that says what to do next. `None` if the error's text already says it.
+    /// Returns whether the error may go away by itself, for example after an election, or when a manager or a worker
+    /// becomes reachable again.
+    pub(crate) fn is_temporary(&self) -> bool {
+        matches!(self.kind(), CallKind::NoQuorum | CallKind::Unavailable | CallKind::Socket | CallKind::Timeout)
+    }
+
+    /// Returns a sentence that tells the user what to do next, or `None` if the error's text already says that.
     pub fn hint(&self) -> Option<&str> {
         match self {
             Self::Socket(failure) => Some(&failure.hint),
@@ -242,12 +260,12 @@ impl CallError {
             Self::OutcomeUnknown(text) if text.contains(UNCONFIRMED) => None,
             Self::OutcomeUnknown(_) => Some("check what has changed before you repeat it"),
             // The object or the permission is missing at the source, not in the cluster.
-            Self::NotFound(text) if is_of_source(text) => Some("check the path, or create the value at the source"),
-            Self::PermissionDenied(text) if is_of_source(text) => {
+            Self::NotFound(text) if is_source_error(text) => Some("check the path, or create the value at the source"),
+            Self::PermissionDenied(text) if is_source_error(text) => {
                 Some("grant the permission to the source's credentials, or add the source again with other credentials")
             }
             Self::NotFound(text) if text.contains("` lists") => None,
-            // The managers word these as Docker does, without a next step.
+            // For these errors the managers use Docker's wording, which does not include a next step.
             Self::Invalid(text) if text.starts_with("invalid name, only ") => {
                 Some("choose a name such as db_password, without spaces or slashes")
             }
@@ -265,6 +283,7 @@ impl CallError {
 }
 
 impl CallKind {
+    /// Returns the general next step for errors of this kind, if there is one.
     fn hint(self) -> Option<&'static str> {
         match self {
             Self::NotFound => Some("list the objects with `ls` to see their names"),
@@ -286,17 +305,16 @@ impl From<Status> for CallError {
         if let Some(failure) = connect_failure(&status) {
             return Self::Socket(failure.clone());
         }
-        // A status from the manager has no source. A status that this side's transport made has one.
-        let local = status.source().is_some();
+        // Only a status that the client's own transport has created has a source. One from the manager has none.
+        let is_from_transport = status.source().is_some();
         let text = status.message().to_owned();
         match status.code() {
             Code::DeadlineExceeded => Self::Timeout(text),
             Code::Cancelled if text == "Timeout expired" => Self::Timeout("the manager did not respond in time".into()),
-            // The call was never sent.
-            _ if causes(&status).any(<dyn Error>::is::<tonic::ConnectError>) => {
-                Self::Unavailable(format!("cannot connect to the manager: {}", innermost(&status)))
+            _ if was_never_sent(&status) => {
+                Self::Unavailable(format!("cannot connect to the manager: {}", root_cause(&status)))
             }
-            _ if local => Self::Unavailable(format!("{LOST}: {}", innermost(&status))),
+            _ if is_from_transport => Self::Unavailable(format!("{CONNECTION_LOST}: {}", root_cause(&status))),
             Code::NotFound => Self::NotFound(text),
             Code::AlreadyExists => Self::AlreadyExists(text),
             Code::InvalidArgument | Code::OutOfRange => Self::Invalid(text),
@@ -305,7 +323,7 @@ impl From<Status> for CallError {
             Code::FailedPrecondition => Self::Precondition(text),
             Code::Aborted => Self::Conflict(text),
             Code::PermissionDenied | Code::Unauthenticated => Self::PermissionDenied(text),
-            Code::Unavailable if is_of_source(&text) => Self::SourceUnavailable(text),
+            Code::Unavailable if is_source_error(&text) => Self::SourceUnavailable(text),
             Code::Unavailable if text.contains("leader") || text.contains("quorum") => Self::NoQuorum(text),
             Code::Unavailable | Code::Cancelled | Code::ResourceExhausted => Self::Unavailable(text),
             Code::Unimplemented => Self::UnknownCall(text),
@@ -314,14 +332,25 @@ impl From<Status> for CallError {
     }
 }
 
+/// Finds the error of wardroom's own connector among the causes of the status.
 fn connect_failure(status: &Status) -> Option<&ConnectFailure> {
     causes(status).find_map(|cause| cause.downcast_ref())
 }
 
-fn innermost(status: &Status) -> String {
-    causes(status).last().map_or_else(|| status.message().to_owned(), ToString::to_string)
+/// Returns whether the call failed while the transport was still connecting.
+fn was_never_sent(status: &Status) -> bool {
+    causes(status).any(<dyn Error>::is::<tonic::ConnectError>)
 }
 
+/// Returns the message of the innermost cause, or the status's own message if it has no cause.
+fn root_cause(status: &Status) -> String {
+    match causes(status).last() {
+        Some(cause) => cause.to_string(),
+        None => status.message().to_owned(),
+    }
+}
+
+/// Iterates over the chain of errors that caused the status, from the outermost to the innermost.
 fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(status.source(), |&cause| cause.source())
 }
@@ -373,10 +402,11 @@ mod tests {
 
     #[test]
     fn a_read_that_times_out_can_have_no_effect() {
-        let late = || CallError::from(Status::deadline_exceeded("late"));
-        assert!(late().hint().is_some_and(|hint| hint.contains("may still be applied")));
-        assert_eq!(late().of_read().hint(), Some("nothing was changed: try again"));
-        assert_eq!(late().of_read().kind(), CallKind::Timeout);
+        let timeout = CallError::from(Status::deadline_exceeded("late"));
+        assert!(timeout.hint().is_some_and(|hint| hint.contains("may still be applied")));
+        let read_timeout = timeout.for_read();
+        assert_eq!(read_timeout.hint(), Some("nothing was changed: try again"));
+        assert_eq!(read_timeout.kind(), CallKind::Timeout);
     }
 
     #[test]

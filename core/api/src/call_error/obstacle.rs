@@ -1,7 +1,7 @@
-//! Recognises the errors about an object that exists, is missing or is in use.
+//! Recognizes the errors about an object that exists, is missing or is in use.
 //!
-//! Managers, a Docker Swarm and the commands word these errors alike, mostly as Docker does. The text must begin with
-//! the object: an error that is part of a longer one keeps the advice of that one.
+//! Managers, a Docker Swarm and the commands use the same wording for these errors, mostly Docker's. An error is
+//! recognized only at the start of a line. If it is embedded in a longer error, the advice for the longer one applies.
 
 use crate::{CONFIG, SOURCE};
 
@@ -36,6 +36,7 @@ impl ObjectKind {
         Self::Context,
     ];
 
+    // RENAME: label
     pub fn word(self) -> &'static str {
         match self {
             Self::Secret => "secret",
@@ -53,7 +54,7 @@ impl ObjectKind {
     }
 }
 
-/// An object whose presence, absence or use stops a command.
+/// An object that makes a command fail, because it already exists, is missing or is in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
     pub kind: ObjectKind,
@@ -61,76 +62,94 @@ pub struct Obstacle {
     pub condition: Condition,
 }
 
+/// What it is about an object that makes a command fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     Exists,
     Missing,
     MissingVersion,
-    /// By services, by the secrets of a source, or by the members of a team.
+    /// The object is in use. The list contains the services that use it, the secrets of a source, or the members of a
+    /// team.
     UsedBy(Vec<String>),
-    /// The updates of these services may still be rolled back to the secret.
+    /// The secret is still needed, because running updates of these services may be rolled back to it.
     KeptForRollback(Vec<String>),
-    /// A node that still responds.
+    /// The node is still reachable.
     Online,
-    /// A node that has to be demoted first.
+    /// The node is a manager, and has to be demoted first.
     Manager,
 }
 
 impl Obstacle {
-    /// Reads one line of an error.
+    /// Parses one line of an error message. Returns `None` if the line does not describe an obstacle.
+    // RENAME: parse
     pub fn of(line: &str) -> Option<Self> {
         let (statement, _advice) = line.split_once("; ").unwrap_or((line, ""));
         if let Some(name) = statement.strip_prefix("Nothing found in stack: ") {
             return Some(Self::new(ObjectKind::Stack, name, Condition::Missing));
         }
-        // What is missing at a source is no object of the cluster.
-        if super::is_of_source(statement) {
+        // An error from a source is about something at that source, not about an object of the cluster.
+        if super::is_source_error(statement) {
             return None;
         }
-        let (word, rest) = statement.split_once(' ')?;
-        let singular = word.strip_suffix('s').unwrap_or(word);
-        let kind = ObjectKind::ALL.into_iter().find(|kind| kind.word() == singular)?;
-        if let Some(names) = rest.strip_prefix("not found: ") {
-            return Some(Self::new(kind, names.split(", ").next()?, Condition::Missing));
+
+        let (noun, after_noun) = statement.split_once(' ')?;
+        let singular_noun = noun.strip_suffix('s').unwrap_or(noun);
+        let kind = ObjectKind::ALL.into_iter().find(|kind| kind.word() == singular_noun)?;
+
+        if let Some(names) = after_noun.strip_prefix("not found: ") {
+            let first_name = names.split(", ").next()?;
+            return Some(Self::new(kind, first_name, Condition::Missing));
         }
-        if let Some(name) = rest.strip_suffix(" not found") {
+        if let Some(name) = after_noun.strip_suffix(" not found") {
             return Some(Self::new(kind, name, Condition::Missing));
         }
-        let (name, said) = rest.split_once(' ')?;
-        Some(Self::new(kind, name.trim_matches('\''), condition(said)?))
+        let (name, after_name) = after_noun.split_once(' ')?;
+        let condition = parse_condition(after_name)?;
+        Some(Self::new(kind, name.trim_matches('\''), condition))
     }
 
-    /// Managers call configs and sources secrets, because they store them as such.
+    /// Creates an obstacle with the kind and name that users know. Managers store configs and sources as secrets, so
+    /// their errors call the config `x` "secret config/x".
     fn new(kind: ObjectKind, name: &str, condition: Condition) -> Self {
-        let (kind, name) = match (kind, name.strip_prefix(CONFIG), name.strip_prefix(SOURCE)) {
-            (ObjectKind::Secret, Some(name), _) => (ObjectKind::Config, name),
-            (ObjectKind::Secret, _, Some(name)) => (ObjectKind::Source, name),
-            _ => (kind, name),
-        };
+        if kind == ObjectKind::Secret {
+            if let Some(config_name) = name.strip_prefix(CONFIG) {
+                return Self { kind: ObjectKind::Config, name: config_name.to_owned(), condition };
+            }
+            if let Some(source_name) = name.strip_prefix(SOURCE) {
+                return Self { kind: ObjectKind::Source, name: source_name.to_owned(), condition };
+            }
+        }
         Self { kind, name: name.to_owned(), condition }
     }
 }
 
-/// `said` follows the name of the object.
-fn condition(said: &str) -> Option<Condition> {
-    const USES: [&str; 4] = [
+/// Parses the part of an error that follows the object's name, such as `already exists`.
+fn parse_condition(text: &str) -> Option<Condition> {
+    const IN_USE_PREFIXES: [&str; 4] = [
         "is in use by the following service: ",
         "is in use by the following services: ",
         "is used by ",
         "still has members: ",
     ];
-    if let Some(users) = USES.iter().find_map(|start| said.strip_prefix(start)) {
-        // The last name may be followed by a remark, such as "and 3 more".
+    if let Some(users) = IN_USE_PREFIXES.iter().find_map(|prefix| text.strip_prefix(prefix)) {
+        // Take only the first word of each item, because a remark such as "and 3 more" may follow the last name.
         let names = users.split(", ").filter_map(|user| user.split(' ').next()).map(str::to_owned).collect();
-        let is_previous = users.contains(" (its update is still running");
-        return Some(if is_previous { Condition::KeptForRollback(names) } else { Condition::UsedBy(names) });
+        if users.contains(" (its update is still running") {
+            return Some(Condition::KeptForRollback(names));
+        }
+        return Some(Condition::UsedBy(names));
     }
-    match said {
-        "already exists" => Some(Condition::Exists),
-        _ if said.starts_with("has no version ") => Some(Condition::MissingVersion),
-        _ if said.starts_with("is not down ") => Some(Condition::Online),
-        _ if said.starts_with("is a cluster manager ") => Some(Condition::Manager),
-        _ => None,
+
+    if text == "already exists" {
+        Some(Condition::Exists)
+    } else if text.starts_with("has no version ") {
+        Some(Condition::MissingVersion)
+    } else if text.starts_with("is not down ") {
+        Some(Condition::Online)
+    } else if text.starts_with("is a cluster manager ") {
+        Some(Condition::Manager)
+    } else {
+        None
     }
 }
 

@@ -1,5 +1,6 @@
-//! Makes and serves gRPC calls on encoded messages. So tonic's code is compiled once, and not again for each method in
-//! each crate that uses it, which made up a quarter of the code generated for `core/docker`.
+//! Makes and serves gRPC calls with messages that are already encoded as bytes. This way tonic's generic code is
+//! compiled only once. Compiling it for each method in each crate would make up a quarter of the machine code of
+//! `core/docker`.
 
 pub(crate) mod list;
 
@@ -16,13 +17,15 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tower::ServiceExt;
 
-/// The largest request and the largest answer in bytes. `None` means tonic's default.
+/// The size limits for the request and for the answer, in bytes. `None` means tonic's default. This is a tuple because
+/// the generated servers pass it as one.
 pub(crate) type Limits = (Option<usize>, Option<usize>);
 
-/// In the extensions of an answer: further fields of its message, which are encoded already.
+/// Additional fields of an answer that are already encoded. A handler puts them into the extensions of its response.
 #[derive(Clone, Default)]
 pub(crate) struct MoreFields(pub(crate) Vec<u8>);
 
+/// A codec that passes the bytes of each message through unchanged.
 struct BytesCodec;
 
 impl Codec for BytesCodec {
@@ -65,10 +68,11 @@ fn encode(message: &impl Message) -> Bytes {
 }
 
 fn decode<M: Message + Default>(message: &[u8]) -> Result<M, Status> {
-    // A slice is decoded faster than `Bytes`.
+    // prost decodes a slice faster than it decodes `Bytes`.
     M::decode(message).map_err(|error| Status::internal(error.to_string()))
 }
 
+/// Encodes the request, sends it to the method at `path`, and decodes the single answer.
 pub(crate) async fn call<M: Message, A: Message + Default>(
     channel: Channel,
     path: &'static str,
@@ -80,42 +84,46 @@ pub(crate) async fn call<M: Message, A: Message + Default>(
     Ok(Response::from_parts(metadata, decode(&message)?, extensions))
 }
 
+/// Sends an encoded request to the method at `path`, and returns the encoded answer.
 fn send(
     channel: Channel,
     path: &'static str,
-    (largest_request, largest_answer): Limits,
+    (request_bytes_max, answer_bytes_max): Limits,
     request: Request<Bytes>,
 ) -> BoxFuture<Response<Bytes>, Status> {
     Box::pin(async move {
-        // A body that does not know its length ends with an empty frame. Each frame is written separately, and wakes
-        // the receiver. So the body is passed on as one frame that is known to be the last.
-        let in_one_frame = tower::service_fn(move |request: http::Request<Body>| -> BoxFuture<_, Status> {
-            let channel = channel.clone();
-            Box::pin(async move {
-                let (head, body) = request.into_parts();
-                let body = Full::new(body.collect().await?.to_bytes());
-                let answer = channel.oneshot(http::Request::from_parts(head, Body::new(body))).await;
-                answer.map_err(|error| Status::from_error(Box::new(error)))
-            })
-        });
-        let mut client = client::Grpc::new(in_one_frame);
-        if let Some(limit) = largest_request {
+        let transport = tower::service_fn(move |request| send_in_one_frame(channel.clone(), request));
+        let mut client = client::Grpc::new(transport);
+        if let Some(limit) = request_bytes_max {
             client = client.max_encoding_message_size(limit);
         }
-        if let Some(limit) = largest_answer {
+        if let Some(limit) = answer_bytes_max {
             client = client.max_decoding_message_size(limit);
         }
         client.unary(request, PathAndQuery::from_static(path), BytesCodec).await
     })
 }
 
+/// Collects the body of the request, and sends it as a single HTTP/2 frame.
+///
+/// A body of unknown length needs an extra, empty frame to mark its end. That frame would cost a separate write, and
+/// would wake the receiver a second time.
+fn send_in_one_frame(channel: Channel, request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Status> {
+    Box::pin(async move {
+        let (head, body) = request.into_parts();
+        let body = Full::new(body.collect().await?.to_bytes());
+        let answer = channel.oneshot(http::Request::from_parts(head, Body::new(body))).await;
+        answer.map_err(|error| Status::from_error(Box::new(error)))
+    })
+}
+
 /// Handles one call, whose answer is a stream of messages.
 type Handler = Box<dyn FnOnce(Request<Bytes>) -> BoxFuture<Response<BoxStream<Bytes>>, Status> + Send>;
 
-/// `None` after the call.
-struct Once(Option<Handler>);
+/// Adapts a handler to tonic's service trait. The handler can be called only once, and is `None` afterwards.
+struct OneShotService(Option<Handler>);
 
-impl ServerStreamingService<Bytes> for Once {
+impl ServerStreamingService<Bytes> for OneShotService {
     type Response = Bytes;
     type ResponseStream = BoxStream<Bytes>;
     type Future = BoxFuture<Response<BoxStream<Bytes>>, Status>;
@@ -128,17 +136,20 @@ impl ServerStreamingService<Bytes> for Once {
     }
 }
 
+/// Serves one HTTP request with a handler that works on encoded messages.
 fn serve(
     request: http::Request<Body>,
-    (largest_request, largest_answer): Limits,
+    (request_bytes_max, answer_bytes_max): Limits,
     handler: Handler,
 ) -> BoxFuture<http::Response<Body>, std::convert::Infallible> {
     Box::pin(async move {
-        let mut server = server::Grpc::new(BytesCodec).apply_max_message_size_config(largest_request, largest_answer);
-        Ok(server.server_streaming(Once(Some(handler)), request).await)
+        let mut server =
+            server::Grpc::new(BytesCodec).apply_max_message_size_config(request_bytes_max, answer_bytes_max);
+        Ok(server.server_streaming(OneShotService(Some(handler)), request).await)
     })
 }
 
+/// Serves a call of a method that returns one answer. The generated servers call this function.
 pub(crate) fn unary<B, M, A>(
     request: http::Request<B>,
     limits: Limits,
@@ -150,25 +161,31 @@ where
     M: Message + Default + 'static,
     A: Message + 'static,
 {
-    let handler = |request: Request<Bytes>| -> BoxFuture<Response<BoxStream<Bytes>>, Status> {
-        let answer = decoded(request).map(method);
-        Box::pin(async move { Ok(whole_answer(answer?.await?.map(|message| message.encode_to_vec()))) })
-    };
-    serve(request.map(Body::new), limits, Box::new(handler))
+    let handler: Handler = Box::new(|request| {
+        let call = decode_request(request).map(method);
+        Box::pin(async move {
+            let answer = call?.await?;
+            let encoded_answer = answer.map(|message| message.encode_to_vec());
+            Ok(into_single_message_stream(encoded_answer))
+        })
+    });
+    serve(request.map(Body::new), limits, handler)
 }
 
-/// The fields of a message may be in any order, so those of [`MoreFields`] come first, and are not copied.
-fn whole_answer(mut answer: Response<Vec<u8>>) -> Response<BoxStream<Bytes>> {
-    let more = answer.extensions_mut().remove::<MoreFields>();
+/// Turns an encoded answer into a stream of one message, which includes the [`MoreFields`] of the answer.
+fn into_single_message_stream(mut answer: Response<Vec<u8>>) -> Response<BoxStream<Bytes>> {
+    let more_fields = answer.extensions_mut().remove::<MoreFields>();
     answer.map(|mut message| -> BoxStream<Bytes> {
-        if let Some(MoreFields(mut first)) = more {
-            first.append(&mut message);
-            message = first;
+        // Protobuf allows fields in any order. The additional fields come first, so that they need not be copied.
+        if let Some(MoreFields(mut all_fields)) = more_fields {
+            all_fields.append(&mut message);
+            message = all_fields;
         }
         Box::pin(tokio_stream::once(Ok(message.into())))
     })
 }
 
+/// Serves a call of a method that returns a stream of answers. The generated servers call this function.
 pub(crate) fn server_streaming<B, M, A, S>(
     request: http::Request<B>,
     limits: Limits,
@@ -181,18 +198,21 @@ where
     A: Message + 'static,
     S: Stream<Item = Result<A, Status>> + Send + 'static,
 {
-    let handler = |request: Request<Bytes>| -> BoxFuture<Response<BoxStream<Bytes>>, Status> {
-        let answers = decoded(request).map(method);
+    let handler: Handler = Box::new(|request| {
+        let call = decode_request(request).map(method);
         Box::pin(async move {
-            let answers = answers?.await?;
-            let encoded = |answer: Result<A, Status>| answer.map(|message| encode(&message));
-            Ok(answers.map(|stream| -> BoxStream<Bytes> { Box::pin(stream.map(encoded)) }))
+            let answers = call?.await?;
+            Ok(answers.map(encode_stream))
         })
-    };
-    serve(request.map(Body::new), limits, Box::new(handler))
+    });
+    serve(request.map(Body::new), limits, handler)
 }
 
-fn decoded<M: Message + Default>(request: Request<Bytes>) -> Result<Request<M>, Status> {
+fn encode_stream<A: Message>(answers: impl Stream<Item = Result<A, Status>> + Send + 'static) -> BoxStream<Bytes> {
+    Box::pin(answers.map(|answer| answer.map(|message| encode(&message))))
+}
+
+fn decode_request<M: Message + Default>(request: Request<Bytes>) -> Result<Request<M>, Status> {
     let (metadata, extensions, message) = request.into_parts();
     Ok(Request::from_parts(metadata, extensions, decode(&message)?))
 }

@@ -14,17 +14,17 @@ use crate::channel::{CALL_DEADLINE, within};
 use crate::client::Client;
 use crate::v1::{LogLine, LogsRequest};
 
-/// How long to retry before the reader gets the error.
+/// How long the feed tries to reopen a broken stream before it returns the error.
 const RETRY_LIMIT: Duration = Duration::from_secs(30);
 
-/// The lines of a request, in the order in which they arrive. Only a request with `follow` is resumed when its stream
-/// breaks.
+/// Returns the log lines for a request in the order in which they arrive. If the stream breaks, it is resumed only if
+/// the request has `follow` set.
 pub struct LogFeed {
     client: Client,
     request: LogsRequest,
     lines: Streaming<LogLine>,
     /// The newest line received from each task, by task id.
-    had: BTreeMap<String, LastLine>,
+    last_lines: BTreeMap<String, LastLine>,
     backoff: Backoff,
 }
 
@@ -34,84 +34,76 @@ struct LastLine {
 }
 
 impl LogFeed {
-    /// Opens the stream. Does not retry the first time.
+    /// Opens the stream. If this first attempt fails, it is not retried.
     pub async fn open(client: Client, request: LogsRequest) -> Result<Self, CallError> {
-        Ok(Self {
-            lines: ask(&client, request.clone()).await?,
-            client,
-            request,
-            had: BTreeMap::new(),
-            backoff: BACKOFF,
-        })
+        let lines = open_stream(&client, request.clone()).await?;
+        Ok(Self { client, request, lines, last_lines: BTreeMap::new(), backoff: BACKOFF })
     }
 
-    /// The next line, or `None` at the end. After an error there are no more lines.
+    /// Returns the next line, or `None` at the end. After an error there are no more lines.
+    // RENAME: next_line
     pub async fn line(&mut self) -> Option<Result<LogLine, CallError>> {
         loop {
             let error = match self.lines.message().await {
-                Ok(Some(line)) if self.is_new(&line) => return Some(Ok(line)),
-                Ok(Some(_)) => continue,
+                Ok(Some(line)) if self.record_if_new(&line) => return Some(Ok(line)),
+                Ok(Some(_duplicate)) => continue,
                 Ok(None) => return None,
                 Err(status) => CallError::from(status),
             };
-            match self.again(error).await {
-                Ok(()) => {}
-                Err(error) if error.kind() == CallKind::NotFound && !self.had.is_empty() => return None,
-                Err(error) => return Some(Err(error)),
+            if let Err(error) = self.reopen(error).await {
+                // If a service or task that has already sent lines is not found, it was removed, and its log has ended.
+                let was_removed = error.kind() == CallKind::NotFound && !self.last_lines.is_empty();
+                return if was_removed { None } else { Some(Err(error)) };
             }
         }
     }
 
-    fn is_new(&mut self, line: &LogLine) -> bool {
+    /// Records the line as the newest one of its task. Returns `false` if the line was already received.
+    fn record_if_new(&mut self, line: &LogLine) -> bool {
+        // Messages from the manager itself have no line number, and are always passed on.
         if line.number == 0 {
             return true;
         }
-        let newest = self.had.get(&line.task_id).map_or(0, |had| had.number);
-        if line.number > newest {
-            let number = line.number;
-            let at_ms = line.at_ms;
-            self.had.insert(line.task_id.clone(), LastLine { number, at_ms });
-            self.backoff.reset();
+        if self.last_lines.get(&line.task_id).is_some_and(|last| line.number <= last.number) {
+            return false;
         }
-        line.number > newest
+        self.last_lines.insert(line.task_id.clone(), LastLine { number: line.number, at_ms: line.at_ms });
+        self.backoff.reset();
+        true
     }
 
-    /// Opens the stream again, unless the error is permanent.
-    async fn again(&mut self, mut error: CallError) -> Result<(), CallError> {
-        let until = Instant::now() + RETRY_LIMIT;
-        while self.request.follow && is_temporary(&error) && Instant::now() < until {
+    /// Tries to reopen the stream after it broke with `error`. Returns the latest error if the request does not follow
+    /// the log, if the error is permanent, or if [`RETRY_LIMIT`] has passed.
+    async fn reopen(&mut self, mut error: CallError) -> Result<(), CallError> {
+        let deadline = Instant::now() + RETRY_LIMIT;
+        while self.request.follow && error.is_temporary() && Instant::now() < deadline {
             sleep(self.backoff.fail()).await;
 
-            match ask(&self.client, self.rest()).await {
+            match open_stream(&self.client, self.resume_request()).await {
                 Ok(lines) => {
                     self.lines = lines;
                     return Ok(());
                 }
-                Err(refused) => error = refused,
+                Err(next_error) => error = next_error,
             }
         }
         Err(error)
     }
 
-    /// The request for the remaining lines. It repeats some that were received, because a request has only one start
-    /// time for all tasks.
-    fn rest(&self) -> LogsRequest {
+    /// Returns the request for the lines that have not been received yet. Its answer may repeat some lines, because a
+    /// request has only one start time for all tasks.
+    fn resume_request(&self) -> LogsRequest {
         let mut request = self.request.clone();
-        if let Some(oldest) = self.had.values().map(|had| had.at_ms).min() {
-            request.since_ms = oldest;
+        if let Some(oldest_ms) = self.last_lines.values().map(|last| last.at_ms).min() {
+            request.since_ms = oldest_ms;
             request.tail = None;
         }
         request
     }
 }
 
-async fn ask(client: &Client, request: LogsRequest) -> Result<Streaming<LogLine>, CallError> {
+async fn open_stream(client: &Client, request: LogsRequest) -> Result<Streaming<LogLine>, CallError> {
     let mut control = client.control();
-    // The deadline applies only to opening the stream. In the metadata it would end the stream.
+    // The deadline is only for opening the stream. Sent in the metadata, it would make the server end the stream.
     within(CALL_DEADLINE, control.logs(Request::new(request))).await
-}
-
-/// Whether the error is temporary: an election, or a manager or worker that is unreachable for a moment.
-fn is_temporary(error: &CallError) -> bool {
-    matches!(error.kind(), CallKind::NoQuorum | CallKind::Unavailable | CallKind::Socket | CallKind::Timeout)
 }

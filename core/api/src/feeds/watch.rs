@@ -28,8 +28,10 @@ pub enum FeedEvent {
 pub struct WatchFeed {
     client: Client,
     kinds: Vec<i32>,
-    managers: bool,
+    /// Whether the watch also reports the status of the managers.
+    with_managers: bool,
     summary_first: bool,
+    /// The Raft index after which a reopened stream continues. With 0, the stream begins with a snapshot.
     resume_index: u64,
     backoff: Backoff,
     stage: Stage,
@@ -40,27 +42,34 @@ type Opening = Pin<Box<dyn Future<Output = Result<Streaming<WatchMessage>, CallE
 enum Stage {
     Idle,
     Opening(Opening),
-    /// Opens the watch that follows a summary. For the caller, both are one.
+    /// Opens the second stream, which follows a summary. The caller does not get another `Connected` event for it.
     Continuing(Opening),
     Open(Box<Streaming<WatchMessage>>),
     Waiting(Pin<Box<Sleep>>),
 }
 
 impl WatchFeed {
-    /// Watches all kinds of objects and the managers' status, beginning with a snapshot.
+    /// Watches all kinds of objects and the status of the managers. The first message is a snapshot.
     pub fn everything(client: Client) -> Self {
         Self::new(client, &[], true)
     }
 
-    /// Watches objects of these kinds (all if empty), and the managers' status if `managers` is set, beginning with a
-    /// snapshot.
-    pub fn new(client: Client, kinds: &[Kind], managers: bool) -> Self {
-        let kinds = kinds.iter().map(|&kind| kind.into()).collect();
-        Self { client, kinds, managers, summary_first: false, resume_index: 0, backoff: BACKOFF, stage: Stage::Idle }
+    /// Watches objects of these kinds, or of all kinds if the list is empty. With `with_managers`, it also watches the
+    /// status of the managers. The first message is a snapshot.
+    pub fn new(client: Client, kinds: &[Kind], with_managers: bool) -> Self {
+        Self {
+            client,
+            kinds: kinds.iter().map(|&kind| kind.into()).collect(),
+            with_managers,
+            summary_first: false,
+            resume_index: 0,
+            backoff: BACKOFF,
+            stage: Stage::Idle,
+        }
     }
 
-    /// Begins with a summary if there are many secrets, so that the first message comes soon. The caller reads the
-    /// secrets that it leaves out page by page.
+    /// Asks for a summary instead of a full snapshot if there are many secrets, so that the first message arrives
+    /// quickly. The caller has to list the omitted secrets itself, page by page.
     #[must_use]
     pub fn with_summary(self) -> Self {
         Self { summary_first: true, ..self }
@@ -73,7 +82,8 @@ impl WatchFeed {
         self
     }
 
-    /// The next event. The future can be dropped and called again without losing an event.
+    /// Waits for the next event. This is cancel-safe: dropping the future and calling the method again loses no event.
+    // RENAME: next_event
     pub async fn event(&mut self) -> FeedEvent {
         loop {
             match &mut self.stage {
@@ -83,19 +93,21 @@ impl WatchFeed {
                         self.stage = Stage::Open(Box::new(stream));
                         return FeedEvent::Connected;
                     }
-                    Err(reason) => return self.lose(reason),
+                    Err(reason) => return self.schedule_retry(reason),
                 },
                 Stage::Continuing(opening) => match opening.as_mut().await {
                     Ok(stream) => self.stage = Stage::Open(Box::new(stream)),
-                    Err(reason) => return self.lose(reason),
+                    Err(reason) => return self.schedule_retry(reason),
                 },
                 Stage::Open(stream) => match stream.message().await {
                     Ok(Some(message)) => {
-                        self.note(&message);
+                        self.record_progress(&message);
                         return FeedEvent::Message(message);
                     }
-                    Ok(None) => return self.lose(CallError::Unavailable("the manager closed the watch".into())),
-                    Err(status) => return self.lose(status.into()),
+                    Ok(None) => {
+                        return self.schedule_retry(CallError::Unavailable("the manager closed the watch".into()));
+                    }
+                    Err(status) => return self.schedule_retry(status.into()),
                 },
                 Stage::Waiting(pause) => {
                     pause.as_mut().await;
@@ -105,7 +117,7 @@ impl WatchFeed {
         }
     }
 
-    /// Ends the pause before the next attempt. For callers that know that the manager answers again.
+    /// Skips the pause before the next attempt. Call this when the manager is known to be reachable again.
     pub fn retry_now(&mut self) {
         self.backoff.reset();
         if let Stage::Waiting(_) = self.stage {
@@ -118,22 +130,23 @@ impl WatchFeed {
         let request = WatchRequest {
             resume_index: self.resume_index,
             kinds: self.kinds.clone(),
-            managers: self.managers,
+            managers: self.with_managers,
             summary_first: self.summary_first && self.resume_index == 0,
         };
-        // The deadline applies only to opening the stream. In the metadata it would end the stream.
+        // The deadline is only for opening the stream. Sent in the metadata, it would make the server end the stream.
         Box::pin(async move { within(CALL_DEADLINE, control.watch(Request::new(request))).await })
     }
 
-    fn lose(&mut self, reason: CallError) -> FeedEvent {
-        self.stage = Stage::Waiting(Box::pin(tokio::time::sleep(self.backoff.fail())));
-
+    /// Starts the pause before the next attempt, and returns the event that reports the lost stream.
+    fn schedule_retry(&mut self, reason: CallError) -> FeedEvent {
+        let pause = self.backoff.fail();
+        self.stage = Stage::Waiting(Box::pin(tokio::time::sleep(pause)));
         FeedEvent::Lost(reason)
     }
 
-    /// Remembers the index to resume from. Only objects change it, because a manager's status may be newer than the
-    /// changes still to come.
-    fn note(&mut self, message: &WatchMessage) {
+    /// Remembers the index from which a broken stream is resumed. Only messages with objects advance the index, because
+    /// a manager's status may have a higher index than changes that have not arrived yet.
+    fn record_progress(&mut self, message: &WatchMessage) {
         self.backoff.reset();
         let is_summary = match &message.body {
             Some(watch_message::Body::Snapshot(snapshot)) => snapshot.left_out.is_some(),
@@ -142,7 +155,7 @@ impl WatchFeed {
         };
         self.resume_index = message.index;
         if is_summary {
-            // Every secret would follow on this stream, in one message.
+            // On this stream, a full snapshot with every secret would follow. Open one that has only changes instead.
             self.stage = Stage::Continuing(self.open());
         }
     }

@@ -11,7 +11,7 @@ impl RestartPolicy {
 }
 
 impl RollSettings {
-    /// The settings of a service that sets none, for updates and rollbacks.
+    /// Returns the settings for the updates and rollbacks of a service that specifies none.
     pub fn docker_default() -> Self {
         Self {
             parallelism: 1,
@@ -25,9 +25,10 @@ impl RollSettings {
 }
 
 impl ServiceSpec {
-    /// Whether its tasks are expected to end, as in Docker's job modes.
+    /// Returns whether the service has one of Docker's job modes, in which tasks are expected to exit.
     pub fn is_job(&self) -> bool {
-        self.run.as_ref().and_then(|run| run.options.as_ref()).is_some_and(|options| options.job)
+        let Some(run) = &self.run else { return false };
+        run.options.as_ref().is_some_and(|options| options.job)
     }
 
     pub fn restart_or_default(&self) -> RestartPolicy {
@@ -44,7 +45,7 @@ impl ServiceSpec {
 }
 
 impl RunSpec {
-    /// The time between the stop signal and the kill.
+    /// Returns how long a task may take to exit after the stop signal, before it is killed.
     pub fn stop_grace_or_default_ms(&self) -> u64 {
         self.stop_grace_ms.unwrap_or(10_000)
     }
@@ -52,30 +53,31 @@ impl RunSpec {
 
 impl HealthCheck {
     pub fn interval_or_default_ms(&self) -> u64 {
-        or(self.interval_ms, 30_000)
+        default_if_zero(self.interval_ms, 30_000)
     }
 
     pub fn timeout_or_default_ms(&self) -> u64 {
-        or(self.timeout_ms, 30_000)
+        default_if_zero(self.timeout_ms, 30_000)
     }
 
     pub fn retries_or_default(&self) -> u32 {
         if self.retries == 0 { 3 } else { self.retries }
     }
 
-    /// The longest time until a task's check reports healthy or unhealthy. Failures in the start period do not count,
-    /// so the check that runs at its end is added.
+    /// Returns the longest time that it can take until a new task is reported as healthy or unhealthy.
     pub fn longest_start_ms(&self) -> u64 {
-        let interval = self.interval_or_default_ms();
-        let timeout = self.timeout_or_default_ms();
+        let interval_ms = self.interval_or_default_ms();
+        let timeout_ms = self.timeout_or_default_ms();
         let retries = u64::from(self.retries_or_default());
-        let uncounted = if self.start_period_ms == 0 { 0 } else { timeout };
-        let counted = retries.saturating_mul(interval.saturating_add(timeout));
-        self.start_period_ms.saturating_add(uncounted).saturating_add(counted)
+        // A check that begins at the very end of the start period may run until its timeout, and does not count as one
+        // of the retries.
+        let uncounted_check_ms = if self.start_period_ms == 0 { 0 } else { timeout_ms };
+        let counted_checks_ms = retries.saturating_mul(interval_ms.saturating_add(timeout_ms));
+        self.start_period_ms.saturating_add(uncounted_check_ms).saturating_add(counted_checks_ms)
     }
 }
 
-fn or(value: u64, default: u64) -> u64 {
+fn default_if_zero(value: u64, default: u64) -> u64 {
     if value == 0 { default } else { value }
 }
 

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 
 use crate::v1::{Mount, MountKind, Network, RunSpec, Subnet};
 
-/// The directory of the secrets by its other name: most images have `/var/run` as a link to `/run`.
+/// Another path to `/run/secrets`. In most images, `/var/run` is a link to `/run`.
 pub const VAR_RUN_SECRETS: &str = "/var/run/secrets";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,68 +19,90 @@ pub enum Mistake {
     )]
     TargetInMount { target: String, mount: String },
     #[error("the targets {target} and {other} are the same path in most images; rename one of them")]
-    SamePlace { target: String, other: String },
+    SamePath { target: String, other: String },
     #[error("the {setting} {text:?} is not an IP address; use a value such as 10.9.0.1")]
     NotAnAddress { setting: &'static str, text: String },
     #[error("the {setting} {text:?} is not an address range; use a value such as 10.9.0.0/24")]
     NotARange { setting: &'static str, text: String },
 }
 
-/// `targets` are those of the service's grants, in normal form.
+/// Returns all mistakes in a service's settings. `targets` are the normalized targets of the service's grants.
+// RENAME: find_in_service
 pub fn of_service(run: &RunSpec, targets: &[&str]) -> Vec<Mistake> {
-    let mut found: Vec<Mistake> = targets.iter().filter_map(|target| of_target(run, target, targets)).collect();
-    let Some(options) = &run.options else { return found };
-    found.extend(options.dns.iter().filter_map(|server| of_address("DNS server", server)));
-    for used in &options.networks {
-        found.extend([&used.ipv4_address, &used.ipv6_address].into_iter().filter_map(|it| of_address("address", it)));
-        found.extend(used.own.iter().flat_map(of_network));
+    let mut mistakes: Vec<Mistake> = targets.iter().filter_map(|target| find_in_target(run, target, targets)).collect();
+    let Some(options) = &run.options else { return mistakes };
+
+    for server in &options.dns {
+        check_address("DNS server", server, &mut mistakes);
     }
-    found
+    for network_use in &options.networks {
+        check_address("address", &network_use.ipv4_address, &mut mistakes);
+        check_address("address", &network_use.ipv6_address, &mut mistakes);
+        if let Some(network) = &network_use.own {
+            mistakes.extend(of_network(network));
+        }
+    }
+    mistakes
 }
 
+// RENAME: find_in_network
 pub fn of_network(network: &Network) -> Vec<Mistake> {
     network.subnets.iter().flat_map(of_subnet).collect()
 }
 
+// RENAME: find_in_subnet
 pub fn of_subnet(subnet: &Subnet) -> Vec<Mistake> {
-    let range = |setting, text: &String| {
-        let is_wrong = !text.is_empty() && text.parse::<IpNet>().is_err();
-        is_wrong.then(|| Mistake::NotARange { setting, text: text.clone() })
-    };
-    let all =
-        [range("subnet", &subnet.subnet), of_address("gateway", &subnet.gateway), range("ip_range", &subnet.ip_range)];
-    all.into_iter().flatten().collect()
+    let mut mistakes = Vec::new();
+    check_range("subnet", &subnet.subnet, &mut mistakes);
+    check_address("gateway", &subnet.gateway, &mut mistakes);
+    check_range("ip_range", &subnet.ip_range, &mut mistakes);
+    mistakes
 }
 
-/// Whether Docker can read the text as an address. That of a link may have an interface after `%`.
+/// Returns whether Docker accepts the text as an IP address. An IPv6 address may end with a zone, as in `fe80::1%eth0`.
 pub fn is_address(text: &str) -> bool {
     match text.split_once('%') {
-        Some((address, _)) => matches!(address.parse(), Ok(IpAddr::V6(_))),
+        Some((address, _zone)) => matches!(address.parse(), Ok(IpAddr::V6(_))),
         None => text.parse::<IpAddr>().is_ok(),
     }
 }
 
-/// The first name of a path below [`VAR_RUN_SECRETS`].
+/// If the target is below [`VAR_RUN_SECRETS`], returns the first path component after that directory.
 pub fn name_in_var_run(target: &str) -> Option<&str> {
-    target.strip_prefix(VAR_RUN_SECRETS)?.strip_prefix('/')?.split('/').next()
+    let relative_path = target.strip_prefix(VAR_RUN_SECRETS)?.strip_prefix('/')?;
+    relative_path.split('/').next()
 }
 
-fn of_address(setting: &'static str, text: &str) -> Option<Mistake> {
-    (!text.is_empty() && !is_address(text)).then(|| Mistake::NotAnAddress { setting, text: text.to_owned() })
-}
-
-fn of_target(run: &RunSpec, target: &str, targets: &[&str]) -> Option<Mistake> {
-    if let Some(name) = name_in_var_run(target)
-        && let Some(other) = targets.iter().find(|other| other.split('/').next() == Some(name))
-    {
-        return Some(Mistake::SamePlace { target: target.to_owned(), other: (*other).to_owned() });
+/// Adds a mistake if the setting has a value that is not an IP address.
+fn check_address(setting: &'static str, text: &str, mistakes: &mut Vec<Mistake>) {
+    if !text.is_empty() && !is_address(text) {
+        mistakes.push(Mistake::NotAnAddress { setting, text: text.to_owned() });
     }
-    let mut mounts = run.mounts.iter().filter(|mount| !is_own_volume(mount));
-    let mount = mounts.find(|mount| Path::new(target).starts_with(&mount.target))?;
+}
+
+/// Adds a mistake if the setting has a value that is not an address range.
+fn check_range(setting: &'static str, text: &str, mistakes: &mut Vec<Mistake>) {
+    if !text.is_empty() && text.parse::<IpNet>().is_err() {
+        mistakes.push(Mistake::NotARange { setting, text: text.to_owned() });
+    }
+}
+
+/// Returns a mistake if the target collides with another target of the service, or lies inside one of its mounts.
+fn find_in_target(run: &RunSpec, target: &str, all_targets: &[&str]) -> Option<Mistake> {
+    // Relative targets are in `/run/secrets`, so `/var/run/secrets/NAME` is the same path as `NAME`.
+    if let Some(name) = name_in_var_run(target)
+        && let Some(other) = all_targets.iter().find(|other| other.split('/').next() == Some(name))
+    {
+        return Some(Mistake::SamePath { target: target.to_owned(), other: (*other).to_owned() });
+    }
+    let mount =
+        run.mounts.iter().find(|mount| !is_own_volume(mount) && Path::new(target).starts_with(&mount.target))?;
     Some(Mistake::TargetInMount { target: target.to_owned(), mount: mount.target.clone() })
 }
 
-/// Whether the mount is a plain volume without a name, which begins and ends with its container.
+/// Returns whether the mount is a plain, writable volume without a name. Such a volume is created and removed together
+/// with its container.
+// RENAME: is_anonymous_volume
 pub fn is_own_volume(mount: &Mount) -> bool {
     mount.kind() == MountKind::Volume && mount.source.is_empty() && mount.driver_options.is_empty() && !mount.read_only
 }
@@ -104,8 +126,8 @@ mod tests {
         ] {
             let mounts =
                 vec![Mount { kind: kind.into(), source: source.into(), target: mount.into(), ..Mount::default() }];
-            let found = of_service(&RunSpec { mounts, ..RunSpec::default() }, &[target]);
-            assert_eq!(!found.is_empty(), is_wrong, "{target} with {mount}");
+            let mistakes = of_service(&RunSpec { mounts, ..RunSpec::default() }, &[target]);
+            assert_eq!(!mistakes.is_empty(), is_wrong, "{target} with {mount}");
         }
     }
 

@@ -1,46 +1,46 @@
-//! Stores objects by id, and finds those that belong to the same other object, such as the tasks of a service.
+//! Stores objects by id, with an index that finds all objects of one owner, such as the tasks of a service.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
 use crate::v1::{FileRecord, Rotation, Secret, Task};
 
-/// An object that belongs to another one for its whole life.
-pub trait Part {
-    /// The id of the other object.
+/// An object that belongs to the same owner for its whole lifetime.
+pub trait HasOwner {
+    /// Returns the id of the owner.
     fn owner(&self) -> String;
 }
 
-impl Part for Task {
+impl HasOwner for Task {
     fn owner(&self) -> String {
         self.service_id.clone()
     }
 }
 
-impl Part for Rotation {
+impl HasOwner for Rotation {
     fn owner(&self) -> String {
         self.secret_id.clone()
     }
 }
 
-impl Part for FileRecord {
+impl HasOwner for FileRecord {
     fn owner(&self) -> String {
         self.secret_id.clone()
     }
 }
 
-/// A secret belongs to its name, in any case.
-impl Part for Secret {
+/// Secrets are grouped by their name in lower case, so that they can be looked up by name.
+impl HasOwner for Secret {
     fn owner(&self) -> String {
         self.name.to_ascii_lowercase()
     }
 }
 
-/// A map whose entries are also found by their owner. To read, use it like a map.
+/// A map from ids to objects that can also find the objects of an owner. It dereferences to the map for reading.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Grouped<T> {
     by_id: BTreeMap<String, T>,
-    /// The id of the owner, then that of the object.
+    /// The index by owner. Each entry is the id of an owner and the id of one of its objects.
     by_owner: BTreeSet<(String, String)>,
 }
 
@@ -58,7 +58,7 @@ impl<T> Deref for Grouped<T> {
     }
 }
 
-impl<T: Part> Grouped<T> {
+impl<T: HasOwner> Grouped<T> {
     /// Adds or replaces an object.
     pub fn insert(&mut self, id: String, object: T) {
         self.by_owner.insert((object.owner(), id.clone()));
@@ -75,32 +75,36 @@ impl<T: Part> Grouped<T> {
         *self = Self::default();
     }
 
-    /// The owner must stay the same.
+    /// Returns an object for editing. The caller must not change its owner, because the index would not be updated.
     pub fn get_mut(&mut self, id: &str) -> Option<&mut T> {
         self.by_id.get_mut(id)
     }
 
-    /// Their owners must stay the same.
+    /// Returns all objects for editing. The caller must not change any owner, because the index would not be updated.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.by_id.values_mut()
     }
 
-    /// The objects that belong to this one, by id.
+    /// Returns the objects that belong to `owner`, ordered by id.
+    // RENAME: owned_by
     pub fn of(&self, owner: &str) -> impl Iterator<Item = &T> {
-        let from = self.by_owner.range((owner.to_owned(), String::new())..);
-        from.take_while(move |(of, _)| of == owner).filter_map(|(_, id)| self.by_id.get(id))
+        let first_entry = (owner.to_owned(), String::new());
+        let entries = self.by_owner.range(first_entry..).take_while(move |(entry_owner, _)| entry_owner == owner);
+        entries.filter_map(|(_, id)| self.by_id.get(id))
     }
 }
 
-impl<T: Part> FromIterator<(String, T)> for Grouped<T> {
+impl<T: HasOwner> FromIterator<(String, T)> for Grouped<T> {
     fn from_iter<I: IntoIterator<Item = (String, T)>>(objects: I) -> Self {
-        let mut all = Self::default();
-        objects.into_iter().for_each(|(id, object)| all.insert(id, object));
-        all
+        let mut grouped = Self::default();
+        for (id, object) in objects {
+            grouped.insert(id, object);
+        }
+        grouped
     }
 }
 
-impl<T: Part, const N: usize> From<[(String, T); N]> for Grouped<T> {
+impl<T: HasOwner, const N: usize> From<[(String, T); N]> for Grouped<T> {
     fn from(objects: [(String, T); N]) -> Self {
         Self::from_iter(objects)
     }

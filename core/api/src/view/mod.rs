@@ -1,8 +1,8 @@
 //! Builds a client's view of the cluster from the messages of a watch. It uses no clock and no connection. The console
 //! and the tests read it.
 //!
-//! Invariant: the objects are those of the replica at exactly `index`. A manager's status is the latest one that it
-//! sent, and belongs to no index.
+//! Invariant: the objects are exactly those that a manager's replica had at `index`. The status of a manager is the
+//! latest one that it sent, regardless of the index.
 
 mod grouped;
 
@@ -12,11 +12,11 @@ pub use self::grouped::Grouped;
 use crate::SOURCE;
 use crate::v1::{
     AuditRecord, Caller, Change, Cluster, FileRecord, Kind, ManagerStatus, Monitoring, Node, Object, ObjectKey,
-    Operator, Rotation, Secret, SecretsLeftOut, Service, Snapshot, Task, Teams, WatchMessage, change, object,
+    Operator, Role, Rotation, Secret, SecretsLeftOut, Service, Snapshot, Task, Teams, WatchMessage, change, object,
     watch_message,
 };
 
-/// All objects and managers' statuses, by id.
+/// A client's copy of all objects of the cluster and of the managers' statuses. The maps are keyed by id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterView {
     /// The Raft index of the objects. 0 before the first snapshot.
@@ -25,53 +25,57 @@ pub struct ClusterView {
     pub nodes: BTreeMap<String, Node>,
     /// Grouped by name.
     pub secrets: Grouped<Secret>,
-    /// The logins of sources. Each is stored as a secret, but users do not manage it as one.
+    /// The credentials of sources. Each is stored as a secret, but users do not manage it as one.
     pub sources: BTreeMap<String, Secret>,
-    /// In a summary, the secrets that are not in `secrets`.
+    /// If the view was built from a summary, this counts the secrets that are missing from `secrets`.
     pub left_out: SecretsLeftOut,
     pub services: BTreeMap<String, Service>,
     /// Grouped by service.
     pub tasks: Grouped<Task>,
-    /// Grouped by secret, as the holdings are.
+    /// Grouped by secret.
     pub rotations: Grouped<Rotation>,
-    /// By `node/task/secret/version/target`.
+    /// One record for each delivered file, grouped by secret. The id is `node/task/secret/version/target`.
     pub file_records: Grouped<FileRecord>,
-    /// The holdings whose erasure no worker will confirm. They are not among `file_records`.
+    /// The records of copies whose erasure no worker will confirm. They are not included in `file_records`.
     pub unconfirmed_copies: Grouped<FileRecord>,
-    /// The holdings of values inside the files of templates. They are not among `file_records`, which has one per file.
+    /// The records of values inside the expanded files of templates. They are not included in `file_records`.
     pub insertions: Grouped<FileRecord>,
     pub audit: BTreeMap<u64, AuditRecord>,
     pub operators: BTreeMap<String, Operator>,
     /// `None` on a Docker Swarm, and until all managers support format 6.
     pub monitoring: Option<Monitoring>,
-    /// `None` where `monitoring` is.
+    /// `None` on a Docker Swarm, and until all managers support format 6.
     pub teams: Option<Teams>,
-    /// Who watches. `None` in a view that is made of lists, on a Docker Swarm, and with earlier managers.
+    /// The user who is watching. `None` in a view that was built from lists, on a Docker Swarm, and with managers of
+    /// earlier releases.
     pub caller: Option<Caller>,
-    /// The latest status of each manager, by node id. Kept while the manager is lost.
+    /// The latest status of each manager, by node id. It is kept while the manager is unreachable.
     pub managers: BTreeMap<String, ManagerStatus>,
-    /// Why a manager does not answer, by node id.
+    /// The unreachable managers by node id, each with the reason.
+    // RENAME: unreachable_managers
     pub lost_managers: BTreeMap<String, String>,
 }
 
 impl ClusterView {
+    // RENAME: from_snapshot
     pub fn of(snapshot: Snapshot) -> Self {
         let mut view = Self::default();
-        view.replace(snapshot);
+        view.replace_objects(snapshot);
         view
     }
 
-    /// Applies a message. Returns false if it is empty, or if its changes are older than this view, as a replica that
-    /// lags behind the last one may send them.
+    /// Applies a watch message to the view. Returns `false` and changes nothing if the message is empty, or if its
+    /// changes are older than the view. That can happen after reconnecting to a manager that lags behind.
     pub fn apply(&mut self, message: &WatchMessage) -> bool {
         self.take(message.clone())
     }
 
-    /// Like [`Self::apply`], without a copy of the objects.
+    /// Like [`Self::apply`], but takes ownership of the message to avoid copying its objects.
+    // RENAME: apply_owned
     pub fn take(&mut self, message: WatchMessage) -> bool {
         match message.body {
             Some(watch_message::Body::Snapshot(snapshot)) => {
-                self.replace(snapshot);
+                self.replace_objects(snapshot);
                 self.index = message.index;
             }
             Some(watch_message::Body::Changes(changes)) => {
@@ -79,7 +83,7 @@ impl ClusterView {
                     return false;
                 }
                 for change in changes.changes {
-                    self.change(change);
+                    self.apply_change(change);
                 }
                 self.index = message.index;
             }
@@ -95,9 +99,9 @@ impl ClusterView {
         true
     }
 
-    /// Replaces all objects with those of a snapshot. Managers' statuses come separately, so they stay unless their
-    /// node is gone.
-    fn replace(&mut self, snapshot: Snapshot) {
+    /// Replaces all objects with those of a snapshot. The statuses of managers arrive in separate messages, so they are
+    /// kept, unless the snapshot shows that the manager's node was removed.
+    fn replace_objects(&mut self, snapshot: Snapshot) {
         let managers = std::mem::take(&mut self.managers);
         let lost_managers = std::mem::take(&mut self.lost_managers);
         let left_out = snapshot.left_out.unwrap_or_default();
@@ -112,7 +116,7 @@ impl ClusterView {
         }
     }
 
-    fn change(&mut self, change: Change) {
+    fn apply_change(&mut self, change: Change) {
         match change.action {
             Some(change::Action::Put(object)) => self.put(object),
             Some(change::Action::Removed(key)) => self.remove(&key),
@@ -127,26 +131,40 @@ impl ClusterView {
             Some(Kind::Cluster(cluster)) => self.cluster = Some(*cluster),
             Some(Kind::Monitoring(monitoring)) => self.monitoring = Some(*monitoring),
             Some(Kind::Teams(teams)) => self.teams = Some(teams),
-            Some(Kind::Node(node)) => drop(self.nodes.insert(node.id.clone(), node)),
+            Some(Kind::Node(node)) => {
+                self.nodes.insert(node.id.clone(), node);
+            }
             Some(Kind::Secret(secret)) if secret.name.starts_with(SOURCE) => {
                 self.sources.insert(secret.id.clone(), secret);
             }
             Some(Kind::Secret(secret)) => self.secrets.insert(secret.id.clone(), secret),
-            Some(Kind::Service(service)) => drop(self.services.insert(service.id.clone(), *service)),
+            Some(Kind::Service(service)) => {
+                self.services.insert(service.id.clone(), *service);
+            }
             Some(Kind::Task(task)) => self.tasks.insert(task.id.clone(), task),
             Some(Kind::Rotation(rotation)) => self.rotations.insert(rotation.id.clone(), rotation),
-            Some(Kind::Operator(operator)) => drop(self.operators.insert(operator.id.clone(), operator)),
-            Some(Kind::FileRecord(file_record)) if file_record.never_confirmed => {
-                self.file_records.remove(&file_record.id());
-                self.insertions.remove(&file_record.id());
-                self.unconfirmed_copies.insert(file_record.id(), file_record);
+            Some(Kind::Operator(operator)) => {
+                self.operators.insert(operator.id.clone(), operator);
             }
-            Some(Kind::FileRecord(file_record)) if file_record.insertion().is_some() => {
-                self.insertions.insert(file_record.id(), file_record);
+            Some(Kind::FileRecord(file_record)) => self.put_file_record(file_record),
+            Some(Kind::Audit(record)) => {
+                self.audit.insert(record.sequence, record);
             }
-            Some(Kind::FileRecord(file_record)) => self.file_records.insert(file_record.id(), file_record),
-            Some(Kind::Audit(record)) => drop(self.audit.insert(record.sequence, record)),
             None => {}
+        }
+    }
+
+    /// Stores the record as an unconfirmed copy, an insertion or an ordinary file record.
+    fn put_file_record(&mut self, file_record: FileRecord) {
+        let id = file_record.id();
+        if file_record.never_confirmed {
+            self.file_records.remove(&id);
+            self.insertions.remove(&id);
+            self.unconfirmed_copies.insert(id, file_record);
+        } else if file_record.insertion().is_some() {
+            self.insertions.insert(id, file_record);
+        } else {
+            self.file_records.insert(id, file_record);
         }
     }
 
@@ -165,7 +183,9 @@ impl ClusterView {
                 self.secrets.remove(id);
                 self.sources.remove(id);
             }
-            Kind::Service => drop(self.services.remove(id)),
+            Kind::Service => {
+                self.services.remove(id);
+            }
             Kind::Task => self.tasks.remove(id),
             Kind::Rotation => self.rotations.remove(id),
             Kind::FileRecord => {
@@ -173,20 +193,26 @@ impl ClusterView {
                 self.insertions.remove(id);
                 self.unconfirmed_copies.remove(id);
             }
-            Kind::Operator => drop(self.operators.remove(id)),
-            Kind::Audit => drop(id.parse().ok().and_then(|sequence: u64| self.audit.remove(&sequence))),
+            Kind::Operator => {
+                self.operators.remove(id);
+            }
+            Kind::Audit => {
+                if let Ok(sequence) = id.parse::<u64>() {
+                    self.audit.remove(&sequence);
+                }
+            }
             Kind::Unspecified => {}
         }
     }
 }
 
-fn count(number: u64) -> usize {
+fn saturating_usize(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
 /// Queries that screens and tests share.
 impl ClusterView {
-    /// The secret with that name. Case does not matter, as in Docker.
+    /// Finds a secret by its name, ignoring case, as Docker does.
     pub fn secret_named(&self, name: &str) -> Option<&Secret> {
         self.secrets.of(&name.to_ascii_lowercase()).next()
     }
@@ -195,20 +221,27 @@ impl ClusterView {
         self.services.values().find(|service| service.spec.as_ref().is_some_and(|spec| spec.name == name))
     }
 
+    /// Returns the number of secrets, including those that a summary omits.
     pub fn secret_count(&self) -> usize {
-        self.secrets.len() + count(self.left_out.all)
+        self.secrets.len() + saturating_usize(self.left_out.all)
     }
 
+    /// Returns the number of secrets that have a current version, including those that a summary omits.
     pub fn current_secret_count(&self) -> usize {
-        self.secrets.values().filter(|secret| secret.current != 0).count() + count(self.left_out.current)
+        let in_view = self.secrets.values().filter(|secret| secret.current != 0).count();
+        in_view + saturating_usize(self.left_out.current)
     }
 
-    /// The number of secrets that need the same attention as these, with those that a summary leaves out.
-    pub fn count_with_alike(&self, secrets: &BTreeSet<String>) -> usize {
-        let alike = self.left_out.alike.iter().filter(|(id, _)| secrets.contains(*id));
-        secrets.len() + alike.map(|(_, alike)| count(*alike)).sum::<usize>()
+    /// Returns the number of these secrets, plus the number of secrets that a summary omits because they have the same
+    /// problem as one of them.
+    // RENAME: count_with_omitted
+    pub fn count_with_alike(&self, secret_ids: &BTreeSet<String>) -> usize {
+        let omitted_counts = self.left_out.alike.iter().filter(|(id, _)| secret_ids.contains(*id));
+        let omitted: usize = omitted_counts.map(|(_, count)| saturating_usize(*count)).sum();
+        secret_ids.len() + omitted
     }
 
+    /// Returns the services to which the secret is granted.
     pub fn services_granted(&self, secret_id: &str) -> impl Iterator<Item = &Service> {
         self.services
             .values()
@@ -227,30 +260,37 @@ impl ClusterView {
         self.file_records.of(secret_id)
     }
 
-    /// The newest rotation of the secret, running or not.
+    /// Returns the newest rotation of the secret, whether or not it is still running.
     pub fn rotation_of_secret(&self, secret_id: &str) -> Option<&Rotation> {
         self.rotations.of(secret_id).max_by_key(|rotation| (rotation.started_at_ms, rotation.version_index))
     }
 
-    /// The manager that reports itself as leader in the highest term. Lost managers do not count. A manager keeps
-    /// that role when it has lost its quorum, but leads no longer.
+    /// Returns the reachable manager that reports itself as the leader in the highest term. Returns `None` if the
+    /// quorum is lost, because a leader keeps reporting its role even though it can no longer commit anything.
     pub fn leader(&self) -> Option<&ManagerStatus> {
         if self.has_lost_quorum() {
             return None;
         }
-        let answering = self.managers.values().filter(|status| !self.lost_managers.contains_key(&status.node_id));
-        answering.filter(|status| status.role == "leader").max_by_key(|status| status.term)
+        let reachable = self.managers.values().filter(|status| !self.lost_managers.contains_key(&status.node_id));
+        reachable.filter(|status| status.role == "leader").max_by_key(|status| status.term)
     }
 
-    /// Whether so many managers with a vote are known not to answer that the others are no majority.
+    /// Returns whether at least half of the voting managers are known to be unreachable.
     pub fn has_lost_quorum(&self) -> bool {
         if self.lost_managers.is_empty() {
             return false;
         }
-        let learns = |id: &str| self.managers.get(id).is_some_and(|status| status.role == "learner" && status.term > 0);
-        let voters = || self.nodes.values().filter(|node| node.role() == crate::v1::Role::Manager && !learns(&node.id));
-        let lost = voters().filter(|node| self.lost_managers.contains_key(&node.id)).count();
-        lost > 0 && lost * 2 >= voters().count()
+        let unreachable = self.voters().filter(|node| self.lost_managers.contains_key(&node.id)).count();
+        unreachable > 0 && unreachable * 2 >= self.voters().count()
+    }
+
+    /// Returns the managers that have a vote in Raft, which are all that are not known to be learners.
+    fn voters(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values().filter(|node| node.role() == Role::Manager && !self.is_learner(&node.id))
+    }
+
+    fn is_learner(&self, node_id: &str) -> bool {
+        self.managers.get(node_id).is_some_and(|status| status.role == "learner" && status.term > 0)
     }
 
     /// The node's hostname, or its id if the hostname is unknown.

@@ -74,55 +74,56 @@ fn a_snapshot_and_the_same_objects_as_changes_give_the_same_view() {
 
 #[test]
 fn removing_each_object_leaves_nothing() {
-    let mut left = view(&[snapshot(9, one_of_each()), manager("n1", "leader", 1)]);
-    left.apply(&changes(10, one_of_each().into_iter().map(removed).collect()));
-    assert_eq!(left, ClusterView { index: 10, ..ClusterView::default() });
+    let mut emptied = view(&[snapshot(9, one_of_each()), manager("n1", "leader", 1)]);
+    emptied.apply(&changes(10, one_of_each().into_iter().map(removed).collect()));
+    assert_eq!(emptied, ClusterView { index: 10, ..ClusterView::default() });
 }
 
 #[test]
 fn a_snapshot_replaces_all_earlier_objects() {
-    let known = view(&[snapshot(5, vec![secret("s1", "db").into()]), snapshot(3, vec![secret("s2", "api").into()])]);
-    assert_eq!(known.secrets.keys().collect::<Vec<_>>(), ["s2"]);
-    assert_eq!(known.index, 3, "the index is the snapshot's own, even when it is lower");
+    let cluster_view =
+        view(&[snapshot(5, vec![secret("s1", "db").into()]), snapshot(3, vec![secret("s2", "api").into()])]);
+    assert_eq!(cluster_view.secrets.keys().collect::<Vec<_>>(), ["s2"]);
+    assert_eq!(cluster_view.index, 3, "the index is the snapshot's own, even when it is lower");
 }
 
 #[test]
 fn changes_older_than_the_view_are_ignored() {
-    let mut known = view(&[snapshot(5, vec![secret("s1", "new").into()])]);
-    assert!(!known.apply(&changes(4, vec![put(secret("s1", "old"))])));
-    assert_eq!((known.index, known.secrets["s1"].name.as_str()), (5, "new"));
-    assert!(known.apply(&changes(5, vec![put(secret("s2", "more"))])), "one index may come in several messages");
-    assert!(!known.apply(&WatchMessage { index: 99, body: None }));
-    assert_eq!(known.index, 5);
+    let mut cluster_view = view(&[snapshot(5, vec![secret("s1", "new").into()])]);
+    assert!(!cluster_view.apply(&changes(4, vec![put(secret("s1", "old"))])));
+    assert_eq!((cluster_view.index, cluster_view.secrets["s1"].name.as_str()), (5, "new"));
+    assert!(cluster_view.apply(&changes(5, vec![put(secret("s2", "more"))])), "one index may come in several messages");
+    assert!(!cluster_view.apply(&WatchMessage { index: 99, body: None }));
+    assert_eq!(cluster_view.index, 5);
 }
 
 #[test]
 fn a_lost_manager_keeps_its_last_status_but_is_not_the_leader() {
-    let mut known = view(&[manager("n1", "leader", 4), manager("n2", "follower", 4), lost("n1")]);
-    assert!(known.managers.contains_key("n1") && known.leader().is_none());
-    known.apply(&manager("n2", "leader", 5));
-    assert_eq!(known.leader().map(|status| status.node_id.as_str()), Some("n2"));
-    known.apply(&manager("n1", "follower", 5));
-    assert!(known.lost_managers.is_empty());
-    assert_eq!(known.index, 0, "a manager's status does not change the index");
+    let mut cluster_view = view(&[manager("n1", "leader", 4), manager("n2", "follower", 4), lost("n1")]);
+    assert!(cluster_view.managers.contains_key("n1") && cluster_view.leader().is_none());
+    cluster_view.apply(&manager("n2", "leader", 5));
+    assert_eq!(cluster_view.leader().map(|status| status.node_id.as_str()), Some("n2"));
+    cluster_view.apply(&manager("n1", "follower", 5));
+    assert!(cluster_view.lost_managers.is_empty());
+    assert_eq!(cluster_view.index, 0, "a manager's status does not change the index");
 }
 
 #[test]
 fn of_two_managers_that_claim_to_lead_the_higher_term_wins() {
-    let known = view(&[manager("n1", "leader", 4), manager("n2", "leader", 5)]);
-    assert_eq!(known.leader().map(|status| status.term), Some(5));
+    let cluster_view = view(&[manager("n1", "leader", 4), manager("n2", "leader", 5)]);
+    assert_eq!(cluster_view.leader().map(|status| status.term), Some(5));
 }
 
 #[test]
 fn a_snapshot_drops_managers_that_it_does_not_contain() {
-    let known = view(&[
+    let cluster_view = view(&[
         manager("n1", "leader", 1),
         lost("n3"),
         manager("n2", "follower", 1),
         snapshot(1, vec![node("n2").into()]),
     ]);
-    assert_eq!(known.managers.keys().collect::<Vec<_>>(), ["n2"]);
-    assert!(known.lost_managers.is_empty());
+    assert_eq!(cluster_view.managers.keys().collect::<Vec<_>>(), ["n2"]);
+    assert!(cluster_view.lost_managers.is_empty());
 }
 
 #[test]
@@ -133,7 +134,7 @@ fn queries_find_related_objects() {
     let task = Task { id: "t1".into(), service_id: "v1".into(), node_id: "n1".into(), ..Default::default() };
     let rotation =
         |id: &str, at| Rotation { id: id.into(), secret_id: "s1".into(), started_at_ms: at, ..Default::default() };
-    let held = FileRecord { task_id: "t1".into(), ..file_record("n1", "a") };
+    let task_file = FileRecord { task_id: "t1".into(), ..file_record("n1", "a") };
     let objects = vec![
         node("n1").into(),
         secret("s1", "Db").into(),
@@ -141,26 +142,26 @@ fn queries_find_related_objects() {
         task.into(),
         rotation("a", 9).into(),
         rotation("b", 2).into(),
-        held.into(),
+        task_file.into(),
     ];
-    let known = view(&[snapshot(1, objects)]);
-    assert_eq!(known.secret_named("dB").map(|secret| secret.id.as_str()), Some("s1"));
-    assert_eq!(known.service_named("web").map(|service| service.id.as_str()), Some("v1"));
-    assert_eq!(known.services_granted("s1").count(), 1);
-    assert_eq!(known.services_granted("s2").count(), 0);
-    assert_eq!(known.tasks_of_service("v1").count() + known.tasks_on_node("n1").count(), 2);
-    assert_eq!(known.file_records_of_secret("s1").count(), 1);
-    assert_eq!(known.rotation_of_secret("s1").map(|rotation| rotation.id.as_str()), Some("a"));
-    assert_eq!((known.hostname("n1"), known.hostname("n9")), ("host-n1", "n9"));
+    let cluster_view = view(&[snapshot(1, objects)]);
+    assert_eq!(cluster_view.secret_named("dB").map(|secret| secret.id.as_str()), Some("s1"));
+    assert_eq!(cluster_view.service_named("web").map(|service| service.id.as_str()), Some("v1"));
+    assert_eq!(cluster_view.services_granted("s1").count(), 1);
+    assert_eq!(cluster_view.services_granted("s2").count(), 0);
+    assert_eq!(cluster_view.tasks_of_service("v1").count() + cluster_view.tasks_on_node("n1").count(), 2);
+    assert_eq!(cluster_view.file_records_of_secret("s1").count(), 1);
+    assert_eq!(cluster_view.rotation_of_secret("s1").map(|rotation| rotation.id.as_str()), Some("a"));
+    assert_eq!((cluster_view.hostname("n1"), cluster_view.hostname("n9")), ("host-n1", "n9"));
 }
 
 #[test]
 fn tasks_are_found_by_their_service_after_they_were_replaced_or_removed() {
     let task =
         |id: &str, service: &str, slot| Task { id: id.into(), service_id: service.into(), slot, ..Task::default() };
-    let mut known =
+    let mut cluster_view =
         view(&[snapshot(1, vec![task("b", "x", 1).into(), task("a", "x", 2).into(), task("c", "xy", 3).into()])]);
-    known.apply(&changes(2, vec![put(task("a", "x", 4)), put(task("d", "w", 5)), removed(task("b", "x", 1))]));
-    let slots = |service| known.tasks_of_service(service).map(|task| task.slot).collect::<Vec<_>>();
+    cluster_view.apply(&changes(2, vec![put(task("a", "x", 4)), put(task("d", "w", 5)), removed(task("b", "x", 1))]));
+    let slots = |service| cluster_view.tasks_of_service(service).map(|task| task.slot).collect::<Vec<_>>();
     assert_eq!(["w", "x", "xy", ""].map(slots), [vec![5], vec![4], vec![3], vec![]]);
 }

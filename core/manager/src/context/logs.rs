@@ -3,13 +3,13 @@
 //! No lines are stored or logged here.
 //!
 //! ```text
-//! reader ─> Reading ─> ask ─> LogRequests stream ─> worker
+//! reader ─> Reading ─> Logs ─> LogRequests stream ─> worker
 //! reader <─ bounded channel <─ PublishLogs stream <─┘
 //! ```
 //!
-//! Each request has its own id and one answer: a `PublishLogs` stream that starts with that id. For tasks that a
-//! service starts later, a following reader sends a new request. Workers are asked only for their own tasks, and lines
-//! of other tasks are ignored.
+//! Each request has its own id, and gets one answer: a `PublishLogs` stream that starts with that id. A reader that
+//! follows a service sends another request for each task that starts later. Workers are asked only about their own
+//! tasks, and lines that they send for other tasks are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,23 +22,26 @@ use tonic::{Status, Streaming};
 use wardroom_api::v1;
 use wardroom_state::model::ids::NodeId;
 
-/// Maximum number of requests that wait for one worker.
-const REQUESTS: usize = 256;
-/// Longest line in bytes. The rest of a longer line is cut off.
-const LINE_BYTES: usize = 64 * 1024;
-/// Maximum number of open requests, for all readers together.
-const OPEN: usize = 4_096;
+/// The maximum number of requests that may be queued for one worker.
+const QUEUED_REQUESTS_MAX: usize = 256;
+/// The maximum length of a line. Longer lines are truncated.
+const LINE_BYTES_MAX: usize = 64 * 1024;
+/// The maximum number of open requests, for all readers together.
+const OPEN_REQUESTS_MAX: usize = 4_096;
 
-/// Lines for one reader. The channel is bounded, so a slow reader delays the workers and does not fill this manager's
-/// memory.
+/// Sends log lines to one reader. The channel is bounded, so a slow reader slows down the workers instead of filling
+/// this manager's memory.
+// RENAME: LineSender
 pub(crate) type Lines = mpsc::Sender<Result<v1::LogLine, Status>>;
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: LogRequestEnd
 pub(crate) enum End {
     /// The worker has sent all lines.
     Complete,
     /// The worker disconnected, or its version does not support logs.
+    // RENAME: Interrupted
     Cut,
 }
 
@@ -46,17 +49,18 @@ pub(crate) enum End {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogRequestError {
     /// The worker is not connected for log requests.
+    // RENAME: NotConnected
     Away,
     /// The worker or this manager has too many open requests.
     Busy,
 }
 
-/// Cheap to clone. All clones share one table.
+/// Connects log readers with the workers that have the lines. Cheap to clone. All clones share one table.
 #[derive(Clone, Default)]
 pub(crate) struct Logs {
     table: Arc<Mutex<Table>>,
     /// Notifies readers when a worker connects for log requests.
-    listening: Arc<watch::Sender<()>>,
+    worker_connected: Arc<watch::Sender<()>>,
 }
 
 #[derive(Default)]
@@ -70,198 +74,216 @@ struct Worker {
     requests: mpsc::Sender<v1::LogRequest>,
 }
 
+/// A request that was sent to a worker, and has not ended yet.
 struct Request {
     node: NodeId,
-    /// Names of the requested tasks, by id.
-    tasks: BTreeMap<String, String>,
+    /// The names of the requested tasks, by task id.
+    task_names: BTreeMap<String, String>,
     lines: Lines,
-    ended: mpsc::UnboundedSender<(String, End)>,
-    /// Whether the worker has started to answer.
-    begun: bool,
+    /// Tells the reader the request's id and how it ended.
+    end_sender: mpsc::UnboundedSender<(String, End)>,
+    is_being_answered: bool,
 }
 
 impl Logs {
-    /// The stream of requests for one worker, which ends with the worker's session.
+    /// Connects a worker, and returns the stream of log requests for it. The stream ends with the worker's session.
+    // RENAME: connect_worker
     pub(crate) fn requests(
         &self,
         node: NodeId,
         session: String,
-        over: CancellationToken,
+        session_ended: CancellationToken,
     ) -> impl Stream<Item = Result<v1::LogRequest, Status>> + Send + use<> {
-        let (sender, requests) = mpsc::channel(REQUESTS);
+        let (sender, receiver) = mpsc::channel(QUEUED_REQUESTS_MAX);
         let worker = Worker { session: session.clone(), requests: sender };
-        // The new stream replaces the worker's earlier one, whose open requests end here.
-        let before = self.table.lock().workers.insert(node.clone(), worker);
-        if before.is_some() {
-            self.cut(&node);
+        // If this replaces an earlier stream of the worker, the requests of that stream will never be answered.
+        let previous_stream = self.table.lock().workers.insert(node.clone(), worker);
+        if previous_stream.is_some() {
+            self.interrupt_requests_to(&node);
         }
-        self.listening.send_replace(());
-        let open = LogRequestGuard { logs: self.clone(), node, session };
-        let requests = stream::unfold((requests, open), |(mut requests, open)| async move {
-            let request = requests.recv().await?;
-            Some((Ok(request), (requests, open)))
+        self.worker_connected.send_replace(());
+
+        // The stream owns the guard, so that dropping the stream disconnects the worker.
+        let guard = WorkerGuard { logs: self.clone(), node, session };
+        let requests = stream::unfold((receiver, guard), |(mut receiver, guard)| async move {
+            let request = receiver.recv().await?;
+            Some((Ok(request), (receiver, guard)))
         });
-        requests.take_until(over.cancelled_owned())
+        requests.take_until(session_ended.cancelled_owned())
     }
 
-    /// Returns when one of these workers is connected for log requests.
+    /// Waits until at least one of these workers is connected for log requests.
+    // RENAME: wait_for_any_worker
     pub(crate) async fn any_listens(&self, nodes: &BTreeSet<NodeId>) {
-        let mut listening = self.listening.subscribe();
+        let mut worker_connected = self.worker_connected.subscribe();
         loop {
             if nodes.iter().any(|node| self.table.lock().workers.contains_key(node)) {
                 return;
             }
             // This cannot fail, because `self` owns the sender.
-            let _ = listening.changed().await;
+            let _ = worker_connected.changed().await;
         }
     }
 
-    /// Sends a request to a worker, about tasks with these ids and names.
+    /// Asks a worker for the logs of the tasks in `task_names`, which maps their ids to their names. The lines are sent
+    /// to `lines`, and the end of the request is reported to `end_sender`.
+    // RENAME: send_request
     pub(crate) fn ask(
         &self,
         node: NodeId,
-        tasks: BTreeMap<String, String>,
-        operation: v1::LogRequest,
+        task_names: BTreeMap<String, String>,
+        request: v1::LogRequest,
         lines: Lines,
-        ended: mpsc::UnboundedSender<(String, End)>,
+        end_sender: mpsc::UnboundedSender<(String, End)>,
     ) -> Result<(), LogRequestError> {
         let mut table = self.table.lock();
-        let id = operation.id.clone();
-        let task_ids = tasks.keys().cloned().collect();
         let Some(worker) = table.workers.get(&node) else {
             return Err(LogRequestError::Away);
         };
-        let is_busy = || worker.requests.try_send(v1::LogRequest { task_ids, ..operation }).is_err();
-        if table.requests.len() >= OPEN || is_busy() {
+        if table.requests.len() >= OPEN_REQUESTS_MAX {
             return Err(LogRequestError::Busy);
         }
-        table.requests.insert(id, Request { node, tasks, lines, ended, begun: false });
+
+        let id = request.id.clone();
+        let task_ids = task_names.keys().cloned().collect();
+        if worker.requests.try_send(v1::LogRequest { task_ids, ..request }).is_err() {
+            return Err(LogRequestError::Busy);
+        }
+        table.requests.insert(id, Request { node, task_names, lines, end_sender, is_being_answered: false });
         Ok(())
     }
 
-    /// Ends a request whose reader has disconnected.
+    /// Removes a request whose lines the reader no longer wants, and tells the worker to stop answering it.
+    // RENAME: cancel_request
     pub(crate) fn forget(&self, id: &str) {
         let mut table = self.table.lock();
         let Some(request) = table.requests.remove(id) else {
             return;
         };
         if let Some(worker) = table.workers.get(&request.node) {
-            let over = v1::LogRequest { id: id.to_owned(), over: true, ..Default::default() };
-            // Ignore a full queue: the worker also notices when its answer ends.
-            let _ = worker.requests.try_send(over);
+            let cancellation = v1::LogRequest { id: id.to_owned(), over: true, ..Default::default() };
+            // Ignore a full queue, because the worker also stops when the stream of its answer is closed.
+            let _ = worker.requests.try_send(cancellation);
         }
     }
 
-    /// Whether the worker has started to answer this request.
+    /// Returns whether the worker has started to answer this request.
+    // RENAME: is_being_answered
     pub(crate) fn has_begun(&self, id: &str) -> bool {
-        self.table.lock().requests.get(id).is_some_and(|request| request.begun)
+        self.table.lock().requests.get(id).is_some_and(|request| request.is_being_answered)
     }
 
-    /// Passes on a worker's answer until it ends, its reader disconnects, or the worker's session is over.
+    /// Forwards a worker's answer to its reader, until the answer is complete, the reader disconnects, or the worker's
+    /// session ends.
     pub(crate) async fn publish(
         &self,
         node: &NodeId,
-        first: v1::LogBatch,
+        first_batch: v1::LogBatch,
         mut batches: Streaming<v1::LogBatch>,
-        over: CancellationToken,
+        session_ended: CancellationToken,
     ) -> Result<(), Status> {
-        let id = first.request_id.clone();
-        let Some((tasks, lines)) = self.begin(node, &id) else {
+        let id = first_batch.request_id.clone();
+        let Some((task_names, lines)) = self.begin_answer(node, &id) else {
             return Err(Status::not_found("the reader of these log lines has disconnected"));
         };
-        let passed = tokio::select! {
+        tokio::select! {
             biased;
-            () = over.cancelled() => Ok(End::Cut),
+            () = session_ended.cancelled() => {
+                self.end_request(&id, End::Cut);
+                Ok(())
+            }
             () = lines.closed() => {
                 self.forget(&id);
-                return Ok(());
+                Ok(())
             }
-            passed = pass_on(&tasks, node, first, &mut batches, &lines) => passed.map(|()| End::Complete),
-        };
-        self.end(&id, *passed.as_ref().unwrap_or(&End::Cut));
-        passed.map(drop)
+            result = forward_lines(&task_names, node, first_batch, &mut batches, &lines) => {
+                let end = if result.is_ok() { End::Complete } else { End::Cut };
+                self.end_request(&id, end);
+                result
+            }
+        }
     }
 
-    /// Starts an answer. Returns the tasks it may contain and the reader's channel. `None` if this worker was not
-    /// asked, or has already answered.
-    fn begin(&self, node: &NodeId, id: &str) -> Option<(BTreeMap<String, String>, Lines)> {
+    /// Marks a request as being answered. Returns the names of its tasks and the reader's channel, or `None` if this
+    /// worker has no such request, or is already answering it.
+    fn begin_answer(&self, node: &NodeId, id: &str) -> Option<(BTreeMap<String, String>, Lines)> {
         let mut table = self.table.lock();
         let request = table.requests.get_mut(id)?;
-        if request.node != *node || std::mem::replace(&mut request.begun, true) {
+        if request.node != *node || request.is_being_answered {
             return None;
         }
-        Some((request.tasks.clone(), request.lines.clone()))
+        request.is_being_answered = true;
+        Some((request.task_names.clone(), request.lines.clone()))
     }
 
-    fn end(&self, id: &str, end: End) {
+    /// Removes a request, and tells its reader how it ended.
+    fn end_request(&self, id: &str, end: End) {
         if let Some(request) = self.table.lock().requests.remove(id) {
             // Ignore the error: the reader may have disconnected.
-            let _ = request.ended.send((id.to_owned(), end));
+            let _ = request.end_sender.send((id.to_owned(), end));
         }
     }
 
-    /// Ends all open requests to a worker.
-    fn cut(&self, node: &NodeId) {
-        let open: Vec<String> = {
+    /// Ends all open requests to a worker as interrupted.
+    fn interrupt_requests_to(&self, node: &NodeId) {
+        let request_ids: Vec<String> = {
             let table = self.table.lock();
-            let of_node = table.requests.iter().filter(|(_, request)| request.node == *node);
-            of_node.map(|(id, _)| id.clone()).collect()
+            let requests = table.requests.iter().filter(|(_, request)| request.node == *node);
+            requests.map(|(id, _)| id.clone()).collect()
         };
-        for id in open {
-            self.end(&id, End::Cut);
+        for id in request_ids {
+            self.end_request(&id, End::Cut);
         }
     }
 }
 
 /// A worker's connection for log requests. Dropping it ends the worker's open requests.
-struct LogRequestGuard {
+struct WorkerGuard {
     logs: Logs,
     node: NodeId,
     session: String,
 }
 
-impl Drop for LogRequestGuard {
+impl Drop for WorkerGuard {
     fn drop(&mut self) {
-        let is_mine = {
-            let mut table = self.logs.table.lock();
-            let worker = table.workers.get(&self.node);
-            let is_mine = worker.is_some_and(|worker| worker.session == self.session);
-            if is_mine {
-                table.workers.remove(&self.node);
-            }
-            is_mine
-        };
-        if is_mine {
-            self.logs.cut(&self.node);
+        let mut table = self.logs.table.lock();
+        // If the worker has reconnected in a new session, the entry and the requests belong to that session.
+        let is_current_session = table.workers.get(&self.node).is_some_and(|worker| worker.session == self.session);
+        if !is_current_session {
+            return;
         }
+        table.workers.remove(&self.node);
+        drop(table);
+        self.logs.interrupt_requests_to(&self.node);
     }
 }
 
-/// Passes on lines until the worker's stream ends. The caller notices when the reader disconnects.
-async fn pass_on(
-    tasks: &BTreeMap<String, String>,
+/// Sends the worker's lines to the reader, until the worker's stream ends or the reader disconnects.
+async fn forward_lines(
+    task_names: &BTreeMap<String, String>,
     node: &NodeId,
-    first: v1::LogBatch,
+    first_batch: v1::LogBatch,
     batches: &mut Streaming<v1::LogBatch>,
     lines: &Lines,
 ) -> Result<(), Status> {
-    let mut next = Some(first);
-    while let Some(batch) = next {
-        for line in batch.lines.into_iter().filter_map(|line| checked_line(tasks, node, line)) {
+    let mut next_batch = Some(first_batch);
+    while let Some(batch) = next_batch {
+        for line in batch.lines.into_iter().filter_map(|line| sanitize_line(task_names, node, line)) {
             if lines.send(Ok(line)).await.is_err() {
                 return Ok(());
             }
         }
-        next = batches.message().await?;
+        next_batch = batches.message().await?;
     }
     Ok(())
 }
 
-/// Completes a line for its reader. Returns `None` for a task that was not requested.
-fn checked_line(tasks: &BTreeMap<String, String>, node: &NodeId, mut line: v1::LogLine) -> Option<v1::LogLine> {
-    line.task_name = tasks.get(&line.task_id)?.clone();
+/// Sets the task name and the node of a worker's line, so that the worker cannot forge them, and limits its length.
+/// Returns `None` if the line is from a task that was not requested.
+fn sanitize_line(task_names: &BTreeMap<String, String>, node: &NodeId, mut line: v1::LogLine) -> Option<v1::LogLine> {
+    line.task_name = task_names.get(&line.task_id)?.clone();
     line.node_id = node.to_string();
-    line.text.truncate(LINE_BYTES);
+    line.text.truncate(LINE_BYTES_MAX);
     Some(line)
 }
 
@@ -290,8 +312,8 @@ mod tests {
         let logs = Logs::default();
         let (lines, _reader) = mpsc::channel(4);
         let (ended, mut ends) = mpsc::unbounded_channel();
-        let unasked = logs.ask(node("w1"), tasks(), operation("a"), lines.clone(), ended.clone());
-        assert_eq!(unasked, Err(LogRequestError::Away), "no worker is connected");
+        let unsent = logs.ask(node("w1"), tasks(), operation("a"), lines.clone(), ended.clone());
+        assert_eq!(unsent, Err(LogRequestError::Away), "no worker is connected");
         let away = [node("w1")].into();
         let mut back = Box::pin(logs.any_listens(&away));
         assert!(back.as_mut().now_or_never().is_none());
@@ -299,8 +321,8 @@ mod tests {
         let mut requests = Box::pin(logs.requests(node("w1"), "s1".into(), over.clone()));
         assert!(back.now_or_never().is_some(), "the worker is connected");
         logs.ask(node("w1"), tasks(), operation("b"), lines.clone(), ended.clone()).unwrap();
-        let asked = requests.next().await.unwrap().unwrap();
-        assert_eq!((asked.id.as_str(), asked.task_ids.as_slice()), ("b", &["t1".to_owned()][..]));
+        let first_request = requests.next().await.unwrap().unwrap();
+        assert_eq!((first_request.id.as_str(), first_request.task_ids.as_slice()), ("b", &["t1".to_owned()][..]));
         logs.forget("b");
         let request = requests.next().await.unwrap().unwrap();
         assert!(request.over && request.id == "b");
@@ -333,10 +355,10 @@ mod tests {
         let (lines, _reader) = mpsc::channel(4);
         let (ended, _ends) = mpsc::unbounded_channel();
         logs.ask(node("w1"), tasks(), operation("a"), lines, ended).unwrap();
-        assert!(logs.begin(&node("w2"), "a").is_none(), "the request is for another worker");
-        assert!(logs.begin(&node("w1"), "b").is_none(), "there is no such request");
-        let (tasks, _) = logs.begin(&node("w1"), "a").unwrap();
-        assert!(logs.begin(&node("w1"), "a").is_none(), "each request has one answer");
+        assert!(logs.begin_answer(&node("w2"), "a").is_none(), "the request is for another worker");
+        assert!(logs.begin_answer(&node("w1"), "b").is_none(), "there is no such request");
+        let (tasks, _) = logs.begin_answer(&node("w1"), "a").unwrap();
+        assert!(logs.begin_answer(&node("w1"), "a").is_none(), "each request has one answer");
         let line = |task: &str| v1::LogLine {
             task_id: task.into(),
             task_name: "root".into(),
@@ -344,9 +366,9 @@ mod tests {
             text: vec![b'x'; 100_000],
             ..Default::default()
         };
-        assert_eq!(checked_line(&tasks, &node("w1"), line("t2")), None);
-        let checked = checked_line(&tasks, &node("w1"), line("t1")).unwrap();
+        assert_eq!(sanitize_line(&tasks, &node("w1"), line("t2")), None);
+        let checked = sanitize_line(&tasks, &node("w1"), line("t1")).unwrap();
         assert_eq!((checked.task_name.as_str(), checked.node_id.as_str()), ("web.1", "w1"));
-        assert_eq!(checked.text.len(), LINE_BYTES);
+        assert_eq!(checked.text.len(), LINE_BYTES_MAX);
     }
 }

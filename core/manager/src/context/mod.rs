@@ -1,6 +1,6 @@
 //! Groups the handles and the tables that the parts of a manager share. All of them are cheap to clone.
 //!
-//! A table belongs here if more than one part uses it. This folder imports none of those parts.
+//! A table belongs here if more than one part uses it. This directory imports none of those parts.
 
 pub(crate) mod denied_calls;
 pub(crate) mod logs;
@@ -32,6 +32,7 @@ use crate::raft::{Consensus, Leadership, NewClusterMarker};
 use crate::replica::Replica;
 use crate::status_table::ManagerStatuses;
 
+/// Everything that the services and loops of one manager share.
 #[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) config: Arc<ManagerConfig>,
@@ -39,11 +40,12 @@ pub(crate) struct Context {
     pub(crate) keyring: Arc<SharedKeyring>,
     /// This manager's certificate, the trusted roots and the refused subjects.
     pub(crate) tls: NodeTls,
-    /// This machine's clock, for certificates and for dates that people set. Whatever waits or expires uses `time`.
+    /// This machine's clock, for certificates and for dates that people set. Use `time` for anything that waits or
+    /// expires.
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) time: ClusterTime,
     pub(crate) random: Arc<dyn Random>,
-    /// Generates the next values of secrets that are due.
+    /// Runs hook programs, queries sources, sends alerts and stores backups.
     pub(crate) hooks: Arc<dyn Hooks>,
     pub(crate) replica: Replica,
     pub(crate) proposer: Proposer,
@@ -63,6 +65,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// Generates a random id for a new object.
     pub(crate) fn new_id(&self) -> String {
         let mut entropy = [0; 17];
         self.random.fill(&mut entropy);
@@ -77,32 +80,36 @@ impl Context {
 
 const LOG_READERS_MAX: usize = 64;
 
-/// Cheap to clone. All clones share the same tables.
+/// The tables that a manager keeps only in memory, without replicating them. All clones share the same tables.
 #[derive(Clone)]
 pub(crate) struct SharedTables {
-    /// Wakes the streams of the workers that a change concerns.
+    /// Wakes the streams of those workers that a change affects.
     pub(crate) wakeups: Wakeups,
     /// Sessions of the workers, while this manager leads.
     pub(crate) sessions: Sessions,
     /// Open connections by the subject of their certificate.
     pub(crate) connections: Connections,
     /// Machines that have recently tried wrong join tokens.
+    // RENAME: wrong_tokens
     pub(crate) attempts: WrongTokens,
     /// Allows one backup at a time, because each needs memory for a copy of the state.
     pub(crate) backup_permit: Arc<Semaphore>,
     /// Allows one search for leaked values at a time.
     pub(crate) scan_permit: Arc<Semaphore>,
     /// Denied calls that are not in the audit chain yet.
+    // RENAME: denied_calls
     pub(crate) refusals: DeniedCalls,
     /// Log readers, and the workers that send the lines.
     pub(crate) logs: Logs,
+    /// Limits the number of concurrent log readers.
     pub(crate) log_reader_permits: Arc<Semaphore>,
-    /// How the sources have answered this manager.
+    /// The results of this manager's recent requests to each source.
+    // RENAME: source_statuses
     pub(crate) sources: SourceStatuses,
 }
 
 impl SharedTables {
-    pub(crate) fn open() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             wakeups: Wakeups::default(),
             sessions: Sessions::default(),

@@ -1,4 +1,4 @@
-//! Tracks the sessions of workers: one for each worker, and all end with the leader's term.
+//! Tracks the sessions of workers with the leader. Each worker has at most one, and all end with the leader's term.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,24 +11,31 @@ use tokio_util::sync::CancellationToken;
 use wardroom_state::State;
 use wardroom_state::model::ids::NodeId;
 
-/// Maximum number of registrations of one node within [`RATE_WINDOW`].
-const RATE: usize = 3;
-const RATE_WINDOW: Duration = Duration::from_secs(8);
-/// Heartbeat period if the cluster's settings have none.
-const HEARTBEAT_MS: u64 = 5_000;
+/// The maximum number of sessions that one node may open within [`REGISTRATION_WINDOW`].
+const REGISTRATIONS_MAX: usize = 3;
+const REGISTRATION_WINDOW: Duration = Duration::from_secs(8);
+/// The heartbeat period of a cluster whose settings specify none.
+const DEFAULT_HEARTBEAT_MS: u64 = 5_000;
 
-/// The workers' heartbeat period, from the cluster's settings.
+/// Returns the workers' heartbeat period from the cluster's settings.
 pub(crate) fn heartbeat_ms(state: &State) -> u64 {
-    state.cluster().map(|cluster| cluster.heartbeat_ms).filter(|ms| *ms > 0).unwrap_or(HEARTBEAT_MS)
+    match state.cluster() {
+        Some(cluster) if cluster.heartbeat_ms > 0 => cluster.heartbeat_ms,
+        _ => DEFAULT_HEARTBEAT_MS,
+    }
 }
 
-/// When this leader last received a heartbeat from each worker.
+/// What the leader needs to decide which workers have missed their heartbeats.
 #[derive(Clone, Debug)]
 pub(crate) struct Liveness {
     pub(crate) leading_since: Instant,
+    /// The current heartbeat period.
     pub(crate) period: Duration,
-    /// The period before, and until when workers may still use it.
+    /// If the period was changed in this term: the previous period, and until when workers may still use it.
+    // RENAME: previous_period
     pub(crate) previous: Option<(Duration, Instant)>,
+    /// When this leader last received a heartbeat from each worker that has a session.
+    // RENAME: last_heartbeats
     pub(crate) heard: BTreeMap<NodeId, Instant>,
 }
 
@@ -36,7 +43,11 @@ pub(crate) struct Liveness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionError {
     NotLeading,
+    /// The worker has opened too many sessions in a short time.
+    // RENAME: RateLimited
     TooOften,
+    /// The worker has no session with this id.
+    // RENAME: UnknownSession
     Unknown,
 }
 
@@ -46,138 +57,174 @@ pub(crate) struct Sessions(Arc<Mutex<Table>>);
 
 #[derive(Default)]
 struct Table {
+    /// `None` while this manager does not lead.
     term: Option<Term>,
-    /// Recent registrations of each node, kept across terms.
-    registered: BTreeMap<NodeId, VecDeque<Instant>>,
-    /// When the registrations of nodes that have not come back were last removed.
-    swept: Option<Instant>,
+    /// The times of each node's recent registrations. They are kept across terms.
+    registrations: BTreeMap<NodeId, VecDeque<Instant>>,
+    /// When the nodes without a recent registration were last removed from `registrations`.
+    last_cleanup: Option<Instant>,
 }
 
+impl Table {
+    /// Forgets the nodes that have not registered recently. This scans the table at most once per window, because
+    /// thousands of workers may register at the same time.
+    fn clean_up_registrations(&mut self, now: Instant) {
+        if self.last_cleanup.is_some_and(|time| is_within_window(time, now)) {
+            return;
+        }
+        self.last_cleanup = Some(now);
+        self.registrations.retain(|_, times| times.back().is_some_and(|&time| is_within_window(time, now)));
+    }
+}
+
+fn is_within_window(time: Instant, now: Instant) -> bool {
+    now.duration_since(time) < REGISTRATION_WINDOW
+}
+
+/// The sessions of one term in which this manager leads.
 struct Term {
     since: Instant,
-    /// The heartbeat period when it was last asked for.
+    /// The heartbeat period at the last call of [`Sessions::liveness`].
     period: Option<Duration>,
-    /// The period before, and until when workers may still use it: they learn the next one with a heartbeat.
-    previous: Option<(Duration, Instant)>,
-    over: CancellationToken,
+    /// The previous heartbeat period, and until when workers may still use it. They learn of a new period only with
+    /// their next heartbeat.
+    previous_period: Option<(Duration, Instant)>,
+    /// Cancelled when the term ends, which also cancels the tokens of all its sessions.
+    ended: CancellationToken,
     sessions: BTreeMap<NodeId, Session>,
 }
 
 struct Session {
     id: String,
-    heard: Instant,
-    /// Whether the worker's inventory has been applied. Since then, the worker can have only what it was sent in
-    /// addition.
-    inventoried: watch::Sender<bool>,
-    over: CancellationToken,
+    last_heartbeat: Instant,
+    /// Whether the worker's inventory of its files has been applied. From then on, the worker can have no files other
+    /// than those in the inventory and those that it was sent afterwards.
+    is_inventory_applied: watch::Sender<bool>,
+    ended: CancellationToken,
 }
 
-/// The time for which this manager accepts sessions. All sessions end when it is dropped.
+/// This manager accepts sessions as long as this guard exists. Dropping it ends all sessions.
 pub(crate) struct SessionTerm(Sessions);
 
 impl Drop for SessionTerm {
     fn drop(&mut self) {
-        if let Some(term) = self.0.0.lock().term.take() {
-            term.over.cancel();
+        let Self(Sessions(table)) = self;
+        if let Some(term) = table.lock().term.take() {
+            term.ended.cancel();
         }
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.over.cancel();
+        self.ended.cancel();
     }
 }
 
 impl Sessions {
-    /// Accepts sessions while this manager leads.
+    /// Starts accepting sessions, until the returned guard is dropped. Call this when this manager becomes the leader.
+    // RENAME: begin_term
     pub(crate) fn lead(&self, now: Instant) -> SessionTerm {
-        let over = CancellationToken::new();
-        let sessions = BTreeMap::new();
-        self.0.lock().term = Some(Term { since: now, period: None, previous: None, over, sessions });
+        let ended = CancellationToken::new();
+        let term = Term { since: now, period: None, previous_period: None, ended, sessions: BTreeMap::new() };
+        self.0.lock().term = Some(term);
         SessionTerm(self.clone())
     }
 
-    /// Whether a worker may register now. Each call counts as a registration, even if it fails later.
+    /// Checks that a worker may open a session now. If it may, the attempt counts towards its rate limit, even if the
+    /// registration fails later.
+    // RENAME: admit_registration
     pub(crate) fn admit(&self, node: &NodeId, now: Instant) -> Result<(), SessionError> {
         let mut table = self.0.lock();
-        let Table { term, registered, swept } = &mut *table;
-        if term.is_none() {
+        if table.term.is_none() {
             return Err(SessionError::NotLeading);
         }
-        let is_recent = |at: &Instant| now.duration_since(*at) < RATE_WINDOW;
-        // Not at each registration, because thousands of workers may register at once.
-        if !swept.as_ref().is_some_and(is_recent) {
-            *swept = Some(now);
-            registered.retain(|_, times| times.back().is_some_and(is_recent));
-        }
-        let times = registered.entry(node.clone()).or_default();
-        times.retain(is_recent);
-        if times.len() >= RATE {
+        table.clean_up_registrations(now);
+
+        let times = table.registrations.entry(node.clone()).or_default();
+        times.retain(|&time| is_within_window(time, now));
+        if times.len() >= REGISTRATIONS_MAX {
             return Err(SessionError::TooOften);
         }
         times.push_back(now);
         Ok(())
     }
 
-    /// Starts a session. The token is cancelled when the session ends.
+    /// Starts a session, which replaces the node's previous one. The returned token is cancelled when the session ends.
     pub(crate) fn register(&self, node: &NodeId, id: &str, now: Instant) -> Result<CancellationToken, SessionError> {
         let mut table = self.0.lock();
         let term = table.term.as_mut().ok_or(SessionError::NotLeading)?;
-        let over = term.over.child_token();
-        let session =
-            Session { id: id.to_owned(), heard: now, inventoried: watch::Sender::new(false), over: over.clone() };
+        let ended = term.ended.child_token();
+        let session = Session {
+            id: id.to_owned(),
+            last_heartbeat: now,
+            is_inventory_applied: watch::Sender::new(false),
+            ended: ended.clone(),
+        };
         term.sessions.insert(node.clone(), session);
-        Ok(over)
+        Ok(ended)
     }
 
-    /// Records a call of the worker in its session, which counts as a heartbeat.
+    /// Records a heartbeat; every call of a worker in its session counts as one. The returned token is cancelled when
+    /// the session ends.
+    // RENAME: record_heartbeat
     pub(crate) fn hear(&self, node: &NodeId, id: &str, now: Instant) -> Result<CancellationToken, SessionError> {
         self.with_session(node, id, |session| {
-            session.heard = now;
-            session.over.clone()
+            session.last_heartbeat = now;
+            session.ended.clone()
         })
     }
 
+    /// Runs `action` on the node's session, provided that this manager leads and the session has this id.
     fn with_session<R>(
         &self,
         node: &NodeId,
         id: &str,
-        work: impl FnOnce(&mut Session) -> R,
+        action: impl FnOnce(&mut Session) -> R,
     ) -> Result<R, SessionError> {
         let mut table = self.0.lock();
         let term = table.term.as_mut().ok_or(SessionError::NotLeading)?;
-        let session = term.sessions.get_mut(node).filter(|session| session.id == id);
-        session.map(work).ok_or(SessionError::Unknown)
+        match term.sessions.get_mut(node) {
+            Some(session) if session.id == id => Ok(action(session)),
+            _ => Err(SessionError::Unknown),
+        }
     }
 
-    /// Records that the session's inventory has been applied.
+    /// Records that the inventory which the worker sent in this session has been applied.
+    // RENAME: mark_inventory_applied
     pub(crate) fn note_inventory(&self, node: &NodeId, id: &str) {
-        // Ignore the error: the session may be over.
-        let _ = self.with_session(node, id, |session| session.inventoried.send_replace(true));
+        // Ignore the error: the session may have ended.
+        let _ = self.with_session(node, id, |session| session.is_inventory_applied.send_replace(true));
     }
 
-    /// Follows whether the session's inventory has been applied.
+    /// Returns a receiver whose value becomes true once the inventory of this session has been applied.
+    // RENAME: watch_inventory_applied
     pub(crate) fn inventoried(&self, node: &NodeId, id: &str) -> Result<watch::Receiver<bool>, SessionError> {
-        self.with_session(node, id, |session| session.inventoried.subscribe())
+        self.with_session(node, id, |session| session.is_inventory_applied.subscribe())
     }
 
     /// Ends a node's session, so that the node has to register again.
+    // RENAME: end_session
     pub(crate) fn drop_node(&self, node: &NodeId) {
         if let Some(term) = &mut self.0.lock().term {
             term.sessions.remove(node);
         }
     }
 
-    /// When each worker was last heard in this term. `None` while this manager does not lead.
+    /// Returns the last heartbeat of each worker in this term, or `None` if this manager does not lead. `period` is the
+    /// current heartbeat period. If it has changed since the last call, workers may use the old one once more.
     pub(crate) fn liveness(&self, period: Duration) -> Option<Liveness> {
         let mut table = self.0.lock();
         let term = table.term.as_mut()?;
-        if let Some(previous) = term.period.replace(period).filter(|previous| *previous != period) {
-            term.previous = Some((previous, Instant::now() + previous));
+        if let Some(old_period) = term.period
+            && old_period != period
+        {
+            term.previous_period = Some((old_period, Instant::now() + old_period));
         }
-        let heard = term.sessions.iter().map(|(node, session)| (node.clone(), session.heard)).collect();
-        Some(Liveness { leading_since: term.since, period, previous: term.previous, heard })
+        term.period = Some(period);
+
+        let heartbeats = term.sessions.iter().map(|(node, session)| (node.clone(), session.last_heartbeat)).collect();
+        Some(Liveness { leading_since: term.since, period, previous: term.previous_period, heard: heartbeats })
     }
 }
 
@@ -224,7 +271,7 @@ mod tests {
         }
         assert_eq!(sessions.admit(&node(), Instant::now()).unwrap_err(), SessionError::TooOften);
         assert!(sessions.admit(&NodeId::new("w2"), Instant::now()).is_ok());
-        tokio::time::advance(RATE_WINDOW).await;
+        tokio::time::advance(REGISTRATION_WINDOW).await;
         assert!(sessions.admit(&node(), Instant::now()).is_ok());
     }
 

@@ -1,19 +1,20 @@
-//! Remembers how each source has answered this manager, for the manager's status. None of it is replicated: a check
-//! that changes no value must not cost a log entry.
+//! Remembers the results of this manager's requests to each source, so that its status can report them. They are not
+//! replicated, because a check that changes no value should not cost a log entry.
 
 use std::collections::BTreeMap;
 
 use tokio::sync::watch;
 use wardroom_api::v1::{SourceCheck, SourceStatus};
 
-/// Four hours of checks at the default interval.
+/// How many checks are remembered for each source. That covers four hours at the default interval.
 const CHECKS_KEPT: usize = 48;
-/// Checks with the same result within this time count as one, so that many secrets do not cause many statuses.
+/// Checks with the same result within this time count as one. Otherwise, a source with many secrets would make the
+/// manager publish a new status for each of them.
 const SAME_CHECK_MS: i64 = 60_000;
-/// The error of each check but the newest, so that a status stays small.
+/// Replaces the error message of every failed check except the newest check, so that a status stays small.
 const FAILED: &str = "failed";
 
-/// By the name of the source, in lower case.
+/// The status of each source, by its name in lower case.
 type Table = BTreeMap<String, SourceStatus>;
 
 /// Cheap to clone. All clones share one table.
@@ -29,41 +30,52 @@ impl SourceStatuses {
         self.0.borrow().values().cloned().collect()
     }
 
+    /// Records the result of a request to a source. A success also clears any error about the source's credentials.
+    // RENAME: record_check
     pub(crate) fn note_check(&self, source: &str, check: SourceCheck) {
         self.edit(source, |status| {
-            if check.error.is_empty() {
+            let has_succeeded = check.error.is_empty();
+            if has_succeeded {
                 status.credentials_error.clear();
             }
-            if let Some(last) = status.checks.last_mut() {
-                if last.error.is_empty() == check.error.is_empty() && check.at_ms - last.at_ms < SAME_CHECK_MS {
+
+            if let Some(previous) = status.checks.last_mut() {
+                let previous_has_succeeded = previous.error.is_empty();
+                if has_succeeded == previous_has_succeeded && check.at_ms - previous.at_ms < SAME_CHECK_MS {
                     return;
                 }
-                if !last.error.is_empty() {
-                    FAILED.clone_into(&mut last.error);
+                if !previous_has_succeeded {
+                    FAILED.clone_into(&mut previous.error);
                 }
             }
+
             status.checks.push(check);
-            status.checks.drain(..status.checks.len().saturating_sub(CHECKS_KEPT));
+            let excess = status.checks.len().saturating_sub(CHECKS_KEPT);
+            status.checks.drain(..excess);
         });
     }
 
-    /// Records when the login ends, or why it could not be renewed.
-    pub(crate) fn note_login(&self, source: &str, ends_at_ms: i64, error: String) {
+    /// Records when a source's credentials expire, and why they could not be renewed. `error` is empty after a success.
+    // RENAME: record_renewal
+    pub(crate) fn note_login(&self, source: &str, expire_at_ms: i64, error: String) {
         self.edit(source, |status| {
-            status.credentials_expire_at_ms = ends_at_ms;
+            status.credentials_expire_at_ms = expire_at_ms;
             status.credentials_error = error;
         });
     }
 
-    /// Forgets the sources that were removed.
+    /// Forgets all sources that are not in the list.
+    // RENAME: retain_sources
     pub(crate) fn keep(&self, sources: &[String]) {
         self.0.send_if_modified(|table| {
-            let before = table.len();
+            let count_before = table.len();
             table.retain(|name, _| sources.iter().any(|source| source.eq_ignore_ascii_case(name)));
-            table.len() != before
+            table.len() != count_before
         });
     }
 
+    /// Changes the status of a source, and creates it first if necessary. Subscribers are notified only if `change`
+    /// makes a difference.
     fn edit(&self, source: &str, change: impl FnOnce(&mut SourceStatus)) {
         let name = source.to_lowercase();
         self.0.send_if_modified(|table| {

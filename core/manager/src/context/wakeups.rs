@@ -1,4 +1,4 @@
-//! Holds the open streams of workers, so that a change wakes only those that it concerns.
+//! Tracks the open streams to workers, so that a change wakes only the streams that it affects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub(crate) struct Wakeups {
     pub(crate) instructions: Streams,
 }
 
-/// One kind of stream, by node.
+/// The open streams of one kind, by node. Each stream is woken through a channel.
 #[derive(Clone, Default)]
 pub(crate) struct Streams(Arc<Mutex<BTreeMap<NodeId, broadcast::Sender<ChangedTasks>>>>);
 
@@ -26,19 +26,32 @@ pub(crate) enum ChangedTasks {
     These(BTreeSet<TaskId>),
 }
 
-/// How many changes are told one by one to a stream that is busy. After more, it looks at all its tasks.
-const QUEUED: usize = 8;
+impl ChangedTasks {
+    fn merge(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::These(mut tasks), Self::These(other_tasks)) => {
+                tasks.extend(other_tasks);
+                Self::These(tasks)
+            }
+            _ => Self::All,
+        }
+    }
+}
+
+/// How many notifications can be queued for a busy stream. If there are more, the stream rechecks all its tasks.
+const QUEUE_CAPACITY: usize = 8;
 
 impl Streams {
-    /// Tells the caller about every change from now on that concerns the node. The first change is one of all tasks.
+    /// Subscribes to all future changes that affect the node. The first notification is always [`ChangedTasks::All`].
     pub(crate) fn open(&self, node: &NodeId) -> broadcast::Receiver<ChangedTasks> {
         let mut streams = self.0.lock();
-        let stream = streams.entry(node.clone()).or_insert_with(|| broadcast::Sender::new(QUEUED));
+        let stream = streams.entry(node.clone()).or_insert_with(|| broadcast::Sender::new(QUEUE_CAPACITY));
         let changes = stream.subscribe();
         stream.send(ChangedTasks::All).expect("the caller has just subscribed");
         changes
     }
 
+    /// Notifies the node's streams that these tasks may have changed.
     pub(crate) fn wake(&self, node: &NodeId, tasks: BTreeSet<TaskId>) {
         if let Some(stream) = self.0.lock().get(node) {
             // Ignore the error: the worker may be disconnected.
@@ -46,31 +59,26 @@ impl Streams {
         }
     }
 
-    /// Lets the streams of a removed node look at the state again, and end.
+    /// Closes the channel of a removed node. That wakes its streams, which then find that the node is gone, and end.
     pub(crate) fn close(&self, node: &NodeId) {
         self.0.lock().remove(node);
     }
 
+    /// Makes every stream recheck all its tasks, and removes the channels that have no stream any more.
     pub(crate) fn wake_all(&self) {
         self.0.lock().retain(|_, stream| stream.send(ChangedTasks::All).is_ok());
     }
 }
 
-/// Waits for a change, and returns it with all others that were told.
-pub(crate) async fn next(stream: &mut broadcast::Receiver<ChangedTasks>) -> ChangedTasks {
-    let mut changed = stream.recv().await.unwrap_or(ChangedTasks::All);
+/// Waits for a notification, and merges it with all others that are queued. If any were missed, or the channel is
+/// closed, the result is [`ChangedTasks::All`].
+pub(crate) async fn next(receiver: &mut broadcast::Receiver<ChangedTasks>) -> ChangedTasks {
+    let mut changed = receiver.recv().await.unwrap_or(ChangedTasks::All);
     loop {
-        let more = match stream.try_recv() {
-            Ok(more) => more,
-            Err(TryRecvError::Lagged(_)) => ChangedTasks::All,
+        match receiver.try_recv() {
+            Ok(queued) => changed = changed.merge(queued),
+            Err(TryRecvError::Lagged(_)) => changed = ChangedTasks::All,
             Err(TryRecvError::Empty | TryRecvError::Closed) => return changed,
-        };
-        changed = match (changed, more) {
-            (ChangedTasks::These(mut tasks), ChangedTasks::These(more)) => {
-                tasks.extend(more);
-                ChangedTasks::These(tasks)
-            }
-            _ => ChangedTasks::All,
-        };
+        }
     }
 }

@@ -4,6 +4,7 @@ use http::{HeaderMap, Request};
 use tonic::Status;
 use wardroom_ca::RefusedNodes;
 use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::Node;
 use wardroom_state::model::team::NAMELESS;
 
 use crate::auth::authorize;
@@ -16,83 +17,101 @@ use crate::replica::Replica;
 /// Decides whether a call reaches its service.
 #[derive(Clone)]
 pub(crate) struct AccessCheck {
-    pub(crate) refusals: DeniedCalls,
+    denied_calls: DeniedCalls,
     /// The nodes and operators that were removed.
-    pub(crate) removed: RefusedNodes,
+    removed: RefusedNodes,
     /// The state, which lists the managers that may forward calls.
-    pub(crate) replica: Replica,
+    replica: Replica,
 }
 
 impl AccessCheck {
-    pub(super) fn of(context: &Context) -> Self {
+    pub(super) fn new(context: &Context) -> Self {
         Self {
-            refusals: context.tables.refusals.clone(),
+            denied_calls: context.tables.refusals.clone(),
             removed: context.tls.refused().clone(),
             replica: context.replica.clone(),
         }
     }
 
-    /// Stores the [`Caller`] in the request if the call is allowed.
+    /// Checks whether the call is allowed. If it is, stores the [`Caller`] in the request for the handler. If not,
+    /// records the denied call for the audit chain.
     pub(crate) fn admit<B>(&self, request: &mut Request<B>) -> Result<(), Status> {
-        let connected = request.extensions().get::<Caller>().cloned();
-        let connected = connected.unwrap_or_else(|| Caller::new(Identity::Nobody, "unknown"));
         let path = request.uri().path();
-        // Check the connected caller itself before trusting the actor that it names.
-        if let Err(denial) = self.check_connected(&connected, request.headers()) {
-            let reason = denial.to_string();
-            self.refusals.note(&connected, path, &reason, 1);
-            return Err(Status::permission_denied(reason));
+
+        // The peer may be a manager that forwards the call for somebody else. Check the peer before believing that.
+        let peer = match request.extensions().get::<Caller>() {
+            Some(peer) => peer.clone(),
+            None => Caller::new(Identity::Nobody, "unknown"),
+        };
+        if let Err(denial) = self.check_peer(&peer, request.headers()) {
+            return Err(self.deny(&peer, path, &denial, 1));
         }
-        let mut caller = connected.resolve(request.headers());
+
+        let mut caller = peer.resolve(request.headers());
         if caller.group_user().is_some() {
             caller = self.replica.read(|state| caller.with_role(state));
         }
-        if let Err(denial) = self.check_belongs(&caller).and_then(|()| authorize::check(path, &caller)) {
-            let reason = denial.to_string();
-            let count = connected.stands_for(request.headers());
-            self.refusals.note(&caller, path, &reason, count);
-            return Err(Status::permission_denied(reason));
+        if let Err(denial) = self.check_caller(&caller, path) {
+            let call_count = peer.stands_for(request.headers());
+            return Err(self.deny(&caller, path, &denial, call_count));
         }
+
         request.extensions_mut().insert(caller);
         Ok(())
     }
 
-    /// Only managers that the state lists may forward calls for others. A manager that is not listed may be new while
-    /// this state is outdated, so it may still call on its own behalf.
-    fn check_connected(&self, connected: &Caller, headers: &HeaderMap) -> Result<(), Denial> {
-        self.check_belongs(connected)?;
-        match &connected.identity {
-            Identity::Manager(id) if headers.contains_key(ACTOR) && !self.is_member(id) => {
-                Err(Denial::UnlistedForwarder { id: id.clone() })
+    /// Records `count` denied calls, and returns the error for the caller.
+    fn deny(&self, caller: &Caller, path: &str, denial: &Denial, count: u32) -> Status {
+        let reason = denial.to_string();
+        self.denied_calls.note(caller, path, &reason, count);
+        Status::permission_denied(reason)
+    }
+
+    /// Checks whoever is at the other end of the connection. A manager may forward calls for others only if the state
+    /// lists it. An unlisted manager may still call on its own behalf, because it may be newer than this state.
+    fn check_peer(&self, peer: &Caller, headers: &HeaderMap) -> Result<(), Denial> {
+        self.check_belongs_to_cluster(peer)?;
+        let is_forwarded = headers.contains_key(ACTOR);
+        if let Identity::Manager(id) = &peer.identity
+            && is_forwarded
+            && !self.is_raft_member(id)
+        {
+            return Err(Denial::UnlistedForwarder { id: id.clone() });
+        }
+        Ok(())
+    }
+
+    /// Checks that the original caller belongs to the cluster, and has a role that may call the method at `path`.
+    fn check_caller(&self, caller: &Caller, path: &str) -> Result<(), Denial> {
+        self.check_belongs_to_cluster(caller)?;
+        authorize::check(path, caller)
+    }
+
+    fn is_raft_member(&self, id: &str) -> bool {
+        self.replica.read(|state| state.nodes().get(&NodeId::new(id)).is_some_and(Node::is_in_raft))
+    }
+
+    /// Refuses Unix users who have no role, and nodes and operators that were removed. A removed caller still has a
+    /// valid certificate, and for a moment may still have an open connection.
+    fn check_belongs_to_cluster(&self, caller: &Caller) -> Result<(), Denial> {
+        if let Identity::Unlisted(_) = caller.identity
+            && let Some(user) = caller.group_user()
+        {
+            if user.starts_with(NAMELESS) {
+                return Err(Denial::UnixUserWithoutName { user: user.to_owned() });
             }
-            _ => Ok(()),
+            return Err(Denial::UnixUserWithoutRole { user: user.to_owned() });
         }
-    }
 
-    fn is_member(&self, id: &str) -> bool {
-        self.replica.read(|state| {
-            let node = state.nodes().get(&NodeId::new(id));
-            node.is_some_and(wardroom_state::model::node::Node::is_in_raft)
-        })
-    }
-
-    /// Refuses removed callers, because a certificate, and for a moment also a connection, outlasts the removal.
-    fn check_belongs(&self, caller: &Caller) -> Result<(), Denial> {
-        if let (Identity::Unlisted(_), Some(user)) = (&caller.identity, caller.group_user()) {
-            let user = user.to_owned();
-            return Err(if user.starts_with(NAMELESS) {
-                Denial::UnixUserWithoutName { user }
-            } else {
-                Denial::UnixUserWithoutRole { user }
-            });
-        }
-        match caller.subject.as_deref().filter(|id| self.removed.contains(id)) {
-            None => Ok(()),
-            Some(id) => Err(match &caller.identity {
+        if let Some(id) = caller.subject.as_deref()
+            && self.removed.contains(id)
+        {
+            return Err(match &caller.identity {
                 Identity::Operator(_, name) => Denial::OperatorRemoved { name: name.clone() },
                 _ => Denial::NodeRemoved { id: id.to_owned() },
-            }),
+            });
         }
+        Ok(())
     }
 }
 
@@ -107,7 +126,7 @@ mod tests {
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
 
-    /// The caller with which a call reaches its service.
+    /// Checks a call, and returns the caller that its handler would see.
     fn try_call(connected: impl Into<Option<Caller>>, path: &str, actor: Option<&str>) -> Result<Caller, Status> {
         let mut request = Request::builder().uri(path);
         if let Some(actor) = actor {
@@ -119,7 +138,7 @@ mod tests {
         }
         let removed = RefusedNodes::default();
         removed.replace(["gone".to_owned()]);
-        AccessCheck { refusals: DeniedCalls::default(), removed, replica: replica() }.admit(&mut request)?;
+        AccessCheck { denied_calls: DeniedCalls::default(), removed, replica: replica() }.admit(&mut request)?;
         Ok(request.extensions().get::<Caller>().cloned().unwrap())
     }
 

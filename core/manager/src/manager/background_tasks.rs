@@ -1,5 +1,5 @@
-//! Runs the manager's background tasks, and waits for them when it stops. A panic in one is a failure of the manager,
-//! which would otherwise look healthy without doing that work.
+//! Runs the manager's background tasks, and waits for them when the manager stops. A panic in any task makes the whole
+//! manager fail, because it would otherwise look healthy while part of its work is not done.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use wardroom_keys::failpoint::reach;
 use crate::context::Context;
 use crate::failure::ManagerFailure;
 
-/// How long connections may take to finish when the manager stops.
+/// How long the tasks, including those that serve connections, may take to finish when the manager stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct BackgroundTasks {
@@ -27,50 +27,52 @@ impl BackgroundTasks {
         Self { stop, failure, tasks: Mutex::default() }
     }
 
-    /// Starts a task that ends by itself when the manager stops.
-    pub(crate) fn start(&self, task: impl Future<Output = ()> + Send + 'static) {
+    /// Spawns a task that notices by itself when the manager stops, and then ends.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let failure = self.failure.clone();
-        let task = tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |ended| {
-            if ended.is_err() {
-                failure
-                    .report("a background task has panicked; this is a bug, please report it with the log".to_owned());
+        let handle = tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |result| {
+            if result.is_err() {
+                let reason = "a background task has panicked; this is a bug, please report it with the log";
+                failure.report(reason.to_owned());
             }
         }));
-        self.tasks.lock().push(task);
+        self.tasks.lock().push(handle);
     }
 
-    /// Starts a task, and drops it when the manager stops.
-    pub(crate) fn run(&self, task: impl Future<Output = ()> + Send + 'static) {
+    /// Spawns a task, and cancels it when the manager stops.
+    pub(crate) fn spawn_until_stop(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
-        self.start(async move {
+        self.spawn(async move {
             stop.run_until_cancelled_owned(task).await;
         });
     }
 
-    /// Runs `lead` whenever this manager leads, and drops it when the term ends or the manager stops.
-    pub(crate) fn while_leading<F>(&self, context: &Context, lead: impl Fn(Context) -> F + Send + Sync + 'static)
+    /// Starts `lead` each time this manager becomes the leader, and cancels it when the manager loses the leadership or
+    /// stops.
+    pub(crate) fn spawn_while_leading<F>(&self, context: &Context, lead: impl Fn(Context) -> F + Send + Sync + 'static)
     where
         F: Future<Output = ()> + Send,
     {
         let context = context.clone();
-        self.run(async move {
-            let mut leadership = context.leadership.clone();
-            while leadership.wait_for(|known| known.mine).await.is_ok() {
+        self.spawn_until_stop(async move {
+            let mut receiver = context.leadership.clone();
+            while receiver.wait_for(|leadership| leadership.mine).await.is_ok() {
                 reach("manager.leads");
                 tokio::select! {
                     biased;
-                    _ = leadership.wait_for(|known| !known.mine) => {}
+                    _ = receiver.wait_for(|leadership| !leadership.mine) => {}
+                    // If `lead` returns early, keep waiting, so that it does not start again in the same term.
                     () = async { lead(context.clone()).await; std::future::pending().await } => {}
                 }
             }
         });
     }
 
-    /// Waits for all tasks after the manager was told to stop. Aborts those that take too long.
-    pub(crate) async fn end(&self) {
+    /// Waits for all tasks to finish, and aborts those that take too long. The manager must already be stopping.
+    pub(crate) async fn join(&self) {
         let mut tasks = std::mem::take(&mut *self.tasks.lock());
-        let leaving = futures_util::future::join_all(&mut tasks);
-        if tokio::time::timeout(SHUTDOWN_TIMEOUT, leaving).await.is_err() {
+        let all_finished = futures_util::future::join_all(&mut tasks);
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, all_finished).await.is_err() {
             for task in tasks {
                 task.abort();
             }

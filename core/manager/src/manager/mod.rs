@@ -1,6 +1,6 @@
 //! Starts and stops a manager: builds the context, and runs every service and loop on it.
 //!
-//! This folder only connects the other parts, and none of them imports it.
+//! This directory only connects the other parts, and none of them imports it.
 
 mod access_check;
 mod background_tasks;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
-use tokio::sync::watch as channel;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use wardroom_api::v1;
@@ -67,7 +67,8 @@ pub struct Manager(Arc<Inner>);
 struct Inner {
     context: Context,
     reports: status::Reports,
-    problems: channel::Sender<Vec<String>>,
+    /// The problems that the surrounding process reports through [`Manager::problems`].
+    problems: watch::Sender<Vec<String>>,
     address: String,
     tasks: BackgroundTasks,
 }
@@ -87,8 +88,12 @@ impl Manager {
                 let found_node = keyring.node().to_owned();
                 return Err(StartError::OtherKeyring { found_cluster, found_node });
             }
-            let bound = dependencies.net.bind(&config.listen).await;
-            let listener = bound.map_err(|source| StartError::Bind { address: config.listen.clone(), source })?;
+
+            let listener = dependencies
+                .net
+                .bind(&config.listen)
+                .await
+                .map_err(|source| StartError::Bind { address: config.listen.clone(), source })?;
             let address = listener.address();
             if config.advertise.is_empty() {
                 config.advertise.clone_from(&address);
@@ -111,11 +116,13 @@ impl Manager {
             let new_cluster_marker =
                 NewClusterMarker::read(Arc::clone(&dependencies.disk)).map_err(StartError::Disk)?;
             let consensus = raft::open(opening).await?;
-            let (progress, key_progress) = channel::channel(disk_keys::KeyProgress::default());
-            let (problems, problem_receiver) = channel::channel(Vec::new());
-            let (clock_problem_sender, clock_problem) = channel::channel(None);
+
+            let (key_progress_sender, key_progress) = watch::channel(disk_keys::KeyProgress::default());
+            let (problems_sender, problems) = watch::channel(Vec::new());
+            let (clock_problem_sender, clock_problem) = watch::channel(None);
+            let (leadership_sender, leadership) = watch::channel(Leadership::default());
+
             let time = ClusterTime::new(Arc::clone(&dependencies.clock), managers.clone());
-            let (leadership_sender, leadership) = channel::channel(Leadership::default());
             let local = LocalProposer::new(
                 consensus.clone(),
                 replica.clone(),
@@ -134,24 +141,25 @@ impl Manager {
                 time,
                 random: dependencies.random,
                 hooks: dependencies.hooks,
-                tables: SharedTables::open(),
+                tables: SharedTables::new(),
                 replica,
                 leadership,
                 channels,
                 managers,
                 stop: CancellationToken::new(),
             };
+
             let reporter = status::Reporter {
                 context: context.clone(),
                 key_progress,
-                problems: problem_receiver,
+                problems,
                 clock_problem,
                 leadership: leadership_sender,
             };
             let tasks = BackgroundTasks::new(context.stop.clone(), failure);
             let reports = reporter.start(&tasks);
-            let manager = Self(Arc::new(Inner { context, reports, problems, address, tasks }));
-            manager.run_tasks(listener, progress, clock_problem_sender);
+            let manager = Self(Arc::new(Inner { context, reports, problems: problems_sender, address, tasks }));
+            manager.spawn_tasks(listener, key_progress_sender, clock_problem_sender);
             Ok(manager)
         })
     }
@@ -167,22 +175,23 @@ impl Manager {
     ) -> BoxFuture<'_, Result<Committed, InitializeError>> {
         Box::pin(async move {
             let context = &self.0.context;
-            let begun = || context.replica.read(|state| state.cluster().is_some());
-            if begun() {
+            if has_cluster(context) {
                 return Err(InitializeError::NotPristine);
             }
             match context.consensus.initialize(members).await {
                 // The log has the members but not the first change, because a crash interrupted the initialization.
-                Err(InitializeError::NotPristine) if !begun() => {}
-                initialized => initialized?,
+                Err(InitializeError::NotPristine) if !has_cluster(context) => {}
+                result => result?,
             }
-            let mut leadership = context.leadership.clone();
-            let elected = leadership.wait_for(|known| known.is_decided(&context.config.node_id));
-            match tokio::time::timeout(FIRST_ELECTION_TIMEOUT, elected).await {
+
+            let mut receiver = context.leadership.clone();
+            let election = receiver.wait_for(|leadership| leadership.is_decided(&context.config.node_id));
+            match tokio::time::timeout(FIRST_ELECTION_TIMEOUT, election).await {
                 Ok(Ok(_)) => {}
-                Ok(Err(_)) => return Err(InitializeError::Stopped(StopReason::ShuttingDown)),
+                Ok(Err(_closed)) => return Err(InitializeError::Stopped(StopReason::ShuttingDown)),
                 Err(_elapsed) => return Err(InitializeError::NoQuorum),
             }
+
             let committed = context.proposer.propose(actor, bootstrap).await?;
             // The first members run this version, so the format can be raised at once.
             upgrade::propose(context).await?;
@@ -193,18 +202,19 @@ impl Manager {
     /// Serves the Control service to local connections, until the stream ends or the manager stops.
     pub fn serve_local(&self, incoming: impl Stream<Item = LocalConnection> + Send + 'static) {
         let stop = self.0.context.stop.clone();
-        self.0.tasks.start(server::serve_local(incoming, self.local_routes(), stop));
+        self.0.tasks.spawn(server::serve_local(incoming, self.local_routes(), stop));
     }
 
-    /// The routes of the Control service for local connections, for a server that outlives this manager. That server
+    /// Returns the routes of the Control service for a local server that outlives this manager. That server
     /// must get its connections from [`crate::serve_local`], which identifies the callers.
     pub fn local_routes(&self) -> Routes {
         routes::local(&self.0.context)
     }
 
-    /// Checks the role of a local user for a call that this machine's daemon answers, and records a refusal.
+    /// Checks whether a local user may make a call that this machine's daemon answers itself. A denied call is recorded
+    /// in the audit chain.
     pub fn admit<B>(&self, request: &mut http::Request<B>) -> Result<(), tonic::Status> {
-        access_check::AccessCheck::of(&self.0.context).admit(request)
+        access_check::AccessCheck::new(&self.0.context).admit(request)
     }
 
     /// The bound address of the TLS port.
@@ -225,44 +235,46 @@ impl Manager {
         &self.0.context.managers
     }
 
-    /// This manager's own status, updated with every change.
-    pub fn status(&self) -> channel::Receiver<v1::ManagerStatus> {
+    /// Subscribes to this manager's own status.
+    pub fn status(&self) -> watch::Receiver<v1::ManagerStatus> {
         self.0.reports.status.clone()
     }
 
-    /// Receives the problems that the surrounding process has found, in whole sentences. They are published with this
-    /// manager's status. The channel is closed once the manager has stopped.
-    pub fn problems(&self) -> channel::Sender<Vec<String>> {
+    /// Returns a sender through which the surrounding process can report its own problems, as whole sentences. They are
+    /// published with this manager's status. The channel is closed once the manager has stopped.
+    pub fn problems(&self) -> watch::Sender<Vec<String>> {
         self.0.problems.clone()
     }
 
-    pub fn leadership(&self) -> channel::Receiver<Leadership> {
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.0.context.leadership.clone()
     }
 
-    /// Why this manager cannot go on: its disk has failed, its log is inconsistent, or a task has panicked. `None`
-    /// while it runs. After a failure, the process must exit.
-    pub fn failure(&self) -> channel::Receiver<Option<String>> {
+    /// Subscribes to the reason why this manager cannot continue: its disk has failed, its log is inconsistent, or a
+    /// task has panicked. The value is `None` while the manager works. After a failure, the process must exit.
+    pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.0.context.consensus.failure.subscribe()
     }
 
     /// Records a lock event in the audit chain, in the background. Retries until a leader has recorded it or this
     /// manager stops.
-    pub fn note(&self, note: LockEvent) {
+    // RENAME: audit_in_background
+    pub fn note(&self, event: LockEvent) {
         let context = self.0.context.clone();
-        self.0.tasks.run(async move { lock_audit::write(&context, &note).await });
+        self.0.tasks.spawn_until_stop(async move { lock_audit::write(&context, &event).await });
     }
 
-    /// As [`Self::note`], but returns once the record is in the chain. That may never happen, so call it with a
-    /// deadline.
-    pub fn noted<'a>(&'a self, note: &'a LockEvent) -> BoxFuture<'a, ()> {
+    /// Records a lock event in the audit chain, and waits until it is recorded. That may never happen, so use a
+    /// timeout.
+    // RENAME: audit_and_wait
+    pub fn noted<'a>(&'a self, event: &'a LockEvent) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            lock_audit::write(&self.0.context, note).await;
+            lock_audit::write(&self.0.context, event).await;
         })
     }
 
-    /// Decrypts the root CA of `cluster`. Before the cluster's first change is applied, `cluster` comes from that
-    /// change.
+    /// Decrypts the root CA of `cluster`. The cluster is a parameter so that this also works before the state contains
+    /// it.
     pub fn root(&self, cluster: &Cluster) -> Result<Root, RootError> {
         root_ca::open(&self.0.context.keyring.master_key(), cluster)
     }
@@ -274,17 +286,17 @@ impl Manager {
         context.keyring.master_key().decrypt_unlock_key(&context.config.cluster_id, epoch, &encrypted).ok()
     }
 
-    /// For a demo: makes this manager take seconds to deliver a change to a worker, and to replace a lost leader. All
+    /// For demos: slows this manager down, so that delivering a change or replacing a lost leader takes seconds. All
     /// managers need the same setting, because a leader relies on the others' election timeouts.
     pub fn set_slow_motion(&self, is_on: bool) {
         self.0.context.consensus.timing.set_slow_motion(is_on);
     }
 
-    /// For a demo, whose managers share one clock: follows that clock at once after it was set ahead.
+    /// For demos, whose managers share one clock: adopts the time of that clock at once, after it was set ahead.
     pub fn follow_shared_clock(&self) {
         let context = &self.0.context;
         let now_ms = context.clock.now_ms();
-        context.managers.note_all_clocks(now_ms);
+        context.managers.set_all_clocks(now_ms);
         context.time.set_ahead(now_ms);
     }
 
@@ -297,25 +309,46 @@ impl Manager {
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.0.context.stop.cancel();
-            self.0.tasks.end().await;
+            self.0.tasks.join().await;
             self.0.context.consensus.shutdown().await;
         })
     }
 
-    fn run_tasks(
+    /// Starts the TLS server and all background loops.
+    fn spawn_tasks(
         &self,
         listener: Box<dyn wardroom_api::net::Listener>,
-        progress: channel::Sender<disk_keys::KeyProgress>,
-        clock_problem: channel::Sender<Option<String>>,
+        key_progress: watch::Sender<disk_keys::KeyProgress>,
+        clock_problem: watch::Sender<Option<String>>,
     ) {
-        let Inner { context, reports, tasks, .. } = &*self.0;
-        let own = || context.clone();
-        // Applies the current state before the first caller is accepted.
-        tasks.run(trust::keep(TrustKeeper {
+        self.spawn_tls_server(listener);
+        self.spawn_raft_loops();
+
+        let Inner { context, tasks, .. } = &*self.0;
+        tasks.spawn_until_stop(disk_space::run(context.clone()));
+        tasks.spawn_until_stop(disk_keys::run(context.clone(), key_progress));
+        tasks.spawn_until_stop(clock_check::run(context.clone(), clock_problem));
+        tasks.spawn_until_stop(denied_calls::run(context.tables.refusals.clone(), context.proposer.clone()));
+
+        tasks.spawn_while_leading(context, reconcile::lead);
+        tasks.spawn_while_leading(context, dispatcher::wakeups::run);
+        tasks.spawn_while_leading(context, |context| run_once_listed(context, sources::scheduled_rotations::lead));
+        tasks.spawn_while_leading(context, membership::lead);
+        tasks.spawn_while_leading(context, disk_keys::record);
+        tasks.spawn_while_leading(context, upgrade::lead);
+        tasks.spawn_while_leading(context, |context| run_once_listed(context, monitoring::lead));
+    }
+
+    /// Starts the server on the TLS port, and the loop that keeps its trusted roots and removed callers up to date.
+    fn spawn_tls_server(&self, listener: Box<dyn wardroom_api::net::Listener>) {
+        let Inner { context, tasks, .. } = &*self.0;
+        // This comes first, so that the current state applies before the first caller is accepted.
+        tasks.spawn_until_stop(trust::keep(TrustKeeper {
             replica: context.replica.clone(),
             tls: context.tls.clone(),
             connections: context.tables.connections.clone(),
         }));
+
         let peers = peer::service(self.status(), context);
         let routes = routes::tls(context, context.consensus.service(context.stop.clone()), peers);
         let acceptor = server::ConnectionAcceptor {
@@ -324,33 +357,36 @@ impl Manager {
             connections: context.tables.connections.clone(),
             clock: Arc::clone(&context.clock),
         };
-        tasks.start(server::serve_tls(listener, acceptor, routes, context.stop.clone()));
-        let managers = context.managers.clone();
-        let channels = context.channels.clone();
-        tasks.run(peer::follow_all(managers.clone(), self.status(), reports.members.clone(), channels.clone()));
-        tasks.run(raft::check_quorum(context.consensus.clone(), channels.clone()));
-        tasks.run(raft::run_elections(context.consensus.clone(), managers, channels, Arc::clone(&context.random)));
-        tasks.run(raft::run_snapshots(context.consensus.clone(), context.replica.clone()));
-        tasks.run(disk_space::run(own()));
-        tasks.run(disk_keys::run(own(), progress));
-        tasks.run(clock_check::run(own(), clock_problem));
-        tasks.run(denied_calls::run(context.tables.refusals.clone(), context.proposer.clone()));
-        tasks.while_leading(context, reconcile::lead);
-        tasks.while_leading(context, dispatcher::wakeups::run);
-        tasks.while_leading(context, |context| once_a_node(context, sources::scheduled_rotations::lead));
-        tasks.while_leading(context, membership::lead);
-        tasks.while_leading(context, disk_keys::record);
-        tasks.while_leading(context, upgrade::lead);
-        tasks.while_leading(context, |context| once_a_node(context, monitoring::lead));
+        tasks.spawn(server::serve_tls(listener, acceptor, routes, context.stop.clone()));
+    }
+
+    /// Starts the loops that follow the other managers' statuses, check the quorum, hold elections and take snapshots.
+    fn spawn_raft_loops(&self) {
+        let Inner { context, reports, tasks, .. } = &*self.0;
+        let Context { consensus, managers, channels, random, replica, .. } = context;
+        let members = reports.members.clone();
+        tasks.spawn_until_stop(peer::follow_all(managers.clone(), self.status(), members, channels.clone()));
+        tasks.spawn_until_stop(raft::check_quorum(consensus.clone(), channels.clone()));
+        let elections = raft::run_elections(consensus.clone(), managers.clone(), channels.clone(), Arc::clone(random));
+        tasks.spawn_until_stop(elections);
+        tasks.spawn_until_stop(raft::run_snapshots(consensus.clone(), replica.clone()));
     }
 }
 
-/// Starts a loop that acts outside the cluster. A restored manager leads a moment before the state says that it is a
-/// copy. The change that says so also makes it a node.
-async fn once_a_node<F: Future<Output = ()>>(context: Context, lead: impl FnOnce(Context) -> F) {
-    let own = NodeId::new(&*context.config.node_id);
+/// Returns whether this manager has applied the change that creates the cluster.
+fn has_cluster(context: &Context) -> bool {
+    context.replica.read(|state| state.cluster().is_some())
+}
+
+/// Waits until the state lists this manager as a node, and then runs `lead`.
+///
+/// This is for loops that act on systems outside the cluster, which a cluster restored from a backup must not do
+/// unchecked. A restored manager becomes the leader shortly before it commits the change that marks the state as
+/// restored. The same change also adds the manager as a node.
+async fn run_once_listed<F: Future<Output = ()>>(context: Context, lead: impl FnOnce(Context) -> F) {
+    let node_id = NodeId::new(&*context.config.node_id);
     let mut applied = context.replica.subscribe();
-    while !context.replica.read(|state| state.nodes().contains_key(&own)) {
+    while !context.replica.read(|state| state.nodes().contains_key(&node_id)) {
         if !next_change(&mut applied, |_| true).await {
             return;
         }

@@ -10,30 +10,31 @@ use crate::context::Context;
 use crate::manager::access_check::AccessCheck;
 use crate::{control, dispatcher};
 
-/// The services on the TLS port.
+/// Returns the routes of the services on the TLS port.
 pub(super) fn tls(context: &Context, raft: RaftServer<impl Raft>, peers: PeerServer<impl Peer>) -> Routes {
     let routes = Routes::new(control::service(context))
         .add_service(control::join_service(context))
         .add_service(control::ca_service(context))
         .add_service(dispatcher::service(context));
-    guarded(context, routes.add_service(raft).add_service(peers))
+    with_access_check(context, routes.add_service(raft).add_service(peers))
 }
 
-/// The services for administrators on this machine.
+/// Returns the routes of the services for users on this machine's local socket.
 pub(super) fn local(context: &Context) -> Routes {
-    guarded(context, Routes::new(control::service(context)))
+    with_access_check(context, Routes::new(control::service(context)))
 }
 
-fn guarded(context: &Context, routes: Routes) -> Routes {
-    let access = AccessCheck::of(context);
-    let checked = move |mut request: Request, next: Next| {
-        let admitted = access.admit(&mut request);
+/// Wraps the routes, so that a call reaches its service only if the access rules allow it.
+fn with_access_check(context: &Context, routes: Routes) -> Routes {
+    let access_check = AccessCheck::new(context);
+    let layer = middleware::from_fn(move |mut request: Request, next: Next| {
+        let decision = access_check.admit(&mut request);
         async move {
-            match admitted {
+            match decision {
                 Ok(()) => next.run(request).await,
                 Err(status) => status.into_http(),
             }
         }
-    };
-    routes.into_axum_router().layer(middleware::from_fn(checked)).into()
+    });
+    routes.into_axum_router().layer(layer).into()
 }

@@ -1,7 +1,8 @@
 //! Publishes this manager's status whenever something worth showing changes.
 //!
-//! Raft's metrics change with every heartbeat. A new leader is published at once. A status is published only when more
-//! than timestamps changed, and at most four times a second. Nothing here polls, except a full disk.
+//! Raft's metrics change with every heartbeat, so most changes are not published. A new leader is published at once. A
+//! status is published only when more than timestamps have changed, and at most four times a second. Nothing is polled,
+//! except for the free space on a full disk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -19,20 +20,20 @@ use crate::manager::background_tasks::BackgroundTasks;
 use crate::net::Peer;
 use crate::raft::{Leadership, RaftStatus};
 
-/// Shortest time between two published statuses.
+/// The minimum time between two published statuses.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);
-/// Shortest time between two looks at Raft's entries and heartbeats, which change many times for each write.
+/// The minimum time between two checks of Raft's entries and heartbeats, which change several times for each write.
 const DATA_INTERVAL: Duration = Duration::from_millis(20);
 /// How many of the log's newest terms a status lists.
 const TERMS_REPORTED: usize = 16;
-/// How long a leader that is the only voter counts as confirmed.
-const ALWAYS: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Pause between two checks of a full disk, because freed space may not show otherwise.
+/// How long a leader that is the only voter counts as confirmed. It needs no quorum, so this is practically forever.
+const ONLY_VOTER_CONFIRMED_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
+/// How often a full disk is checked again. Without a check, the manager might not notice that space was freed.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How long a follower may accept no entries before it is reported.
+/// A follower that has accepted no entries for this long is reported as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
+/// Builds this manager's status from its inputs, and publishes it together with the leadership and Raft's members.
 pub(crate) struct Reporter {
     pub(crate) context: Context,
     pub(crate) key_progress: watch::Receiver<KeyProgress>,
@@ -56,43 +57,44 @@ struct Senders {
 }
 
 /// What the reporter has seen and published so far.
+#[derive(Default)]
 struct ReporterState {
     elections: Elections,
-    /// The last Raft status, and whether a quorum had confirmed it.
-    seen: Option<(RaftStatus, bool)>,
+    /// The Raft status from which the leadership and the members were last published.
+    published_raft_status: Option<RaftStatus>,
+    /// Whether a quorum had confirmed this manager as the leader at that time.
+    published_as_confirmed: bool,
     /// On a leader: when its quorum's last answer becomes too old to rely on.
     confirmed_until: Option<Instant>,
     /// When a full disk is checked again.
     next_disk_check: Option<Instant>,
-    /// Since when the leader has had each of its followers, by node id.
-    follows_since: BTreeMap<String, Instant>,
-    stalled: BTreeSet<String>,
+    /// On a leader: since when it has had each of its followers, by node id.
+    follower_since: BTreeMap<String, Instant>,
+    /// On a leader: the node ids of the followers that accept no entries.
+    stalled_followers: BTreeSet<String>,
 }
 
 impl Reporter {
-    /// Starts publishing, until the manager stops.
+    /// Publishes the first status, and spawns the task that keeps it up to date until the manager stops.
     pub(crate) fn start(self, tasks: &BackgroundTasks) -> Reports {
-        let mut memory = ReporterState {
-            elections: Elections::default(),
-            seen: None,
-            confirmed_until: None,
-            next_disk_check: None,
-            follows_since: BTreeMap::new(),
-            stalled: BTreeSet::new(),
-        };
-        let view = self.context.consensus.view();
+        let mut state = ReporterState::default();
+        let raft_status = self.context.consensus.view();
         let senders = Senders {
-            status: watch::Sender::new(self.status(&view, &mut memory)),
-            members: watch::Sender::new(view.members()),
+            status: watch::Sender::new(self.build_status(&raft_status, &mut state)),
+            members: watch::Sender::new(raft_status.members()),
         };
         let reports = Reports { status: senders.status.subscribe(), members: senders.members.subscribe() };
-        self.leadership.send_replace(view.leadership(self.confirmed_until(&view).is_some()));
-        tasks.start(self.run(senders, memory));
+
+        let is_confirmed = self.confirmed_until(&raft_status).is_some();
+        self.leadership.send_replace(raft_status.leadership(is_confirmed));
+        tasks.spawn(self.run(senders, state));
         reports
     }
 
-    async fn run(self, senders: Senders, mut memory: ReporterState) {
-        let mut changes = self.context.consensus.changes();
+    /// Waits for changes of all inputs, and publishes a new status when one is due. Returns when the manager stops or
+    /// fails.
+    async fn run(self, senders: Senders, mut state: ReporterState) {
+        let mut raft_changes = self.context.consensus.changes();
         let mut key_progress = self.key_progress.clone();
         let mut problems = self.problems.clone();
         let mut clock_problem = self.clock_problem.clone();
@@ -100,117 +102,134 @@ impl Reporter {
         let mut lost_entries = self.context.consensus.acknowledgements.changes();
         let mut slow_motion = self.context.consensus.timing.slow_motion();
         let failure = &self.context.consensus.failure;
-        let mut next = Instant::now();
-        let mut next_data = next;
-        let mut pending = true;
+
+        let mut next_publish = Instant::now();
+        let mut next_data_check = next_publish;
+        let mut is_status_outdated = true;
         loop {
-            // A new leader may act once it has applied the entries of before.
-            let waits_to_lead = self.context.consensus.leads() && !self.leadership.borrow().mine;
-            let with_data = waits_to_lead || Instant::now() >= next_data;
+            // A new leader may act only once it has applied the entries of earlier terms. Until then, watch Raft's
+            // entries without any pause.
+            let is_becoming_leader = self.context.consensus.leads() && !self.leadership.borrow().mine;
+            let watches_data = is_becoming_leader || Instant::now() >= next_data_check;
             tokio::select! {
-            biased;
-            () = self.context.stop.cancelled() => return,
-            () = failure.reported() => return self.ended(&senders),
-            moved = changes.next_of(with_data) => match moved {
-                Ok(()) => {
-                    next_data = Instant::now() + DATA_INTERVAL;
-                    pending |= self.handle_raft_change(&senders, &mut memory);
+                biased;
+                () = self.context.stop.cancelled() => return,
+                () = failure.wait() => return self.publish_stopped(&senders),
+                change = raft_changes.next_of(watches_data) => match change {
+                    Ok(()) => {
+                        next_data_check = Instant::now() + DATA_INTERVAL;
+                        is_status_outdated |= self.handle_raft_change(&senders, &mut state);
+                    }
+                    Err(reason) => {
+                        self.publish_stopped(&senders);
+                        failure.report(reason.to_string());
+                        return;
+                    }
+                },
+                () = tokio::time::sleep_until(next_data_check), if !watches_data => {}
+                // Other managers wait for the progress of a key rotation, so publish it at once.
+                change = key_progress.changed() => match change {
+                    Ok(()) => {
+                        is_status_outdated = true;
+                        next_publish = Instant::now();
+                    }
+                    Err(_closed) => return,
+                },
+                Ok(()) = lost_entries.changed() => is_status_outdated = true,
+                Ok(()) = problems.changed() => is_status_outdated = true,
+                Ok(()) = clock_problem.changed() => is_status_outdated = true,
+                Ok(()) = sources.changed() => is_status_outdated = true,
+                Ok(()) = slow_motion.changed() => is_status_outdated = true,
+                () = sleep_until_or_forever(state.next_disk_check) => {
+                    // Asking the log for its free space makes it check again whether the disk is full.
+                    self.context.consensus.log.room(0).await;
+                    state.next_disk_check = None;
+                    is_status_outdated = true;
                 }
-                Err(reason) => {
-                    self.ended(&senders);
-                    return failure.report(reason.to_string());
+                () = sleep_until_or_forever(state.confirmed_until) => {
+                    state.confirmed_until = None;
+                    is_status_outdated |= self.publish_leadership(&senders, &mut state, self.context.consensus.view());
                 }
-            },
-            () = tokio::time::sleep_until(next_data), if !with_data => {}
-            // Other managers wait for these changes, so publish them at once.
-            progress = key_progress.changed() => match progress {
-                Ok(()) => {
-                    pending = true;
-                    next = Instant::now();
+                () = tokio::time::sleep_until(next_publish), if is_status_outdated => {
+                    is_status_outdated = false;
+                    next_publish = Instant::now() + PUBLISH_INTERVAL;
+                    let status = self.build_status(&self.context.consensus.view(), &mut state);
+                    senders.status.send_replace(status);
                 }
-                Err(_) => return,
-            },
-            Ok(()) = lost_entries.changed() => pending = true,
-            Ok(()) = problems.changed() => pending = true,
-            Ok(()) = clock_problem.changed() => pending = true,
-            Ok(()) = sources.changed() => pending = true,
-            Ok(()) = slow_motion.changed() => pending = true,
-            () = at(memory.next_disk_check) => {
-                // `room` updates whether the disk is full.
-                self.context.consensus.log.room(0).await;
-                memory.next_disk_check = None;
-                pending = true;
             }
-            () = at(memory.confirmed_until) => {
-                memory.confirmed_until = None;
-                pending |= self.publish_leadership(&senders, &mut memory, self.context.consensus.view());
-            }
-            () = tokio::time::sleep_until(next), if pending => {
-                pending = false;
-                next = Instant::now() + PUBLISH_INTERVAL;
-                let status = self.status(&self.context.consensus.view(), &mut memory);
-                senders.status.send_replace(status);
-            }
-                   }
         }
     }
 
-    /// Reads Raft's new status. Returns whether the others have to know more than that there was a heartbeat.
-    fn handle_raft_change(&self, senders: &Senders, memory: &mut ReporterState) -> bool {
-        let view = self.context.consensus.view();
-        memory.confirmed_until = self.confirmed_until(&view);
-        let published_us = senders.status.borrow().answer_us;
-        let has_stalled = self.update_stalled(&view, memory);
-        self.publish_leadership(senders, memory, view)
-            || has_stalled
-            || self.context.consensus.timing.has_answer_time_changed(published_us)
+    /// Processes Raft's new status. Returns whether it calls for a new status of this manager, which a mere heartbeat
+    /// does not.
+    fn handle_raft_change(&self, senders: &Senders, state: &mut ReporterState) -> bool {
+        let raft_status = self.context.consensus.view();
+        state.confirmed_until = self.confirmed_until(&raft_status);
+        let published_answer_us = senders.status.borrow().answer_us;
+        let have_stalled_followers_changed = self.update_stalled_followers(&raft_status, state);
+        let has_raft_status_changed = self.publish_leadership(senders, state, raft_status);
+        has_raft_status_changed
+            || have_stalled_followers_changed
+            || self.context.consensus.timing.has_answer_time_changed(published_answer_us)
     }
 
-    /// Finds the followers that accept no entries, although they may answer other calls. Returns whether that is news.
-    fn update_stalled(&self, view: &RaftStatus, memory: &mut ReporterState) -> bool {
-        let since = |id: &String| memory.follows_since.get(id).copied().unwrap_or_else(Instant::now);
-        let followers = view.followers().into_iter().map(|follower| (since(&follower.node_id), follower.node_id));
-        memory.follows_since = followers.map(|(since, id)| (id, since)).collect();
-        let is_stalled = |(id, since): &(&String, &Instant)| {
-            since.elapsed() >= STALLED_AFTER && !self.context.managers.has_progressed(id, STALLED_AFTER)
-        };
-        let stalled: BTreeSet<String> =
-            memory.follows_since.iter().filter(is_stalled).map(|(id, _)| id.clone()).collect();
-        let is_news = stalled != memory.stalled;
-        memory.stalled = stalled;
-        is_news
-    }
-
-    fn publish_leadership(&self, senders: &Senders, memory: &mut ReporterState, view: RaftStatus) -> bool {
-        let confirmed = memory.confirmed_until.is_some();
-        let has_changed =
-            !memory.seen.as_ref().is_some_and(|(seen, was)| *was == confirmed && seen.equals_except_times(&view));
-        if has_changed {
-            let leader = view.leader_peer().map(|peer| peer.node_id);
-            memory.elections.observe(
-                view.term,
-                leader,
-                self.context.clock.now_ms(),
-                self.context.consensus.last_heard(),
-            );
-            publish_if_changed(&self.leadership, view.leadership(confirmed));
-            publish_if_changed(&senders.members, view.members());
-            memory.seen = Some((view, confirmed));
+    /// Finds the followers that accept no entries, although they may answer other calls. Returns whether that set has
+    /// changed.
+    fn update_stalled_followers(&self, raft_status: &RaftStatus, state: &mut ReporterState) -> bool {
+        let mut follower_since = BTreeMap::new();
+        for follower in raft_status.followers() {
+            let since = state.follower_since.get(&follower.node_id).copied().unwrap_or_else(Instant::now);
+            follower_since.insert(follower.node_id, since);
         }
+        state.follower_since = follower_since;
+
+        let mut stalled = BTreeSet::new();
+        for (node_id, since) in &state.follower_since {
+            // A new follower first gets some time to make progress.
+            if since.elapsed() >= STALLED_AFTER && !self.context.managers.has_progressed(node_id, STALLED_AFTER) {
+                stalled.insert(node_id.clone());
+            }
+        }
+        let has_changed = stalled != state.stalled_followers;
+        state.stalled_followers = stalled;
         has_changed
     }
 
-    /// Until when this leader may rely on its quorum's last answer. `None` if there was no recent answer. The time also
-    /// runs out if Raft hangs.
-    fn confirmed_until(&self, view: &RaftStatus) -> Option<Instant> {
-        let now = Instant::now();
-        if view.is_only_voter() {
-            return Some(now + ALWAYS);
+    /// Publishes the leadership and Raft's members, unless only timestamps have changed since the last time. Returns
+    /// whether anything else has changed.
+    fn publish_leadership(&self, senders: &Senders, state: &mut ReporterState, raft_status: RaftStatus) -> bool {
+        let is_confirmed = state.confirmed_until.is_some();
+        if let Some(published) = &state.published_raft_status
+            && state.published_as_confirmed == is_confirmed
+            && published.equals_except_times(&raft_status)
+        {
+            return false;
         }
-        Some(now + view.confirmation_left(self.context.consensus.timing.now())?)
+
+        let leader = raft_status.leader_peer().map(|peer| peer.node_id);
+        let now_ms = self.context.clock.now_ms();
+        state.elections.observe(raft_status.term, leader, now_ms, self.context.consensus.last_heard());
+        publish_if_changed(&self.leadership, raft_status.leadership(is_confirmed));
+        publish_if_changed(&senders.members, raft_status.members());
+
+        state.published_raft_status = Some(raft_status);
+        state.published_as_confirmed = is_confirmed;
+        true
     }
 
-    fn ended(&self, senders: &Senders) {
+    /// Returns until when this leader may rely on its quorum's last answer, or `None` if there was no recent answer.
+    /// Because this is a deadline, the confirmation also expires if Raft hangs and reports nothing.
+    fn confirmed_until(&self, raft_status: &RaftStatus) -> Option<Instant> {
+        let now = Instant::now();
+        if raft_status.is_only_voter() {
+            return Some(now + ONLY_VOTER_CONFIRMED_FOR);
+        }
+        let remaining = raft_status.confirmation_left(self.context.consensus.timing.now())?;
+        Some(now + remaining)
+    }
+
+    /// Publishes that this manager has stopped and knows no leader.
+    fn publish_stopped(&self, senders: &Senders) {
         let at_ms = self.context.clock.now_ms();
         senders.status.send_modify(|status| {
             "stopped".clone_into(&mut status.role);
@@ -220,74 +239,87 @@ impl Reporter {
         publish_if_changed(&self.leadership, Leadership::default());
     }
 
-    fn status(&self, view: &RaftStatus, memory: &mut ReporterState) -> v1::ManagerStatus {
-        let (applied, digest) = self.context.consensus.run_blocking(|| self.context.replica.digest());
-        let log = self.context.consensus.log_status();
+    /// Builds this manager's current status. If the disk is full, this also schedules the next check of the disk.
+    fn build_status(&self, raft_status: &RaftStatus, state: &mut ReporterState) -> v1::ManagerStatus {
+        let Context { config, consensus, .. } = &self.context;
+        let (applied, digest) = consensus.run_blocking(|| self.context.replica.digest());
+        let log = consensus.log_status();
         let at_ms = self.context.clock.now_ms();
-        let is_full = self.context.consensus.log.is_full();
-        if is_full && memory.next_disk_check.is_none() {
-            memory.next_disk_check = Some(Instant::now() + DISK_CHECK_INTERVAL);
+
+        let is_disk_full = consensus.log.is_full();
+        if is_disk_full && state.next_disk_check.is_none() {
+            state.next_disk_check = Some(Instant::now() + DISK_CHECK_INTERVAL);
         }
-        let timing = self.context.consensus.timing.now();
-        let terms = self.context.consensus.log.reader().term_starts(TERMS_REPORTED).into_iter();
-        let acked = |ms: u64| at_ms.saturating_sub_unsigned(ms);
+
+        let timing = consensus.timing.now();
+        let term_starts = consensus.log.reader().term_starts(TERMS_REPORTED).into_iter();
+        let quorum_acked_ms = match raft_status.quorum_acked_ms_ago {
+            Some(ms_ago) => at_ms.saturating_sub_unsigned(ms_ago),
+            None => 0,
+        };
         v1::ManagerStatus {
-            node_id: self.context.config.node_id.clone(),
-            hostname: self.context.config.hostname.clone(),
-            raft_id: self.context.config.raft_id,
+            node_id: config.node_id.clone(),
+            hostname: config.hostname.clone(),
+            raft_id: config.raft_id,
             format: FORMAT.into(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            role: view.role.to_owned(),
-            term: view.term,
-            voted_for: view.node_id_of(view.voted_for),
-            leader: view.leader_peer().map(|peer| peer.node_id).unwrap_or_default(),
-            first_index: view.pointers.first,
-            last_index: view.pointers.last,
-            committed: view.pointers.committed,
+            role: raft_status.role.to_owned(),
+            term: raft_status.term,
+            voted_for: raft_status.node_id_of(raft_status.voted_for),
+            leader: raft_status.leader_peer().map(|peer| peer.node_id).unwrap_or_default(),
+            first_index: raft_status.pointers.first,
+            last_index: raft_status.pointers.last,
+            committed: raft_status.pointers.committed,
             applied,
-            snapshot_index: view.snapshot,
-            followers: view.followers(),
-            stalled: memory.stalled.iter().cloned().collect(),
-            elections: memory.elections.recent(),
+            snapshot_index: raft_status.snapshot,
+            followers: raft_status.followers(),
+            stalled: state.stalled_followers.iter().cloned().collect(),
+            elections: state.elections.recent(),
             digest: hex(&digest[..8]),
             log: Some(log),
-            keys: Some(self.keys()),
+            keys: Some(self.key_status()),
             at_ms,
             heartbeat_ms: timing.heartbeat_ms,
             election_min_ms: timing.election_min_ms,
             election_max_ms: timing.election_max_ms,
-            quorum_acked_ms: view.quorum_acked_ms_ago.map(acked).unwrap_or_default(),
-            troubles: self.problems(view, is_full, &log),
-            answer_us: u64::try_from(self.context.consensus.timing.answer_time().as_micros()).unwrap_or(u64::MAX),
-            is_disk_full: is_full,
+            quorum_acked_ms,
+            troubles: self.all_problems(raft_status, is_disk_full, &log),
+            answer_us: u64::try_from(consensus.timing.answer_time().as_micros()).unwrap_or(u64::MAX),
+            is_disk_full,
             sources: self.context.tables.sources.all(),
-            is_embedded: self.context.config.is_embedded,
-            is_slowed: *self.context.consensus.timing.slow_motion().borrow(),
-            terms: terms.map(|(term, index)| v1::TermStart { term, index }).collect(),
+            is_embedded: config.is_embedded,
+            is_slowed: *consensus.timing.slow_motion().borrow(),
+            terms: term_starts.map(|(term, index)| v1::TermStart { term, index }).collect(),
         }
     }
 
-    fn problems(&self, view: &RaftStatus, is_disk_full: bool, log: &v1::LogStatus) -> Vec<String> {
-        let clock = self.clock_problem.borrow().clone();
-        let disk = disk_problems(&self.context.config.hostname, is_disk_full, log);
-        let others = self.with_lost_entries(view);
-        disk.into_iter().chain(clock).chain(others).chain(self.problems.borrow().iter().cloned()).collect()
+    /// Collects the problems of this manager's disk, of its clock, of its followers and of the surrounding process.
+    fn all_problems(&self, raft_status: &RaftStatus, is_disk_full: bool, log: &v1::LogStatus) -> Vec<String> {
+        let mut problems = disk_problems(&self.context.config.hostname, is_disk_full, log);
+        if let Some(clock_problem) = self.clock_problem.borrow().clone() {
+            problems.push(clock_problem);
+        }
+        problems.extend(self.lost_entries_problems(raft_status));
+        problems.extend_from_slice(&self.problems.borrow());
+        problems
     }
 
-    /// Names the other managers that have lost entries which they had confirmed to this one.
-    fn with_lost_entries(&self, view: &RaftStatus) -> Vec<String> {
-        let describe = |raft_id| {
-            let node_id = NodeId::new(view.node_id_of(raft_id));
-            let name = self.context.replica.read(|state| Some(state.nodes().get(&node_id)?.hostname.clone()))?;
-            Some(format!(
+    /// Returns a problem for each other manager that has lost log entries which it had confirmed to this one.
+    fn lost_entries_problems(&self, raft_status: &RaftStatus) -> Vec<String> {
+        let mut problems = Vec::new();
+        for raft_id in self.context.consensus.acknowledgements.broken() {
+            let node_id = NodeId::new(raft_status.node_id_of(raft_id));
+            let hostname = self.context.replica.read(|state| Some(state.nodes().get(&node_id)?.hostname.clone()));
+            let Some(name) = hostname else { continue };
+            problems.push(format!(
                 "manager {name} has lost entries that it had confirmed, possibly because its disk was restored; it \
                  must rejoin as a manager: run `wardroom node demote {name}`, and then `wardroom node promote {name}`"
-            ))
-        };
-        self.context.consensus.acknowledgements.broken().into_iter().filter_map(describe).collect()
+            ));
+        }
+        problems
     }
 
-    fn keys(&self) -> v1::KeyStatus {
+    fn key_status(&self) -> v1::KeyStatus {
         let keys = self.context.keyring.status();
         let progress = self.key_progress.borrow().clone();
         let certificate = self.context.tls.facts();
@@ -316,23 +348,23 @@ impl Reporter {
     }
 }
 
-/// What a manager's disk prevents, and what to do about it. A slow disk prevents nothing: clients find it in the log's
-/// figures.
+/// Describes what a lack of disk space prevents, and how to fix it. A slow disk is not reported here, because clients
+/// detect it from the statistics of the log.
 fn disk_problems(hostname: &str, is_full: bool, log: &v1::LogStatus) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut problems = Vec::new();
     if is_full {
-        found.push(format!(
+        problems.push(format!(
             "the disk of manager {hostname} is almost full, so it accepts no changes; free up space on that disk"
         ));
     }
     if log.unsaved_snapshot_bytes > 0 {
-        found.push(format!(
+        problems.push(format!(
             "the disk of manager {hostname} has no room for a snapshot of {} MB, so removed data still uses space; \
              free up at least that much space on the disk",
             log.unsaved_snapshot_bytes.div_ceil(1_000_000)
         ));
     }
-    found
+    problems
 }
 
 fn memory_name(memory: KeyMemory) -> &'static str {
@@ -343,66 +375,78 @@ fn memory_name(memory: KeyMemory) -> &'static str {
     }
 }
 
-/// Waits until the instant, or forever without one.
-async fn at(instant: Option<Instant>) {
-    match instant {
-        Some(instant) => tokio::time::sleep_until(instant).await,
+async fn sleep_until_or_forever(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
         None => std::future::pending().await,
     }
 }
 
+/// Stores the value, but notifies the receivers only if it differs from the previous one.
 fn publish_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     sender.send_if_modified(|current| {
-        let changed = *current != value;
+        let has_changed = *current != value;
         *current = value;
-        changed
+        has_changed
     });
 }
 
-const ELECTIONS: usize = 16;
+/// How many of the most recent elections a status lists.
+const ELECTIONS_KEPT: usize = 16;
 
-/// The changes of leader that this manager has seen, newest last.
+/// The changes of leader that this manager has seen.
 #[derive(Default)]
-pub(crate) struct Elections {
-    ring: VecDeque<v1::Election>,
-    current: Option<(u64, String)>,
-    /// Since when no leader is known.
-    vacant_since_ms: Option<i64>,
+struct Elections {
+    /// The most recent elections, oldest first.
+    history: VecDeque<v1::Election>,
+    /// The term and the node id of the current leader.
+    current_leader: Option<(u64, String)>,
+    /// When this manager noticed that there is no leader.
+    leaderless_since_ms: Option<i64>,
 }
 
 impl Elections {
-    pub(crate) fn recent(&self) -> Vec<v1::Election> {
-        self.ring.iter().cloned().collect()
+    fn recent(&self) -> Vec<v1::Election> {
+        self.history.iter().cloned().collect()
     }
 
-    /// Records the current leader if it has changed. `last_heard`: the term of the leader that this manager has tried
-    /// to replace, and how long ago it was last heard. Nobody led since then, although the loss was noticed only later.
-    pub(crate) fn observe(
-        &mut self,
-        term: u64,
-        leader: Option<String>,
-        now_ms: i64,
-        last_heard: Option<(u64, Duration)>,
-    ) {
-        let seen = leader.map(|leader| (term, leader));
-        if seen == self.current {
+    /// Records an election if the leader or its term has changed.
+    ///
+    /// If this manager has tried to replace a leader, `last_heard` is the term of that leader, and how long ago it was
+    /// last heard.
+    fn observe(&mut self, term: u64, leader: Option<String>, now_ms: i64, last_heard: Option<(u64, Duration)>) {
+        let new_leader = leader.map(|node_id| (term, node_id));
+        if new_leader == self.current_leader {
             return;
         }
-        match &seen {
-            None => self.vacant_since_ms = Some(now_ms),
-            Some((term, leader)) => {
-                let vacant = self.vacant_since_ms.take().map_or(0, |since| now_ms.saturating_sub(since));
-                let last_term = self.ring.back().map(|last| last.term);
-                let unheard =
-                    last_heard.filter(|(term, _)| Some(*term) == last_term).map_or(0, |(_, ago)| ago.as_millis());
-                if self.ring.len() == ELECTIONS {
-                    self.ring.pop_front();
-                }
-                let gap_ms = u64::try_from(vacant).unwrap_or(0).max(u64::try_from(unheard).unwrap_or(0));
-                self.ring.push_back(v1::Election { term: *term, leader: leader.clone(), at_ms: now_ms, gap_ms });
+
+        if let Some((_, node_id)) = &new_leader {
+            let gap_ms = self.leaderless_ms(now_ms, last_heard);
+            self.leaderless_since_ms = None;
+            if self.history.len() == ELECTIONS_KEPT {
+                self.history.pop_front();
             }
+            self.history.push_back(v1::Election { term, leader: node_id.clone(), at_ms: now_ms, gap_ms });
+        } else {
+            self.leaderless_since_ms = Some(now_ms);
         }
-        self.current = seen;
+        self.current_leader = new_leader;
+    }
+
+    /// Returns how long the cluster has been without a leader. `last_heard` is as for [`Self::observe`].
+    fn leaderless_ms(&self, now_ms: i64, last_heard: Option<(u64, Duration)>) -> u64 {
+        let since_noticed_ms = match self.leaderless_since_ms {
+            Some(since_ms) => u64::try_from(now_ms.saturating_sub(since_ms)).unwrap_or(0),
+            None => 0,
+        };
+        // The gap really began when the previous leader was last heard, which is before its loss was noticed.
+        if let Some((heard_term, time_since_heard)) = last_heard
+            && self.history.back().is_some_and(|previous| previous.term == heard_term)
+        {
+            let since_heard_ms = u64::try_from(time_since_heard.as_millis()).unwrap_or(0);
+            return since_noticed_ms.max(since_heard_ms);
+        }
+        since_noticed_ms
     }
 }
 
@@ -432,7 +476,11 @@ mod elections_tests {
         elections.observe(2, None, 30, None);
         elections.observe(3, None, 40, None);
         elections.observe(3, Some("bob".into()), 90, None);
-        let seen: Vec<_> = elections.ring.iter().map(|e| (e.term, e.leader.as_str(), e.at_ms, e.gap_ms)).collect();
+        let seen: Vec<_> = elections
+            .history
+            .iter()
+            .map(|election| (election.term, election.leader.as_str(), election.at_ms, election.gap_ms))
+            .collect();
         assert_eq!(seen, [(1, "ada", 10, 0), (3, "bob", 90, 60)]);
     }
 
@@ -444,7 +492,7 @@ mod elections_tests {
         elections.observe(2, None, 400, heard(1, 300));
         elections.observe(2, Some("bob".into()), 406, heard(1, 306));
         elections.observe(3, Some("ada".into()), 900, heard(1, 800));
-        let gaps: Vec<_> = elections.ring.iter().map(|election| election.gap_ms).collect();
+        let gaps: Vec<_> = elections.history.iter().map(|election| election.gap_ms).collect();
         assert_eq!(gaps, [0, 306, 0], "the last leader has handed over");
     }
 
@@ -454,7 +502,7 @@ mod elections_tests {
         for term in 1..=40 {
             elections.observe(term, Some("ada".into()), 0, None);
         }
-        assert_eq!(elections.ring.len(), ELECTIONS);
-        assert_eq!(elections.ring.back().map(|e| e.term), Some(40));
+        assert_eq!(elections.history.len(), ELECTIONS_KEPT);
+        assert_eq!(elections.history.back().map(|election| election.term), Some(40));
     }
 }

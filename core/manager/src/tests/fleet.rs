@@ -12,7 +12,7 @@ use wardroom_state::model::cluster::{Cluster, JoinToken};
 use wardroom_state::model::ids::{ClusterId, SecretId, VersionId};
 use wardroom_state::model::secret::{EncryptedValue, Template};
 
-use super::manager_fixture::{CLUSTER, ManagerFixture, Running, Safe};
+use super::manager_fixture::{CLUSTER, ManagerFixture, Running, UnlockKeyStore};
 use crate::Manager;
 use crate::config::Timing;
 use crate::net::Peer;
@@ -22,6 +22,7 @@ pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The join token's digest.
 const TOKEN: [u8; 32] = [9; 32];
 
+/// The managers of a test cluster. Methods address a manager by its position in `fixtures`.
 pub(super) struct Fleet {
     pub(super) fixtures: Vec<ManagerFixture>,
     running: Vec<Option<Running>>,
@@ -40,63 +41,63 @@ impl Fleet {
         for raft_id in 1..=size {
             fixtures.push(ManagerFixture::new(raft_id, &root, &master_key, snapshot_every));
         }
-        let safe = Safe::default();
+        let unlock_keys = UnlockKeyStore::default();
         for member in &mut fixtures {
-            member.safe = Safe::clone(&safe);
+            member.unlock_keys = UnlockKeyStore::clone(&unlock_keys);
         }
         let running = fixtures.iter().map(|_| None).collect();
         Self { founders: fixtures.len(), fixtures, running, root, master_key }
     }
 
-    /// Starts a cluster that has its first change.
-    pub(super) async fn begun(size: u64, snapshot_every: u64) -> Self {
-        Self::create_stopped(size, snapshot_every).begin().await
+    /// Starts and initializes a cluster of `size` managers.
+    pub(super) async fn started(size: u64, snapshot_every: u64) -> Self {
+        Self::create_stopped(size, snapshot_every).start_and_initialize().await
     }
 
     /// Starts a cluster with the first `founders` of `size` managers. The others can be admitted later.
-    pub(super) async fn begun_by(founders: usize, size: u64, timing: Timing) -> Self {
+    pub(super) async fn started_with_founders(founders: usize, size: u64, timing: Timing) -> Self {
         let mut fleet = Self::create_stopped(size, 5_000);
         fleet.founders = founders;
         fleet.fixtures.iter_mut().for_each(|member| member.timing = timing);
-        fleet.begin().await
+        fleet.start_and_initialize().await
     }
 
-    /// As [`Self::begun`], on disks in memory whose size can be limited.
-    pub(super) async fn begun_in_memory(size: u64) -> (Self, Vec<MemDisk>) {
+    /// As [`Self::started`], on disks in memory whose size can be limited.
+    pub(super) async fn started_in_memory(size: u64) -> (Self, Vec<MemDisk>) {
         let mut fleet = Self::create_stopped(size, 5_000);
         let disks: Vec<MemDisk> = fleet.fixtures.iter().map(|_| MemDisk::new()).collect();
         for (member, disk) in fleet.fixtures.iter_mut().zip(&disks) {
             member.memory = Some(disk.clone());
         }
-        (fleet.begin().await, disks)
+        (fleet.start_and_initialize().await, disks)
     }
 
-    async fn begin(mut self) -> Self {
-        let fleet = &mut self;
-        for place in 0..fleet.founders {
-            fleet.start(place).await;
+    async fn start_and_initialize(mut self) -> Self {
+        for position in 0..self.founders {
+            self.start(position).await;
         }
-        fleet.manager(0).initialize(fleet.members(), actor(), fleet.bootstrap()).await.unwrap();
+        self.manager(0).initialize(self.members(), actor(), self.bootstrap()).await.unwrap();
         self
     }
 
-    pub(super) async fn start(&mut self, place: usize) {
-        self.running[place] = Some(self.fixtures[place].start().await);
+    pub(super) async fn start(&mut self, position: usize) {
+        self.running[position] = Some(self.fixtures[position].start().await);
     }
 
-    pub(super) async fn kill(&mut self, place: usize) {
-        self.running[place].take().unwrap().kill().await;
+    pub(super) async fn kill(&mut self, position: usize) {
+        self.running[position].take().unwrap().kill().await;
     }
 
-    pub(super) fn silence(&self, place: usize) -> std::sync::mpsc::Sender<()> {
-        self.running[place].as_ref().unwrap().silence()
+    /// Freezes a manager until the returned sender is dropped.
+    pub(super) fn pause(&self, position: usize) -> std::sync::mpsc::Sender<()> {
+        self.running[position].as_ref().unwrap().pause()
     }
 
-    pub(super) fn manager(&self, place: usize) -> &Manager {
-        &self.running[place].as_ref().unwrap().manager
+    pub(super) fn manager(&self, position: usize) -> &Manager {
+        &self.running[position].as_ref().unwrap().manager
     }
 
-    pub(super) fn alive(&self) -> impl Iterator<Item = &Manager> {
+    pub(super) fn running_managers(&self) -> impl Iterator<Item = &Manager> {
         self.running.iter().flatten().map(|running| &running.manager)
     }
 
@@ -107,8 +108,8 @@ impl Fleet {
     }
 
     /// Admits a manager, as a join token does. It still has to be started.
-    pub(super) async fn admit(&self, place: usize) {
-        let node = self.fixtures[place].node();
+    pub(super) async fn admit(&self, position: usize) {
+        let node = self.fixtures[position].node();
         let admit = Command::AdmitNode { node, token_digest: TOKEN };
         self.propose(admit).await;
     }
@@ -117,7 +118,7 @@ impl Fleet {
     pub(super) async fn propose(&self, command: Command) -> u64 {
         let propose = async {
             loop {
-                for manager in self.alive().filter(|manager| manager.leadership().borrow().mine) {
+                for manager in self.running_managers().filter(|manager| manager.leadership().borrow().mine) {
                     if let Ok(committed) = manager.proposer().propose(actor(), command.clone()).await {
                         return committed.index;
                     }
@@ -128,17 +129,17 @@ impl Fleet {
         timeout(TEST_TIMEOUT, propose).await.expect("a leader commits the command")
     }
 
-    /// Waits until each running manager of `places` knows exactly these managers as voters, and no other members. Until
-    /// then, a change may still need the voters that it removes.
-    pub(super) async fn wait_voters(&self, places: &[usize]) {
-        let wanted: Vec<u64> = places.iter().map(|place| self.fixtures[*place].raft_id).collect();
-        let knows = |manager: &Manager| {
+    /// Waits until each running manager of `positions` knows exactly these managers as voters, and no other members.
+    /// Until then, a change may still need the voters that it removes.
+    pub(super) async fn wait_voters(&self, positions: &[usize]) {
+        let expected_voters: Vec<u64> = positions.iter().map(|position| self.fixtures[*position].raft_id).collect();
+        let has_expected_voters = |manager: &Manager| {
             let members = manager.context().consensus.members();
-            !members.joint && members.learners.is_empty() && members.voters.keys().eq(&wanted)
+            !members.joint && members.learners.is_empty() && members.voters.keys().eq(&expected_voters)
         };
-        let running = || places.iter().filter_map(|place| self.running[*place].as_ref());
+        let running = || positions.iter().filter_map(|position| self.running[*position].as_ref());
         let settled = async {
-            while !running().all(|running| knows(&running.manager)) {
+            while !running().all(|running| has_expected_voters(&running.manager)) {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
             self.wait_leader().await;
@@ -147,24 +148,28 @@ impl Fleet {
     }
 
     /// Waits until the leader's state meets the condition.
-    pub(super) async fn wait_state(&self, what: &str, holds: impl Fn(&wardroom_state::State) -> bool) {
-        let held = async {
+    pub(super) async fn wait_state(&self, description: &str, condition: impl Fn(&wardroom_state::State) -> bool) {
+        let condition_met = async {
             loop {
                 let leader = self.wait_leader().await;
-                if self.manager(leader).replica().read(&holds) {
+                if self.manager(leader).replica().read(&condition) {
                     return;
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        if timeout(TEST_TIMEOUT, held).await.is_err() {
-            let keys: Vec<_> = self.alive().map(|manager| manager.status().borrow().keys.clone()).collect();
-            let facts: Vec<_> =
-                self.alive().map(|manager| manager.replica().read(|state| state.keys().clone())).collect();
-            panic!("{what}: not within {TEST_TIMEOUT:?}; the managers' keys are {keys:#?}, the states have {facts:#?}");
+        if timeout(TEST_TIMEOUT, condition_met).await.is_err() {
+            let keys: Vec<_> = self.running_managers().map(|manager| manager.status().borrow().keys.clone()).collect();
+            let state_keys: Vec<_> =
+                self.running_managers().map(|manager| manager.replica().read(|state| state.keys().clone())).collect();
+            panic!(
+                "{description}: not within {TEST_TIMEOUT:?}; the managers' keys are {keys:#?}, the states have \
+                 {state_keys:#?}"
+            );
         }
     }
 
+    /// Returns the command that creates the cluster with its first managers.
     pub(super) fn bootstrap(&self) -> Command {
         let cluster = Cluster {
             id: ClusterId::new(CLUSTER),
@@ -195,7 +200,7 @@ impl Fleet {
     pub(super) async fn create(&self, number: u64) -> u64 {
         let create = async {
             loop {
-                for manager in self.alive().filter(|manager| manager.leadership().borrow().mine) {
+                for manager in self.running_managers().filter(|manager| manager.leadership().borrow().mine) {
                     match manager.proposer().propose(actor(), secret(number)).await {
                         Ok(committed) => return committed.index,
                         // An earlier attempt without an answer has created the secret.
@@ -213,20 +218,20 @@ impl Fleet {
     /// What the running managers report about themselves, for the message of a failed test.
     fn statuses(&self) -> String {
         let status = |manager: &Manager| (manager.failure().borrow().clone(), manager.status().borrow().clone());
-        format!("{:#?}", self.alive().map(status).collect::<Vec<_>>())
+        format!("{:#?}", self.running_managers().map(status).collect::<Vec<_>>())
     }
 
     /// Waits until every running manager has applied `index`, and checks that all of them have the same `count`
     /// secrets.
-    pub(super) async fn agree(&self, index: u64, count: usize) {
-        for manager in self.alive() {
+    pub(super) async fn assert_agreement(&self, index: u64, count: usize) {
+        for manager in self.running_managers() {
             let caught_up = timeout(TEST_TIMEOUT, manager.replica().wait_index(index)).await;
             assert!(caught_up.is_ok(), "a manager does not reach entry {index}: {}", self.statuses());
         }
-        let digests = timeout(TEST_TIMEOUT, self.level()).await;
+        let digests = timeout(TEST_TIMEOUT, self.wait_for_same_index()).await;
         let digests = digests.unwrap_or_else(|_elapsed| panic!("the managers' indexes differ: {}", self.statuses()));
         assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "digests agree");
-        for manager in self.alive() {
+        for manager in self.running_managers() {
             manager.replica().read(|state| {
                 assert_eq!(state.secrets().len(), count, "no acknowledged secret is missing");
                 assert_eq!(state.check(), Vec::<String>::new());
@@ -236,15 +241,16 @@ impl Fleet {
 
     /// Waits until all managers have the same index, and returns their digests. The leader may still make changes on
     /// its own, for example when a new manager gets its vote.
-    async fn level(&self) -> Vec<[u8; 32]> {
+    async fn wait_for_same_index(&self) -> Vec<[u8; 32]> {
         loop {
-            let seen = self.alive().map(|manager| manager.replica().read(|state| (state.index(), state.digest())));
-            let (indexes, digests): (Vec<u64>, Vec<[u8; 32]>) = seen.unzip();
+            let snapshots =
+                self.running_managers().map(|manager| manager.replica().read(|state| (state.index(), state.digest())));
+            let (indexes, digests): (Vec<u64>, Vec<[u8; 32]>) = snapshots.unzip();
             let highest = indexes.iter().copied().max().unwrap_or_default();
             if indexes.iter().all(|index| *index == highest) {
                 return digests;
             }
-            for manager in self.alive() {
+            for manager in self.running_managers() {
                 manager.replica().wait_index(highest).await;
             }
         }
@@ -257,15 +263,15 @@ impl Fleet {
     }
 
     pub(super) async fn wait_leader(&self) -> usize {
-        let led = async {
+        let elected = async {
             loop {
                 match self.leader() {
-                    Some(place) => return place,
+                    Some(position) => return position,
                     None => tokio::time::sleep(Duration::from_millis(10)).await,
                 }
             }
         };
-        timeout(TEST_TIMEOUT, led).await.expect("a leader is elected")
+        timeout(TEST_TIMEOUT, elected).await.expect("a leader is elected")
     }
 }
 
@@ -273,6 +279,7 @@ pub(super) fn actor() -> Actor {
     Actor { name: "admin:test".into(), from: "local".into() }
 }
 
+/// Returns a command that creates the secret `s{number}`.
 pub(super) fn secret(number: u64) -> Command {
     let version = NewVersion {
         id: VersionId::new(format!("version{number}")),

@@ -68,8 +68,8 @@ async fn create_anywhere(fleet: &Fleet, number: u64) -> u64 {
 async fn fill_followers(fleet: &Fleet, disks: &[MemDisk]) -> u64 {
     let leader = fleet.wait_leader().await;
     // The leader itself has room, so it does not notice at its own disk that a quorum has none.
-    for place in [(leader + 1) % 3, (leader + 2) % 3] {
-        fill(&disks[place]).await;
+    for position in [(leader + 1) % 3, (leader + 2) % 3] {
+        fill(&disks[position]).await;
     }
     // Small values, because on a busy machine a follower may notice late that its disk is full.
     let mut number = 0;
@@ -86,14 +86,14 @@ async fn fill_followers(fleet: &Fleet, disks: &[MemDisk]) -> u64 {
     number
 }
 
-/// An entry that a full disk may take, but that is too large for the space of removals.
+/// Returns a command that is allowed on a full disk, but is too large for the space that is reserved for removals.
 fn large_record() -> Command {
     Command::NoteAccess { action: "x".into(), object: String::new(), detail: "x".repeat(900 << 10) }
 }
 
 #[tokio::test]
 async fn a_leader_whose_disk_is_full_hands_over_to_a_manager_with_room() {
-    let (fleet, disks) = Fleet::begun_in_memory(3).await;
+    let (fleet, disks) = Fleet::started_in_memory(3).await;
     let full = fleet.wait_leader().await;
     fill(&disks[full]).await;
     let mut index = 0;
@@ -107,12 +107,12 @@ async fn a_leader_whose_disk_is_full_hands_over_to_a_manager_with_room() {
     assert_ne!(fleet.wait_leader().await, full);
     assert_eq!(*fleet.manager(full).failure().borrow(), None);
     disks[full].set_capacity(None);
-    fleet.agree(index, 20).await;
+    fleet.assert_agreement(index, 20).await;
 }
 
 #[tokio::test]
 async fn with_full_disks_the_managers_keep_a_leader_and_take_removals() {
-    let (mut fleet, disks) = Fleet::begun_in_memory(3).await;
+    let (mut fleet, disks) = Fleet::started_in_memory(3).await;
     let number = fill_followers(&fleet, &disks).await;
 
     // A large record that the others cannot write would block the removals behind it.
@@ -134,23 +134,23 @@ async fn with_full_disks_the_managers_keep_a_leader_and_take_removals() {
     fleet.propose(Command::RemoveSecret { secret: SecretId::new("secret0") }).await;
     fleet.start(killed).await;
     let index = fleet.propose(Command::RemoveSecret { secret: SecretId::new("secret1") }).await;
-    fleet.agree(index, usize::try_from(number).unwrap() - 2).await;
+    fleet.assert_agreement(index, usize::try_from(number).unwrap() - 2).await;
 
     for disk in &disks {
         disk.set_capacity(None);
     }
     let index = create_anywhere(&fleet, number).await;
-    fleet.agree(index, usize::try_from(number).unwrap() - 1).await;
+    fleet.assert_agreement(index, usize::try_from(number).unwrap() - 1).await;
 }
 
 #[tokio::test]
 async fn a_large_entry_does_not_leave_a_slow_follower_with_a_full_disk_behind() {
-    let (fleet, disks) = Fleet::begun_in_memory(3).await;
+    let (fleet, disks) = Fleet::started_in_memory(3).await;
     let secrets = fill_followers(&fleet, &disks).await;
     let leader = fleet.wait_leader().await;
-    let _slow = fleet.silence((leader + 1) % 3);
-    for gone in secrets - 3..secrets {
-        fleet.propose(Command::RemoveSecret { secret: SecretId::new(format!("secret{gone}")) }).await;
+    let _slow = fleet.pause((leader + 1) % 3);
+    for removed in secrets - 3..secrets {
+        fleet.propose(Command::RemoveSecret { secret: SecretId::new(format!("secret{removed}")) }).await;
     }
     // The leader cannot tell yet whether the slow follower has space for it.
     let refused = fleet.manager(leader).proposer().propose(actor(), large_record()).await;
@@ -159,7 +159,7 @@ async fn a_large_entry_does_not_leave_a_slow_follower_with_a_full_disk_behind() 
 
 #[tokio::test]
 async fn a_follower_needs_no_space_for_entries_that_it_has_already() {
-    let (mut fleet, disks) = Fleet::begun_in_memory(3).await;
+    let (mut fleet, disks) = Fleet::started_in_memory(3).await;
     let leader = fleet.wait_leader().await;
     let full = (leader + 1) % 3;
     fill(&disks[full]).await;
@@ -167,7 +167,7 @@ async fn a_follower_needs_no_space_for_entries_that_it_has_already() {
     while fleet.manager(full).context().consensus.log.room(2 * VALUE).await.fits(2 * VALUE) {
         let index = create_anywhere(&fleet, secrets as u64).await;
         secrets += 1;
-        fleet.agree(index, secrets).await;
+        fleet.assert_agreement(index, secrets).await;
     }
     fleet.kill(full).await;
     fleet.propose(Command::RemoveSecret { secret: SecretId::new("secret0") }).await;
@@ -176,12 +176,12 @@ async fn a_follower_needs_no_space_for_entries_that_it_has_already() {
     fleet.kill(leader).await;
     fleet.start(full).await;
     let index = fleet.propose(Command::RemoveSecret { secret: SecretId::new("secret1") }).await;
-    fleet.agree(index, secrets - 2).await;
+    fleet.assert_agreement(index, secrets - 2).await;
 }
 
 #[tokio::test]
 async fn a_change_keeps_its_space_until_it_is_written_even_if_nobody_waits_for_it() {
-    let fleet = Fleet::begun(1, 5_000).await;
+    let fleet = Fleet::started(1, 5_000).await;
     let manager = fleet.manager(fleet.wait_leader().await);
     let free = || manager.proposer().local.in_flight.available_permits();
     let last = || manager.context().consensus.log.pointers().last;
@@ -210,7 +210,7 @@ async fn a_change_keeps_its_space_until_it_is_written_even_if_nobody_waits_for_i
 
 #[tokio::test]
 async fn many_changes_at_once_do_not_stop_a_manager_whose_disk_becomes_full() {
-    let (fleet, disks) = Fleet::begun_in_memory(1).await;
+    let (fleet, disks) = Fleet::started_in_memory(1).await;
     disks[0].set_capacity(Some(SIX_SEGMENTS));
     let manager = fleet.manager(fleet.wait_leader().await);
     let results = futures_util::future::join_all((0..60).map(|number| create(manager, number))).await;
@@ -220,7 +220,7 @@ async fn many_changes_at_once_do_not_stop_a_manager_whose_disk_becomes_full() {
 
 #[tokio::test]
 async fn removals_free_space_on_a_full_disk() {
-    let (fleet, disks) = Fleet::begun_in_memory(1).await;
+    let (fleet, disks) = Fleet::started_in_memory(1).await;
     disks[0].set_capacity(Some(SIX_SEGMENTS));
     let mut number = 0;
     let refused = loop {
@@ -236,17 +236,17 @@ async fn removals_free_space_on_a_full_disk() {
     let reported = timeout(TEST_TIMEOUT, status.wait_for(has_no_room)).await;
     reported.expect("its status names the snapshot that finds no room").unwrap();
 
-    let kept = 3;
-    for gone in kept..number {
-        fleet.propose(Command::RemoveSecret { secret: SecretId::new(format!("secret{gone}")) }).await;
+    let remaining = 3;
+    for removed in remaining..number {
+        fleet.propose(Command::RemoveSecret { secret: SecretId::new(format!("secret{removed}")) }).await;
     }
     let index = create_anywhere(&fleet, number).await;
-    fleet.agree(index, usize::try_from(kept).unwrap() + 1).await;
+    fleet.assert_agreement(index, usize::try_from(remaining).unwrap() + 1).await;
 }
 
 #[tokio::test]
 async fn a_follower_with_a_full_disk_falls_behind_and_catches_up_later() {
-    let (fleet, disks) = Fleet::begun_in_memory(3).await;
+    let (fleet, disks) = Fleet::started_in_memory(3).await;
     let leader = fleet.wait_leader().await;
     let term = fleet.manager(leader).leadership().borrow().term;
     let full = (leader + 1) % 3;
@@ -284,7 +284,7 @@ async fn a_follower_with_a_full_disk_falls_behind_and_catches_up_later() {
     let index = passed_on.unwrap().into_inner().index;
 
     disks[full].set_capacity(None);
-    fleet.agree(index, 31).await;
+    fleet.assert_agreement(index, 31).await;
     let healed = timeout(TEST_TIMEOUT, status.wait_for(|status| !names_itself(status))).await;
     healed.expect("the problem disappears from its status once there is space").unwrap();
     check_current(follower.context()).await.unwrap();

@@ -20,9 +20,9 @@ async fn refused_start(member: &ManagerFixture) -> StartError {
 
 #[tokio::test]
 async fn a_panic_in_a_background_task_is_a_failure_of_the_manager() {
-    let fleet = Fleet::begun(1, 5_000).await;
+    let fleet = Fleet::started(1, 5_000).await;
     let manager = fleet.manager(0);
-    manager.tasks().run(async { panic!("as planned") });
+    manager.tasks().spawn_until_stop(async { panic!("as planned") });
     assert!(failure_of(manager).await.contains("has panicked"));
     let mut status = manager.status();
     timeout(TEST_TIMEOUT, status.wait_for(|status| status.role == "stopped")).await.unwrap().unwrap();
@@ -30,29 +30,29 @@ async fn a_panic_in_a_background_task_is_a_failure_of_the_manager() {
 
 #[tokio::test]
 async fn a_leader_that_reaches_a_minority_lets_the_majority_elect_another() {
-    let mut fleet = Fleet::begun_by(5, 5, Timing::fast()).await;
+    let mut fleet = Fleet::started_with_founders(5, 5, Timing::fast()).await;
     let leader = fleet.wait_leader().await;
     let [_reached, one, other, down] = [1, 2, 3, 4].map(|distance| (leader + distance) % 5);
     for (from, to) in [(leader, one), (one, leader), (leader, other), (other, leader)] {
         fleet.fixtures[from].net.0.lock().unwrap().push(fleet.fixtures[to].address.clone());
     }
     // The restarts end the connections that exist.
-    for place in [down, one, other] {
-        fleet.kill(place).await;
+    for position in [down, one, other] {
+        fleet.kill(position).await;
     }
-    for place in [one, other] {
-        fleet.start(place).await;
+    for position in [one, other] {
+        fleet.start(position).await;
     }
     let index = fleet.create(1).await;
     fleet.fixtures.iter().for_each(|member| member.net.0.lock().unwrap().clear());
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
 }
 
 #[tokio::test]
 async fn a_manager_without_its_log_does_not_start() {
     // Earlier releases wrote no marker.
     for removed in [&["log"][..], &["log", "snapshots"], &["log", "log-begun"]] {
-        let mut fleet = Fleet::begun(1, 5_000).await;
+        let mut fleet = Fleet::started(1, 5_000).await;
         fleet.kill(0).await;
         let member = &fleet.fixtures[0];
         for path in removed.iter().map(|name| member.dir.path().join(name)) {
@@ -67,9 +67,9 @@ async fn a_manager_without_its_log_does_not_start() {
 
 #[tokio::test]
 async fn a_follower_whose_disk_is_put_back_stops_and_is_named() {
-    let (mut fleet, disks) = Fleet::begun_in_memory(3).await;
+    let (mut fleet, disks) = Fleet::started_in_memory(3).await;
     let index = fleet.create(0).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
     let leader = fleet.wait_leader().await;
     let follower = (leader + 1) % 3;
     let earlier = disks[follower].copy();

@@ -29,9 +29,9 @@ const POINTS: [&str; 8] = [
 async fn lock(fleet: &Fleet, epoch: u32) {
     let key = UnlockKey::generate(&OsRandom);
     let encrypted = fleet.master_key.encrypt_unlock_key(&OsRandom, CLUSTER, epoch, &key);
-    let made = NewUnlockKey { epoch, check: key.check(), encrypted: encrypted.into() };
-    fleet.fixtures[0].safe.lock().unwrap().insert(epoch, key);
-    let lock = Command::SetLock { autolock: true, unlock_key: Some(made), expected: None };
+    let new_key = NewUnlockKey { epoch, check: key.check(), encrypted: encrypted.into() };
+    fleet.fixtures[0].unlock_keys.lock().unwrap().insert(epoch, key);
+    let lock = Command::SetLock { autolock: true, unlock_key: Some(new_key), expected: None };
     fleet.propose(lock).await;
     fleet.propose(Command::KeepUnlockKey { epoch }).await;
 }
@@ -48,7 +48,7 @@ struct StoredKeys {
 }
 
 /// Epochs of the unlock key and of the DEK on the disk, and whether autolock is on.
-fn on_disk(member: &ManagerFixture) -> StoredKeys {
+fn stored_keys(member: &ManagerFixture) -> StoredKeys {
     let status = member.keyring().status();
     assert_eq!(status.pending_dek_epoch, None);
     StoredKeys { kek_epoch: status.kek_epoch, dek_epoch: status.dek_epoch, autolock: status.autolock }
@@ -56,28 +56,28 @@ fn on_disk(member: &ManagerFixture) -> StoredKeys {
 
 #[tokio::test]
 async fn every_manager_gets_a_new_unlock_key_and_a_new_dek() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     for number in 0..10 {
         fleet.create(number).await;
     }
     lock(&fleet, 2).await;
     fleet.wait_state("all managers have the new keys", has_settled).await;
-    for (place, member) in fleet.fixtures.iter().enumerate() {
-        assert_eq!(on_disk(member), StoredKeys { kek_epoch: 2, dek_epoch: 2, autolock: true });
-        let keys = fleet.manager(place).status().borrow().keys.clone().unwrap();
+    for (position, member) in fleet.fixtures.iter().enumerate() {
+        assert_eq!(stored_keys(member), StoredKeys { kek_epoch: 2, dek_epoch: 2, autolock: true });
+        let keys = fleet.manager(position).status().borrow().keys.clone().unwrap();
         assert_eq!((keys.kek_epoch, keys.dek_epoch, keys.dek_order), (2, 2, 1));
-        let epochs: Vec<u32> = keys.uses.iter().map(|found| found.epoch).collect();
+        let epochs: Vec<u32> = keys.uses.iter().map(|key_use| key_use.epoch).collect();
         assert_eq!(epochs, [2], "nothing is encrypted with the old key");
     }
     let index = fleet.create(10).await;
-    fleet.agree(index, 11).await;
+    fleet.assert_agreement(index, 11).await;
     fleet.propose(Command::OrderDek).await;
     fleet.wait_state("all managers have the new DEK", has_settled).await;
     assert!(
         fleet
             .fixtures
             .iter()
-            .all(|member| on_disk(member) == StoredKeys { kek_epoch: 2, dek_epoch: 3, autolock: true })
+            .all(|member| stored_keys(member) == StoredKeys { kek_epoch: 2, dek_epoch: 3, autolock: true })
     );
     let open = Command::SetLock { autolock: false, unlock_key: None, expected: None };
     fleet.propose(open).await;
@@ -87,13 +87,13 @@ async fn every_manager_gets_a_new_unlock_key_and_a_new_dek() {
         fleet
             .fixtures
             .iter()
-            .all(|member| on_disk(member) == StoredKeys { kek_epoch: 2, dek_epoch: 3, autolock: false })
+            .all(|member| stored_keys(member) == StoredKeys { kek_epoch: 2, dek_epoch: 3, autolock: false })
     );
 }
 
 #[tokio::test]
 async fn a_manager_that_was_down_starts_with_its_old_key_and_gets_the_newest() {
-    let mut fleet = Fleet::begun(3, 5_000).await;
+    let mut fleet = Fleet::started(3, 5_000).await;
     lock(&fleet, 2).await;
     fleet.wait_state("all managers have the new keys", has_settled).await;
     let down = (fleet.wait_leader().await + 1) % 3;
@@ -102,23 +102,28 @@ async fn a_manager_that_was_down_starts_with_its_old_key_and_gets_the_newest() {
     for epoch in [3, 4] {
         lock(&fleet, epoch).await;
     }
-    let only_it_owes = |state: &State| state.owing(3) == [id.clone()] && state.on_earlier_unlock_key() == [id.clone()];
-    fleet.wait_state("the others have the new keys", only_it_owes).await;
+    let only_one_is_pending =
+        |state: &State| state.owing(3) == [id.clone()] && state.on_earlier_unlock_key() == [id.clone()];
+    fleet.wait_state("the others have the new keys", only_one_is_pending).await;
     let leader = fleet.wait_leader().await;
-    let kept = |state: &State| state.keys().earlier.keys().copied().collect::<Vec<u32>>();
-    assert_eq!(fleet.manager(leader).replica().read(kept), [2, 3], "the manager that is down may need one of them");
-    assert_eq!(on_disk(&fleet.fixtures[down]).kek_epoch, 2);
+    let stored_epochs = |state: &State| state.keys().earlier.keys().copied().collect::<Vec<u32>>();
+    assert_eq!(
+        fleet.manager(leader).replica().read(stored_epochs),
+        [2, 3],
+        "the manager that is down may need one of them"
+    );
+    assert_eq!(stored_keys(&fleet.fixtures[down]).kek_epoch, 2);
     fleet.start(down).await;
     fleet.wait_state("the returned manager has the new keys", has_settled).await;
     assert_eq!(
-        on_disk(&fleet.fixtures[down]),
+        stored_keys(&fleet.fixtures[down]),
         StoredKeys { kek_epoch: 4, dek_epoch: 3, autolock: true },
         "one DEK rotation is enough for both orders"
     );
     let leader = fleet.wait_leader().await;
-    assert_eq!(fleet.manager(leader).replica().read(kept), [0_u32; 0]);
+    assert_eq!(fleet.manager(leader).replica().read(stored_epochs), [0_u32; 0]);
     let index = fleet.create(0).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
 }
 
 /// A copy of the disk at one point, and the number of writes acknowledged before.
@@ -128,8 +133,12 @@ struct Image {
     acknowledged: u64,
 }
 
-/// Copies the disk at every point that this manager passes.
-fn watch(member: &ManagerFixture, images: &Arc<Mutex<Vec<Image>>>, acknowledged: &Arc<AtomicU64>) -> Vec<Armed> {
+/// Adds a copy of the disk to `images` whenever this manager passes one of the [`POINTS`].
+fn copy_disk_at_failpoints(
+    member: &ManagerFixture,
+    images: &Arc<Mutex<Vec<Image>>>,
+    acknowledged: &Arc<AtomicU64>,
+) -> Vec<Armed> {
     let arm = |point: &'static str| {
         let disk = member.memory.clone().unwrap();
         let thread = member.address.clone();
@@ -149,10 +158,10 @@ fn watch(member: &ManagerFixture, images: &Arc<Mutex<Vec<Image>>>, acknowledged:
 
 #[tokio::test]
 async fn a_power_cut_at_any_point_loses_neither_keys_nor_acknowledged_writes() {
-    let (mut fleet, _) = Fleet::begun_in_memory(1).await;
+    let (mut fleet, _) = Fleet::started_in_memory(1).await;
     let images = Arc::default();
     let acknowledged = Arc::new(AtomicU64::new(0));
-    let armed = watch(&fleet.fixtures[0], &images, &acknowledged);
+    let armed = copy_disk_at_failpoints(&fleet.fixtures[0], &images, &acknowledged);
     let write = async {
         for number in 0..60 {
             fleet.create(number).await;
@@ -190,7 +199,7 @@ fn opens_with_one_key_only(member: &ManagerFixture, point: &str) {
     let epoch = member.keyring_file().kek_epoch;
     let locks = member.keyring_file().is_locked();
     assert_eq!(locks, epoch > 1, "{point}");
-    for (other, key) in member.safe.lock().unwrap().iter() {
+    for (other, key) in member.unlock_keys.lock().unwrap().iter() {
         let opened = Keyring::unlock(member.keyring_file(), key, CLUSTER, &member.node_id);
         assert_eq!(opened.is_ok(), *other == epoch, "{point}: key {other} on a disk of {epoch}");
     }

@@ -14,21 +14,21 @@ use crate::propose::forwarding::Proposer;
 
 #[tokio::test]
 async fn an_earlier_refusal_is_not_the_answer_to_a_proposal_that_was_sent_again() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let created = fleet.create(0).await;
-    fleet.agree(created, 1).await;
-    let leader_place = fleet.wait_leader().await;
-    let follower_place = (leader_place + 1) % 3;
-    let leader = fleet.manager(leader_place);
-    let follower = fleet.manager(follower_place);
+    fleet.assert_agreement(created, 1).await;
+    let leader_position = fleet.wait_leader().await;
+    let follower_position = (leader_position + 1) % 3;
+    let leader = fleet.manager(leader_position);
+    let follower = fleet.manager(follower_position);
     // With connections of its own, the proposer works while the follower applies nothing.
-    let channels = ChannelPool::new(Arc::new(TcpNet), fleet.fixtures[follower_place].tls());
+    let channels = ChannelPool::new(Arc::new(TcpNet), fleet.fixtures[follower_position].tls());
     let proposer = Proposer::new(follower.proposer().local.clone(), channels, follower.leadership()).routed();
     let leader_id = follower.leadership().borrow().leader_id;
     let before = leader.replica().index();
 
-    let silence = fleet.silence(follower_place);
+    let pause = fleet.pause(follower_position);
     let mut proposing = pin!(proposer.propose(actor(), secret(0)));
     let meanwhile = async {
         leader.replica().wait_index(before + 1).await;
@@ -43,8 +43,8 @@ async fn an_earlier_refusal_is_not_the_answer_to_a_proposal_that_was_sent_again(
         answer = &mut proposing => panic!("the follower answered without its log: {answer:?}"),
         () = meanwhile => {}
     }
-    drop(silence);
+    drop(pause);
 
     let committed = timeout(TEST_TIMEOUT, proposing).await.unwrap().expect("the second proposal succeeds");
-    fleet.agree(committed.index, 2).await;
+    fleet.assert_agreement(committed.index, 2).await;
 }

@@ -28,12 +28,12 @@ pub(super) const CLUSTER: &str = "testcluster";
 const KEYRING: &str = "keyring";
 
 /// The operator's copies of the unlock keys, by epoch.
-pub(super) type Safe = Arc<Mutex<BTreeMap<u32, UnlockKey>>>;
+pub(super) type UnlockKeyStore = Arc<Mutex<BTreeMap<u32, UnlockKey>>>;
 
 /// Stores the keyring beside the log, so that a simulated power cut affects both at once. The node key stays in memory.
-struct Rest(DiskKeyring);
+struct KeyringOnDisk(DiskKeyring);
 
-impl KeyStore for Rest {
+impl KeyStore for KeyringOnDisk {
     fn save_keyring(&self, bytes: &SecretBytes) -> io::Result<()> {
         self.0.save(bytes)
     }
@@ -52,10 +52,10 @@ pub(super) struct ManagerFixture {
     root_pem: String,
     certificate_pem: String,
     key: Vec<u8>,
-    /// The keyring as created. From the first start on, the disk has it.
-    made: SecretBytes,
+    /// The encoded keyring as it was created. The first start writes it to the disk.
+    initial_keyring: SecretBytes,
     /// The unlock keys that the operator has stored, by epoch.
-    pub(super) safe: Safe,
+    pub(super) unlock_keys: UnlockKeyStore,
     pub(super) snapshot_every: u64,
     pub(super) timing: Timing,
     /// A disk in memory that replaces the directory.
@@ -91,18 +91,18 @@ pub(super) struct Running {
 
 impl Running {
     /// Blocks everything but the log's thread, as SIGSTOP does, until the sender is dropped.
-    pub(super) fn silence(&self) -> std::sync::mpsc::Sender<()> {
-        let (silence, over) = std::sync::mpsc::channel();
+    pub(super) fn pause(&self) -> std::sync::mpsc::Sender<()> {
+        let (pause, resumed) = std::sync::mpsc::channel();
         let runtime = self.runtime.as_ref().unwrap();
         let (started, has_started) = std::sync::mpsc::channel();
         // The runtime has one thread, which this call blocks.
         runtime.spawn(async move {
             let _ = started.send(());
-            let _ = over.recv();
+            let _ = resumed.recv();
         });
         // Until then, the manager may still answer.
         has_started.recv_timeout(TEST_TIMEOUT).unwrap();
-        silence
+        pause
     }
 
     /// Aborts every task at once and then stops the log's thread, so that the disk can be used again.
@@ -140,8 +140,8 @@ impl ManagerFixture {
             root_pem: root.certificate_pem().to_owned(),
             certificate_pem: issued.certificate_pem.clone(),
             key: issued.key.expose().to_vec(),
-            made: keyring.encode(),
-            safe: Safe::default(),
+            initial_keyring: keyring.encode(),
+            unlock_keys: UnlockKeyStore::default(),
             snapshot_every,
             timing: Timing::default(),
             memory: None,
@@ -212,21 +212,21 @@ impl ManagerFixture {
     pub(super) fn keyring(&self) -> Arc<SharedKeyring> {
         let file = self.keyring_file();
         let opened = if file.is_locked() {
-            let safe = self.safe.lock().unwrap();
-            Keyring::unlock(file, &safe[&self.keyring_file().kek_epoch], CLUSTER, &self.node_id)
+            let unlock_keys = self.unlock_keys.lock().unwrap();
+            Keyring::unlock(file, &unlock_keys[&self.keyring_file().kek_epoch], CLUSTER, &self.node_id)
         } else {
             Keyring::open(file, CLUSTER, &self.node_id)
         };
-        let rest = Rest(DiskKeyring::new(self.dependencies().disk, KEYRING));
-        Arc::new(SharedKeyring::new(opened.unwrap(), Arc::new(rest)))
+        let store = KeyringOnDisk(DiskKeyring::new(self.dependencies().disk, KEYRING));
+        Arc::new(SharedKeyring::new(opened.unwrap(), Arc::new(store)))
     }
 
     /// The keyring file as stored on the disk.
     pub(super) fn keyring_file(&self) -> KeyringFile {
-        let rest = DiskKeyring::new(self.dependencies().disk, KEYRING);
-        let bytes = rest.load().unwrap().unwrap_or_else(|| {
-            rest.save(&self.made).unwrap();
-            rest.load().unwrap().unwrap()
+        let store = DiskKeyring::new(self.dependencies().disk, KEYRING);
+        let bytes = store.load().unwrap().unwrap_or_else(|| {
+            store.save(&self.initial_keyring).unwrap();
+            store.load().unwrap().unwrap()
         });
         KeyringFile::decode(bytes.expose()).unwrap()
     }

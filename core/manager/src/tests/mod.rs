@@ -36,12 +36,12 @@ use crate::{CipherError, InitializeError, Manager, StartError};
 
 #[tokio::test]
 async fn three_managers_elect_a_leader_and_agree() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     let mut index = 0;
     for number in 0..20 {
         index = fleet.create(number).await;
     }
-    fleet.agree(index, 20).await;
+    fleet.assert_agreement(index, 20).await;
     let leader = fleet.wait_leader().await;
     let follower = (leader + 1) % 3;
     let refused = fleet.manager(follower).proposer().propose(actor(), secret(99)).await.unwrap_err();
@@ -54,7 +54,7 @@ async fn three_managers_elect_a_leader_and_agree() {
 
 #[tokio::test]
 async fn a_cluster_can_be_initialized_only_once() {
-    let fleet = Fleet::begun(1, 5_000).await;
+    let fleet = Fleet::started(1, 5_000).await;
     let again = fleet.manager(0).initialize(fleet.members(), actor(), fleet.bootstrap()).await;
     assert!(matches!(again, Err(InitializeError::NotPristine)));
 }
@@ -81,7 +81,7 @@ async fn a_follower_s_denied_calls_are_recorded_before_all_managers_are_upgraded
 
 #[tokio::test]
 async fn a_killed_leader_is_replaced_and_catches_up_after_its_restart() {
-    let mut fleet = Fleet::begun(3, 5_000).await;
+    let mut fleet = Fleet::started(3, 5_000).await;
     for number in 0..5 {
         fleet.create(number).await;
     }
@@ -91,34 +91,34 @@ async fn a_killed_leader_is_replaced_and_catches_up_after_its_restart() {
     for number in 5..10 {
         index = fleet.create(number).await;
     }
-    fleet.agree(index, 10).await;
+    fleet.assert_agreement(index, 10).await;
     fleet.start(killed).await;
     let index = index.max(fleet.create(10).await);
-    fleet.agree(index, 11).await;
+    fleet.assert_agreement(index, 11).await;
 }
 
 #[tokio::test]
 async fn acknowledged_writes_survive_a_crash_of_all_managers() {
-    let mut fleet = Fleet::begun(3, 5_000).await;
+    let mut fleet = Fleet::started(3, 5_000).await;
     let mut index = 0;
     for number in 0..10 {
         index = fleet.create(number).await;
     }
-    for place in 0..3 {
-        fleet.kill(place).await;
+    for position in 0..3 {
+        fleet.kill(position).await;
     }
-    for place in 0..3 {
-        fleet.start(place).await;
+    for position in 0..3 {
+        fleet.start(position).await;
     }
     fleet.wait_leader().await;
-    fleet.agree(index, 10).await;
+    fleet.assert_agreement(index, 10).await;
     let index = fleet.create(10).await;
-    fleet.agree(index, 11).await;
+    fleet.assert_agreement(index, 11).await;
 }
 
 #[tokio::test]
 async fn a_manager_that_was_down_too_long_catches_up_with_a_snapshot() {
-    let mut fleet = Fleet::begun(3, 20).await;
+    let mut fleet = Fleet::started(3, 20).await;
     let leader = fleet.wait_leader().await;
     let away = (leader + 1) % 3;
     fleet.kill(away).await;
@@ -132,7 +132,7 @@ async fn a_manager_that_was_down_too_long_catches_up_with_a_snapshot() {
     };
     timeout(TEST_TIMEOUT, purged).await.expect("the leader has purged the entries that the manager needs");
     fleet.start(away).await;
-    fleet.agree(index, 100).await;
+    fleet.assert_agreement(index, 100).await;
     let mut status = fleet.manager(away).status();
     let by_snapshot = timeout(TEST_TIMEOUT, status.wait_for(|status| status.snapshot_index > 40)).await;
     by_snapshot.expect("the manager received a snapshot").unwrap();
@@ -142,15 +142,15 @@ async fn a_manager_that_was_down_too_long_catches_up_with_a_snapshot() {
     fleet.start(away).await;
     assert!(fleet.manager(away).replica().read(|state| state.secrets().len()) > 40);
     let index = fleet.create(100).await;
-    fleet.agree(index, 101).await;
+    fleet.assert_agreement(index, 101).await;
 }
 
 #[tokio::test]
 async fn without_a_quorum_nothing_is_confirmed() {
-    let mut fleet = Fleet::begun(3, 5_000).await;
+    let mut fleet = Fleet::started(3, 5_000).await;
     let leader = fleet.wait_leader().await;
-    for place in (0..3).filter(|place| *place != leader) {
-        fleet.kill(place).await;
+    for position in (0..3).filter(|position| *position != leader) {
+        fleet.kill(position).await;
     }
     let proposed = fleet.manager(leader).proposer().propose(actor(), secret(1)).await.unwrap_err();
     assert!(matches!(proposed, ProposeError::NoQuorum | ProposeError::NotLeader { leader: None }), "{proposed}");
@@ -161,14 +161,14 @@ async fn without_a_quorum_nothing_is_confirmed() {
 
 #[tokio::test]
 async fn a_leader_without_a_quorum_stops_making_decisions() {
-    let mut fleet = Fleet::begun(3, 5_000).await;
+    let mut fleet = Fleet::started(3, 5_000).await;
     let leader = fleet.wait_leader().await;
-    let others: Vec<usize> = (0..3).filter(|place| *place != leader).collect();
-    for place in &others {
-        fleet.kill(*place).await;
+    let others: Vec<usize> = (0..3).filter(|position| *position != leader).collect();
+    for position in &others {
+        fleet.kill(*position).await;
     }
     let mut leadership = fleet.manager(leader).leadership();
-    timeout(TEST_TIMEOUT, leadership.wait_for(|known| !known.mine))
+    timeout(TEST_TIMEOUT, leadership.wait_for(|leadership| !leadership.mine))
         .await
         .expect("the leader notices the missing answers")
         .unwrap();
@@ -187,23 +187,23 @@ async fn a_leader_without_a_quorum_stops_making_decisions() {
     fleet.start(others[0]).await;
     fleet.wait_leader().await;
     let index = fleet.create(1).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
 }
 
 #[tokio::test]
 async fn the_only_voter_stays_leader_when_idle_and_after_a_restart() {
-    let mut fleet = Fleet::begun(1, 5_000).await;
+    let mut fleet = Fleet::started(1, 5_000).await;
     fleet.kill(0).await;
     fleet.start(0).await;
     fleet.wait_leader().await;
     let mut leadership = fleet.manager(0).leadership();
-    let lost = timeout(Duration::from_secs(3), leadership.wait_for(|known| !known.mine));
+    let lost = timeout(Duration::from_secs(3), leadership.wait_for(|leadership| !leadership.mine));
     assert!(lost.await.is_err(), "the only voter needs no answers");
 }
 
 #[tokio::test]
 async fn a_change_that_is_too_large_is_refused_and_does_not_block_others() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     let leader = fleet.wait_leader().await;
     let mut large = secret(1);
     if let Command::CreateSecret(CreateSecret { version, .. }) = &mut large {
@@ -212,12 +212,12 @@ async fn a_change_that_is_too_large_is_refused_and_does_not_block_others() {
     let refused = fleet.manager(leader).proposer().propose(actor(), large).await;
     assert!(matches!(refused, Err(ProposeError::TooLarge { .. })), "{refused:?}");
     let index = fleet.create(2).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
 }
 
 #[tokio::test]
 async fn every_manager_has_the_status_of_every_other() {
-    let mut fleet = Fleet::begun(3, 5_000).await;
+    let mut fleet = Fleet::started(3, 5_000).await;
     let all_report = |manager: &Manager| {
         let mut table = manager.managers().subscribe();
         async move {
@@ -231,7 +231,7 @@ async fn every_manager_has_the_status_of_every_other() {
             timeout(TEST_TIMEOUT, reported).await.expect("all three managers send a status").unwrap().clone()
         }
     };
-    for manager in fleet.alive() {
+    for manager in fleet.running_managers() {
         all_report(manager).await;
     }
     let leader = fleet.wait_leader().await;
@@ -247,10 +247,10 @@ async fn every_manager_has_the_status_of_every_other() {
 
 #[tokio::test]
 async fn an_idle_cluster_publishes_nothing() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     let leader = fleet.wait_leader().await;
     let index = fleet.create(1).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
     let mut status = fleet.manager(leader).status();
     // Wait until the statuses about the last change have been published.
     while timeout(Duration::from_secs(1), status.changed()).await.is_ok() {}
@@ -259,7 +259,7 @@ async fn an_idle_cluster_publishes_nothing() {
 
 #[tokio::test]
 async fn a_manager_starts_with_everything_it_had_applied_before_its_shutdown() {
-    let mut fleet = Fleet::begun(1, 5_000).await;
+    let mut fleet = Fleet::started(1, 5_000).await;
     fleet.create(1).await;
     fleet.manager(0).shutdown().await;
     let index = fleet.manager(0).replica().index();
@@ -272,9 +272,9 @@ async fn a_manager_starts_with_everything_it_had_applied_before_its_shutdown() {
 /// A leader sends its entries before its own disk has them.
 #[tokio::test]
 async fn a_leader_that_lost_an_entry_in_a_crash_gives_its_id_to_no_other() {
-    let (mut fleet, disks) = Fleet::begun_in_memory(3).await;
+    let (mut fleet, disks) = Fleet::started_in_memory(3).await;
     let index = fleet.create(0).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
     let leader = fleet.wait_leader().await;
     disks[leader].inject(Fault::PowerCut { after: 0 });
     assert!(fleet.manager(leader).proposer().propose(actor(), secret(1)).await.is_err(), "its disk does not have it");
@@ -285,19 +285,19 @@ async fn a_leader_that_lost_an_entry_in_a_crash_gives_its_id_to_no_other() {
     fleet.start(leader).await;
     fleet.create(1).await;
     let index = fleet.create(2).await;
-    fleet.agree(index, 3).await;
+    fleet.assert_agreement(index, 3).await;
 }
 
 #[tokio::test]
 async fn a_new_snapshot_interval_applies_to_running_managers() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     let leader = fleet.wait_leader().await;
     let update = UpdateCluster { snapshot_every: Some(100), ..UpdateCluster::default() };
     fleet.manager(leader).proposer().propose(actor(), Command::UpdateCluster(update)).await.unwrap();
     for number in 0..100 {
         fleet.create(number).await;
     }
-    for manager in fleet.alive() {
+    for manager in fleet.running_managers() {
         let mut status = manager.status();
         let taken = timeout(TEST_TIMEOUT, status.wait_for(|status| status.snapshot_index >= 100)).await;
         taken.expect("each manager takes a snapshot").unwrap();
@@ -306,8 +306,8 @@ async fn a_new_snapshot_interval_applies_to_running_managers() {
 
 #[tokio::test]
 async fn no_snapshot_is_tried_again_once_raft_has_stopped() {
-    let stopped = Fleet::begun(1, 5_000).await;
-    let busy = Fleet::begun(1, 5_000).await;
+    let stopped = Fleet::started(1, 5_000).await;
+    let busy = Fleet::started(1, 5_000).await;
     let update = UpdateCluster { snapshot_every: Some(100), ..UpdateCluster::default() };
     busy.manager(0).proposer().propose(actor(), Command::UpdateCluster(update)).await.unwrap();
     for number in 0..100 {
@@ -322,7 +322,7 @@ async fn no_snapshot_is_tried_again_once_raft_has_stopped() {
 
 #[tokio::test]
 async fn a_manager_without_its_snapshot_does_not_start() {
-    let mut fleet = Fleet::begun(1, 10).await;
+    let mut fleet = Fleet::started(1, 10).await;
     for number in 0..40 {
         fleet.create(number).await;
     }

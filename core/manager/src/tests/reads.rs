@@ -23,7 +23,7 @@ use crate::wire::error::Failure;
 
 #[tokio::test]
 async fn a_restarted_manager_answers_reads_only_after_it_has_caught_up() {
-    let mut fleet = Fleet::begun(3, 5_000).await;
+    let mut fleet = Fleet::started(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let away = (fleet.wait_leader().await + 1) % 3;
     fleet.kill(away).await;
@@ -40,34 +40,34 @@ async fn a_restarted_manager_answers_reads_only_after_it_has_caught_up() {
 
 #[tokio::test]
 async fn a_leader_that_is_cut_off_answers_no_reads() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let leader = fleet.wait_leader().await;
     check_current(fleet.manager(leader).context()).await.unwrap();
-    let _silence = [fleet.silence((leader + 1) % 3), fleet.silence((leader + 2) % 3)];
+    let _silence = [fleet.pause((leader + 1) % 3), fleet.pause((leader + 2) % 3)];
     let refused = check_current(fleet.manager(leader).context()).await.unwrap_err();
     assert!(refused.to_string().contains("more than half of the managers are online"), "{refused}");
 }
 
 #[tokio::test]
 async fn reads_that_wait_share_one_confirmation() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     let leader = fleet.manager(fleet.wait_leader().await);
     let index = fleet.create(0).await;
     let before = leader.context().consensus.confirmations();
     let confirmed = join_all((0..100).map(|_| leader.proposer().confirm())).await;
     let wrong: Vec<_> = confirmed.iter().filter(|confirmed| !matches!(confirmed, Ok(at) if *at >= index)).collect();
     assert!(wrong.is_empty(), "the change has index {index}: {wrong:?}");
-    let asked = leader.context().consensus.confirmations() - before;
-    assert!(asked <= 10, "100 reads have asked a quorum {asked} times");
+    let confirmation_count = leader.context().consensus.confirmations() - before;
+    assert!(confirmation_count <= 10, "100 reads have asked a quorum {confirmation_count} times");
     // A later read does not rely on an earlier confirmation.
     tokio::time::timeout(TEST_TIMEOUT, leader.proposer().confirm()).await.unwrap().unwrap();
-    assert!(leader.context().consensus.confirmations() > before + asked);
+    assert!(leader.context().consensus.confirmations() > before + confirmation_count);
 }
 
 #[tokio::test]
 async fn a_leader_creates_a_secret_without_asking_the_others_first() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let context = fleet.manager(fleet.wait_leader().await).context();
     let create = |name: &str| write_unread(context, creation(name), secrets::create);
@@ -84,7 +84,7 @@ async fn a_leader_creates_a_secret_without_asking_the_others_first() {
 
 #[tokio::test]
 async fn a_follower_creates_secrets_without_catching_up_each_time() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let leader = fleet.wait_leader().await;
     let follower = fleet.manager((leader + 1) % 3).context();
@@ -96,8 +96,8 @@ async fn a_follower_creates_secrets_without_catching_up_each_time() {
     for number in 0..50 {
         create(number).await.unwrap();
     }
-    let asked = leader.consensus.confirmations() - before;
-    assert!(asked < 25, "50 calls have asked a quorum {asked} times");
+    let confirmation_count = leader.consensus.confirmations() - before;
+    assert!(confirmation_count < 25, "50 calls have asked a quorum {confirmation_count} times");
     // These share calls to the leader, and each gets its own result.
     let results = join_all((40..100).map(create)).await;
     let codes: Vec<_> = results.iter().map(|result| result.as_ref().err().map(Status::code)).collect();
@@ -107,7 +107,7 @@ async fn a_follower_creates_secrets_without_catching_up_each_time() {
 
 #[tokio::test]
 async fn the_leader_refuses_a_removed_caller_whom_a_follower_still_accepts() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let leader = fleet.wait_leader().await;
     let follower = fleet.manager((leader + 1) % 3).context();
@@ -137,7 +137,7 @@ fn creation(name: &str) -> Request<v1::CreateSecretRequest> {
 
 #[tokio::test]
 async fn a_call_that_is_handled_again_has_the_same_value() {
-    let fleet = Fleet::begun(1, 5_000).await;
+    let fleet = Fleet::started(1, 5_000).await;
     fleet.wait_state("the manager supports format 4", |state| state.format() >= 4).await;
     let context = fleet.manager(fleet.wait_leader().await).context();
     let request =
@@ -153,7 +153,7 @@ async fn a_call_that_is_handled_again_has_the_same_value() {
 
 #[tokio::test]
 async fn a_leader_can_wait_for_a_proposal_whose_caller_has_left() {
-    let fleet = Fleet::begun(3, 1_000).await;
+    let fleet = Fleet::started(3, 1_000).await;
     let context = fleet.manager(fleet.wait_leader().await).context();
     let at_ms = context.replica.read(|state| context.time.now_ms(state));
     let proposal = encode_proposal(&Proposal { at_ms, actor: actor(), command: secret(1) });

@@ -13,7 +13,7 @@ use crate::config::Timing;
 use crate::status_table::StatusEntry;
 use crate::{ForceNewClusterError, NewClusterSource, force_new_cluster};
 
-async fn refounded(member: &ManagerFixture, from: NewClusterSource) -> Result<u64, ForceNewClusterError> {
+async fn force_new_cluster_term(member: &ManagerFixture, from: NewClusterSource) -> Result<u64, ForceNewClusterError> {
     let done = force_new_cluster(&member.config(), member.keyring(), &member.dependencies(), from).await?;
     Ok(done.term)
 }
@@ -24,7 +24,7 @@ fn force(member: &ManagerFixture) -> Command {
 
 #[tokio::test]
 async fn one_survivor_of_three_continues_with_all_data_and_without_the_others() {
-    let mut fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
+    let mut fleet = Fleet::started_with_founders(3, 3, Timing::fast()).await;
     for number in 0..20 {
         fleet.create(number).await;
     }
@@ -34,12 +34,12 @@ async fn one_survivor_of_three_continues_with_all_data_and_without_the_others() 
     // Acknowledged writes are on a quorum, which need not include the survivor. Wait until it has them all.
     let index = fleet.manager(leader).replica().index();
     timeout(TEST_TIMEOUT, fleet.manager(survivor).replica().wait_index(index)).await.unwrap();
-    for place in 0..3 {
-        fleet.kill(place).await;
+    for position in 0..3 {
+        fleet.kill(position).await;
     }
-    let term = refounded(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
+    let term = force_new_cluster_term(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
     assert_eq!(
-        refounded(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap(),
+        force_new_cluster_term(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap(),
         term,
         "a second call changes nothing"
     );
@@ -49,7 +49,7 @@ async fn one_survivor_of_three_continues_with_all_data_and_without_the_others() 
     fleet.propose(force(&fleet.fixtures[survivor])).await;
     fleet.wait_voters(&[survivor]).await;
     let index = fleet.create(20).await;
-    fleet.agree(index, 21).await;
+    fleet.assert_agreement(index, 21).await;
 
     // An old manager that returns learns that it was removed, and changes nothing.
     fleet.start(lost).await;
@@ -70,23 +70,23 @@ async fn one_survivor_of_three_continues_with_all_data_and_without_the_others() 
 /// meanwhile.
 #[tokio::test]
 async fn a_running_manager_of_the_old_cluster_does_not_join_the_new_one() {
-    let mut fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
+    let mut fleet = Fleet::started_with_founders(3, 3, Timing::fast()).await;
     let index = fleet.create(0).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
     let leader = fleet.wait_leader().await;
     let survivor = (leader + 1) % 3;
-    let left = (leader + 2) % 3;
+    let old_manager = (leader + 2) % 3;
     fleet.kill(leader).await;
     fleet.kill(survivor).await;
-    refounded(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
+    force_new_cluster_term(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
     fleet.start(survivor).await;
     fleet.wait_leader().await;
     // Wait for several checks of the membership.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let members = fleet.manager(survivor).context().consensus.members();
     assert_eq!((members.voters.len(), members.learners.len()), (1, 0));
-    let mut known = fleet.manager(left).leadership();
-    let led = timeout(TEST_TIMEOUT, known.wait_for(|known| known.leader.is_none())).await;
+    let mut receiver = fleet.manager(old_manager).leadership();
+    let led = timeout(TEST_TIMEOUT, receiver.wait_for(|leadership| leadership.leader.is_none())).await;
     led.expect("the old manager finds no leader").unwrap();
 
     fleet.propose(force(&fleet.fixtures[survivor])).await;
@@ -103,18 +103,21 @@ async fn a_running_manager_of_the_old_cluster_does_not_join_the_new_one() {
 
 #[tokio::test]
 async fn a_running_majority_of_the_old_cluster_does_not_take_the_survivor_back() {
-    let mut fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
+    let mut fleet = Fleet::started_with_founders(3, 3, Timing::fast()).await;
     let index = fleet.create(0).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
     let old_leader = fleet.wait_leader().await;
     let survivor = (old_leader + 1) % 3;
     fleet.kill(survivor).await;
-    refounded(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
+    force_new_cluster_term(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
     fleet.start(survivor).await;
     let mut leadership = fleet.manager(survivor).leadership();
-    timeout(TEST_TIMEOUT, leadership.wait_for(|known| known.mine)).await.expect("the survivor leads alone").unwrap();
+    timeout(TEST_TIMEOUT, leadership.wait_for(|leadership| leadership.mine))
+        .await
+        .expect("the survivor leads alone")
+        .unwrap();
     // The old leader sends it a heartbeat every 40 ms.
-    let lost = timeout(Duration::from_secs(2), leadership.wait_for(|known| !known.mine));
+    let lost = timeout(Duration::from_secs(2), leadership.wait_for(|leadership| !leadership.mine));
     assert!(lost.await.is_err(), "the survivor follows the old cluster");
     let alone = fleet.manager(survivor).proposer();
     alone.propose(actor(), force(&fleet.fixtures[survivor])).await.unwrap();
@@ -123,26 +126,26 @@ async fn a_running_majority_of_the_old_cluster_does_not_take_the_survivor_back()
 
 #[tokio::test]
 async fn a_new_cluster_can_start_from_a_state_on_an_empty_disk() {
-    let fleet = Fleet::begun_by(1, 1, Timing::fast()).await;
+    let fleet = Fleet::started_with_founders(1, 1, Timing::fast()).await;
     for number in 0..5 {
         fleet.create(number).await;
     }
-    let kept = fleet.manager(0).replica().read(State::encode);
-    let state = || NewClusterSource::State(Box::new(State::decode(&kept).unwrap()));
+    let encoded_state = fleet.manager(0).replica().read(State::encode);
+    let state = || NewClusterSource::State(Box::new(State::decode(&encoded_state).unwrap()));
     let mut other = Fleet::create_stopped(1, 5_000);
-    let nothing = refounded(&other.fixtures[0], NewClusterSource::Survivor).await;
+    let nothing = force_new_cluster_term(&other.fixtures[0], NewClusterSource::Survivor).await;
     assert!(matches!(nothing, Err(ForceNewClusterError::NothingHere)));
-    refounded(&other.fixtures[0], state()).await.unwrap();
-    refounded(&other.fixtures[0], state()).await.unwrap();
+    force_new_cluster_term(&other.fixtures[0], state()).await.unwrap();
+    force_new_cluster_term(&other.fixtures[0], state()).await.unwrap();
     other.start(0).await;
     other.wait_leader().await;
     other.propose(force(&other.fixtures[0])).await;
     let index = other.create(5).await;
-    other.agree(index, 6).await;
+    other.assert_agreement(index, 6).await;
     other.kill(0).await;
-    assert!(matches!(refounded(&other.fixtures[0], state()).await, Err(ForceNewClusterError::NotEmpty)));
+    assert!(matches!(force_new_cluster_term(&other.fixtures[0], state()).await, Err(ForceNewClusterError::NotEmpty)));
     other.start(0).await;
     other.wait_leader().await;
     let index = other.create(6).await;
-    other.agree(index, 7).await;
+    other.assert_agreement(index, 7).await;
 }

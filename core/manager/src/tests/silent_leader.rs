@@ -27,7 +27,7 @@ pub(super) async fn create(context: &Context, name: String) -> Result<Response<v
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_is_lost_or_repeated_when_the_leader_stops_answering() {
-    let fleet = Fleet::begun(3, 5_000).await;
+    let fleet = Fleet::started(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let leader = fleet.wait_leader().await;
     let follower = fleet.manager((leader + 1) % 3);
@@ -37,18 +37,18 @@ async fn no_call_is_lost_or_repeated_when_the_leader_stops_answering() {
         writers.spawn(async move {
             for number in 0..EACH {
                 // A repeated change would fail, because the name is taken.
-                let made = create(&context, format!("s-{writer}-{number}")).await;
-                made.unwrap_or_else(|status| panic!("s-{writer}-{number}: {status}"));
+                let result = create(&context, format!("s-{writer}-{number}")).await;
+                result.unwrap_or_else(|status| panic!("s-{writer}-{number}: {status}"));
             }
         });
     }
-    let made = |state: &State| state.secrets().len();
+    let secret_count = |state: &State| state.secrets().len();
     let mut indices = follower.replica().indices();
-    while follower.replica().read(made) < EACH {
+    while follower.replica().read(secret_count) < EACH {
         indices.changed().await.unwrap();
     }
-    let silence = fleet.silence(leader);
+    let pause = fleet.pause(leader);
     timeout(TEST_TIMEOUT, writers.join_all()).await.expect("the next leader completes the remaining calls");
-    drop(silence);
-    fleet.agree(follower.replica().index(), WRITERS * EACH).await;
+    drop(pause);
+    fleet.assert_agreement(follower.replica().index(), WRITERS * EACH).await;
 }

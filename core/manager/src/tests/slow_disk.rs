@@ -84,25 +84,25 @@ fn term(manager: &Manager) -> u64 {
 /// Kills the leader of three managers whose disks take that long for a sync. Returns the time until the next write
 /// succeeds, and the number of terms that it took.
 async fn replaces_its_leader(sync_ms: [u64; 3]) -> (Duration, u64) {
-    let mut fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
+    let mut fleet = Fleet::started_with_founders(3, 3, Timing::fast()).await;
     let leader = fleet.wait_leader().await;
-    for (place, sync_ms) in sync_ms.into_iter().enumerate() {
+    for (position, sync_ms) in sync_ms.into_iter().enumerate() {
         // The first time is that of the leader.
-        fleet.fixtures[(leader + place) % 3].sync_ms.store(sync_ms, Ordering::Relaxed);
+        fleet.fixtures[(leader + position) % 3].sync_ms.store(sync_ms, Ordering::Relaxed);
     }
     let mut index = 0;
     for number in 0..10 {
         index = fleet.create(number).await;
     }
-    fleet.agree(index, 10).await;
+    fleet.assert_agreement(index, 10).await;
     let leader = fleet.wait_leader().await;
-    let before = fleet.alive().map(term).max().unwrap();
+    let before = fleet.running_managers().map(term).max().unwrap();
     fleet.kill(leader).await;
     let killed = Instant::now();
     let index = fleet.create(10).await;
     let took = killed.elapsed();
-    fleet.agree(index, 11).await;
-    (took, fleet.alive().map(term).max().unwrap() - before)
+    fleet.assert_agreement(index, 11).await;
+    (took, fleet.running_managers().map(term).max().unwrap() - before)
 }
 
 #[tokio::test]
@@ -126,59 +126,59 @@ async fn a_cluster_with_one_slow_disk_replaces_its_leader() {
 
 #[tokio::test]
 async fn a_leader_is_elected_on_slow_disks_after_a_restart_without_the_last_one() {
-    let mut fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
+    let mut fleet = Fleet::started_with_founders(3, 3, Timing::fast()).await;
     let index = fleet.create(0).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
     let leader = fleet.wait_leader().await;
-    for place in 0..3 {
-        fleet.kill(place).await;
+    for position in 0..3 {
+        fleet.kill(position).await;
     }
     let others = [(leader + 1) % 3, (leader + 2) % 3];
-    for place in others {
-        fleet.fixtures[place].sync_ms.store(200, Ordering::Relaxed);
-        fleet.start(place).await;
+    for position in others {
+        fleet.fixtures[position].sync_ms.store(200, Ordering::Relaxed);
+        fleet.start(position).await;
     }
     let index = fleet.create(1).await;
-    fleet.agree(index, 2).await;
+    fleet.assert_agreement(index, 2).await;
 }
 
 #[tokio::test]
 async fn a_follower_that_was_paused_does_not_unseat_the_leader() {
-    let fleet = Fleet::begun_by(3, 3, Timing::default()).await;
+    let fleet = Fleet::started_with_founders(3, 3, Timing::default()).await;
     let leader = fleet.wait_leader().await;
     let before = term(fleet.manager(leader));
     for number in 0..3 {
-        let paused = fleet.silence((leader + 1) % 3);
+        let paused = fleet.pause((leader + 1) % 3);
         // Longer than any election timeout.
         tokio::time::sleep(Duration::from_secs(2)).await;
         drop(paused);
         let index = fleet.create(number).await;
-        fleet.agree(index, usize::try_from(number).unwrap() + 1).await;
+        fleet.assert_agreement(index, usize::try_from(number).unwrap() + 1).await;
     }
     assert_eq!((fleet.wait_leader().await, term(fleet.manager(leader))), (leader, before), "no election was needed");
 }
 
 #[tokio::test]
 async fn many_writes_at_once_on_slow_disks_keep_the_leader() {
-    let fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
+    let fleet = Fleet::started_with_founders(3, 3, Timing::fast()).await;
     fleet.fixtures.iter().for_each(|member| member.sync_ms.store(60, Ordering::Relaxed));
     for number in 0..10 {
         fleet.create(number).await;
     }
     let leader = fleet.wait_leader().await;
-    let before = fleet.alive().map(term).max().unwrap();
+    let before = fleet.running_managers().map(term).max().unwrap();
     let writes = (10..50).map(|number| fleet.create(number));
     let index = futures_util::future::join_all(writes).await.into_iter().max().unwrap();
-    fleet.agree(index, 50).await;
+    fleet.assert_agreement(index, 50).await;
     assert_eq!((fleet.wait_leader().await, term(fleet.manager(leader))), (leader, before), "no election was needed");
 }
 
 #[tokio::test]
 async fn a_manager_that_is_alone_keeps_its_term() {
-    let mut fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
+    let mut fleet = Fleet::started_with_founders(3, 3, Timing::fast()).await;
     let leader = fleet.wait_leader().await;
     let index = fleet.create(0).await;
-    fleet.agree(index, 1).await;
+    fleet.assert_agreement(index, 1).await;
     let alone = (leader + 1) % 3;
     let other = (leader + 2) % 3;
     let before = term(fleet.manager(alone));
@@ -191,18 +191,18 @@ async fn a_manager_that_is_alone_keeps_its_term() {
     assert!(changed.await.is_err(), "it raises its term only if others would vote for it");
     fleet.start(other).await;
     let index = fleet.create(1).await;
-    fleet.agree(index, 2).await;
+    fleet.assert_agreement(index, 2).await;
 }
 
 #[tokio::test]
 async fn a_leader_whose_disk_hangs_is_replaced_even_if_it_is_read() {
-    let fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
+    let fleet = Fleet::started_with_founders(3, 3, Timing::fast()).await;
     let leader = fleet.wait_leader().await;
     fleet.fixtures[leader].sync_ms.store(20_000, Ordering::Relaxed);
     let proposer = fleet.manager(leader).proposer().clone();
     let _writing = tokio::spawn(async move { proposer.propose(actor(), secret(0)).await });
     let replaced = async {
-        while (0..3).all(|place| place == leader || !fleet.manager(place).leadership().borrow().mine) {
+        while (0..3).all(|position| position == leader || !fleet.manager(position).leadership().borrow().mine) {
             // Each confirmation asks the others, who take that for a heartbeat.
             let _ = timeout(Duration::from_millis(20), fleet.manager(leader).proposer().confirm()).await;
         }

@@ -34,7 +34,7 @@ async fn write(manager: Manager, from: u64, stop: &AtomicBool) -> (u64, Option<c
 }
 
 async fn hands_over(size: usize) {
-    let fleet = Fleet::begun_by(size, size as u64, Timing::fast()).await;
+    let fleet = Fleet::started_with_founders(size, size as u64, Timing::fast()).await;
     let old = fleet.wait_leader().await;
     let successor = (old + 1) % size;
     fleet.create(0).await;
@@ -52,7 +52,7 @@ async fn hands_over(size: usize) {
     }
     let index = fleet.create(1).await;
     assert_eq!(fleet.wait_leader().await, successor);
-    fleet.agree(index, usize::try_from(written).unwrap() + 2).await;
+    fleet.assert_agreement(index, usize::try_from(written).unwrap() + 2).await;
 }
 
 #[tokio::test]
@@ -67,14 +67,14 @@ async fn a_named_manager_of_five_takes_over() {
 
 #[tokio::test]
 async fn a_leader_that_cannot_step_down_gives_the_reason() {
-    let alone = Fleet::begun_by(1, 1, Timing::default()).await;
+    let alone = Fleet::started_with_founders(1, 1, Timing::default()).await;
     assert_eq!(lead(alone.manager(0), None).await, Err(StepDownError::OnlyManager));
 
-    let mut fleet = Fleet::begun_by(3, 3, Timing::default()).await;
+    let mut fleet = Fleet::started_with_founders(3, 3, Timing::default()).await;
     let leader = fleet.wait_leader().await;
     let other = (leader + 1) % 3;
     let lost = (leader + 2) % 3;
-    let name = |place: usize| fleet.fixtures[place].node_id.clone();
+    let name = |position: usize| fleet.fixtures[position].node_id.clone();
     let me = name(leader);
     let gone = name(lost);
     let to = |node: &str| Some(NodeId::new(node));

@@ -95,52 +95,52 @@ impl Decisions {
 #[test]
 fn a_member_may_name_only_what_the_team_owns() {
     let spec = |name| v1::ServiceSpec { name, ..Default::default() };
-    let mut all = Decisions { state: cluster().state, methods: Vec::new(), rows: Vec::new() };
-    all.add(|name| v1::CheckDeploymentRequest {
+    let mut decisions = Decisions { state: cluster().state, methods: Vec::new(), rows: Vec::new() };
+    decisions.add(|name| v1::CheckDeploymentRequest {
         secrets: vec![v1::PlannedSecret { name, ..Default::default() }],
         services: Vec::new(),
     });
-    all.add(|name| v1::CheckDeploymentRequest { secrets: Vec::new(), services: vec![spec(name)] });
-    all.add(|name| v1::ConfirmErasureRequest { file_records: vec![format!("node/task/{name}/1/file")] });
-    all.add(|name| v1::CreateSecretRequest { name, ..Default::default() });
-    all.add(|name| {
+    decisions.add(|name| v1::CheckDeploymentRequest { secrets: Vec::new(), services: vec![spec(name)] });
+    decisions.add(|name| v1::ConfirmErasureRequest { file_records: vec![format!("node/task/{name}/1/file")] });
+    decisions.add(|name| v1::CreateSecretRequest { name, ..Default::default() });
+    decisions.add(|name| {
         let mut value = v1::Value::generated(1);
         value.source = Some(v1::value::Source::From(format!("vault:{name}")));
         v1::CreateSecretRequest { name: "shop_new".into(), value: Some(value), ..Default::default() }
     });
-    all.add(|name| v1::CreateServiceRequest { spec: Some(spec(name)), ..Default::default() });
-    all.add(|_| v1::ListRequest::default());
-    all.add(|name| v1::LogsRequest { references: vec![name], ..Default::default() });
-    all.add(|name| v1::PruneVersionsRequest { references: vec![name], ..Default::default() });
-    all.add(|name| v1::ReadConfigRequest { reference: format!("config/{name}"), ..Default::default() });
-    all.add(|_| v1::RehearseRequest::default());
-    all.add(|reference| v1::RemoveSecretRequest { reference });
-    all.add(|reference| v1::RemoveServiceRequest { reference });
-    all.add(|_| v1::ReportForwardingRequest::default());
-    all.add(|reference| v1::RevokeSecretRequest { reference, ..Default::default() });
-    all.add(|reference| v1::RollbackServiceRequest { reference, ..Default::default() });
-    all.add(|reference| v1::RotateSecretRequest { reference, ..Default::default() });
-    all.add(|_| v1::ScanRequest::default());
-    all.add(|_| v1::StatusRequest::default());
-    all.add(|reference| v1::SteerRotationRequest { reference, ..Default::default() });
-    all.add(|name| v1::TestSourceRequest { from: format!("vault:{name}"), ..Default::default() });
-    all.add(|name| v1::UpdateClusterRequest {
+    decisions.add(|name| v1::CreateServiceRequest { spec: Some(spec(name)), ..Default::default() });
+    decisions.add(|_| v1::ListRequest::default());
+    decisions.add(|name| v1::LogsRequest { references: vec![name], ..Default::default() });
+    decisions.add(|name| v1::PruneVersionsRequest { references: vec![name], ..Default::default() });
+    decisions.add(|name| v1::ReadConfigRequest { reference: format!("config/{name}"), ..Default::default() });
+    decisions.add(|_| v1::RehearseRequest::default());
+    decisions.add(|reference| v1::RemoveSecretRequest { reference });
+    decisions.add(|reference| v1::RemoveServiceRequest { reference });
+    decisions.add(|_| v1::ReportForwardingRequest::default());
+    decisions.add(|reference| v1::RevokeSecretRequest { reference, ..Default::default() });
+    decisions.add(|reference| v1::RollbackServiceRequest { reference, ..Default::default() });
+    decisions.add(|reference| v1::RotateSecretRequest { reference, ..Default::default() });
+    decisions.add(|_| v1::ScanRequest::default());
+    decisions.add(|_| v1::StatusRequest::default());
+    decisions.add(|reference| v1::SteerRotationRequest { reference, ..Default::default() });
+    decisions.add(|name| v1::TestSourceRequest { from: format!("vault:{name}"), ..Default::default() });
+    decisions.add(|name| v1::UpdateClusterRequest {
         network_add: vec![v1::ClusterNetwork { name, ..Default::default() }],
         ..Default::default()
     });
-    all.add(|name| v1::UpdateClusterRequest { network_rm: vec![name], ..Default::default() });
-    all.add(|service| v1::UpdateGrantsRequest {
+    decisions.add(|name| v1::UpdateClusterRequest { network_rm: vec![name], ..Default::default() });
+    decisions.add(|service| v1::UpdateGrantsRequest {
         changes: vec![v1::GrantChange { service, ..Default::default() }],
         ..Default::default()
     });
-    all.add(|reference| v1::UpdateSecretRequest { reference, ..Default::default() });
-    all.add(|reference| v1::UpdateServiceRequest { reference, ..Default::default() });
-    all.add(|_| v1::WatchRequest::default());
-    assert_eq!(all.rows, EXPECTED.lines().collect::<Vec<_>>());
+    decisions.add(|reference| v1::UpdateSecretRequest { reference, ..Default::default() });
+    decisions.add(|reference| v1::UpdateServiceRequest { reference, ..Default::default() });
+    decisions.add(|_| v1::WatchRequest::default());
+    assert_eq!(decisions.rows, EXPECTED.lines().collect::<Vec<_>>());
 
     for rpc in Rpc::ALL {
         let is_for_members = matches!(rpc.rights().callers, Callers::Viewers(_) | Callers::Operators(_));
-        assert_eq!(all.methods.contains(rpc), is_for_members, "{rpc:?} needs a case here if members can call it");
+        assert_eq!(decisions.methods.contains(rpc), is_for_members, "{rpc:?} needs a case here if members can call it");
     }
 }
 

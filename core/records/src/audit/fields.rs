@@ -1,4 +1,4 @@
-//! Defines the parts of events. `Display` writes the stored text of each.
+//! Defines the types of the fields of audit events. For each type, `Display` writes the text that is stored.
 
 use std::fmt;
 
@@ -6,6 +6,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions<'a> {
     pub secret: &'a str,
+    /// `None` means all versions.
     pub number: Option<u32>,
 }
 
@@ -19,9 +20,10 @@ impl<'a> Versions<'a> {
     }
 
     pub fn includes(&self, secret: &str, number: u32) -> bool {
-        self.secret == secret && self.number.is_none_or(|own| own == number)
+        self.secret == secret && (self.number.is_none() || self.number == Some(number))
     }
 
+    /// Parses `db v2` as one version, and any other text as the name of a secret with all its versions.
     pub(super) fn parse(text: &'a str) -> Self {
         if let Some((secret, number)) = text.rsplit_once(" v")
             && let Ok(number) = number.parse()
@@ -41,11 +43,11 @@ impl fmt::Display for Versions<'_> {
     }
 }
 
-/// What has happened to one file of a task.
+/// A worker's report that one file of a task was delivered, read or erased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt<'a> {
     pub kind: ReceiptKind,
-    /// An erasure fails if the node is removed before it has confirmed it.
+    /// Whether the operation failed. An erasure fails if the node is removed before it has confirmed the erasure.
     pub has_failed: bool,
     pub secret: &'a str,
     pub version: u32,
@@ -54,12 +56,12 @@ pub struct Receipt<'a> {
     pub note: &'a str,
 }
 
-/// Stands for the hostname of a copy in a Docker Swarm. The task of such a receipt is one of the Swarm's services, or
-/// [`Receipt::SWARM_STORE`].
+/// The hostname in a receipt about a copy in a Docker Swarm. The task of such a receipt is the name of one of the
+/// Swarm's services, or [`Receipt::SWARM_STORE`].
 pub const DOCKER_SWARM: &str = "Docker Swarm";
 
 impl Receipt<'_> {
-    /// No service has such a name.
+    /// The task name in a receipt about the Docker Swarm's own secret store. No service can have this name.
     pub const SWARM_STORE: &'static str = "(store)";
 }
 
@@ -73,6 +75,7 @@ pub enum ReceiptKind {
 impl ReceiptKind {
     pub(super) const ALL: [Self; 3] = [Self::Delivery, Self::Read, Self::Erasure];
 
+    /// Returns the action of the audit record for a receipt of this kind.
     pub(super) fn action(self) -> &'static str {
         match self {
             Self::Delivery => "secret.deliver",
@@ -82,7 +85,8 @@ impl ReceiptKind {
     }
 }
 
-/// One difference between two specs of a service. `settings` describes the rest of a grant: `v2 as key (swap)`.
+/// One difference between two specs of a service. For a grant, `settings` describes everything except the name of the
+/// secret, as in `v2 as key (swap)`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceChange {
     Scaled { from: u32, to: u32 },
@@ -92,22 +96,25 @@ pub enum ServiceChange {
 }
 
 impl ServiceChange {
+    /// Formats the changes as the comma-separated list that an audit record stores.
     pub fn join(changes: &[Self]) -> String {
         changes.iter().map(Self::to_string).collect::<Vec<_>>().join(", ")
     }
 
+    /// Parses a list that [`Self::join`] has written. An item that is not recognized becomes [`Self::Other`].
     pub(super) fn parse_all(text: &str) -> Vec<Self> {
-        let parts = text.split(", ").filter(|part| !part.is_empty());
-        parts.map(|part| Self::parse(part).unwrap_or_else(|| Self::Other(part.to_owned()))).collect()
+        let items = text.split(", ").filter(|item| !item.is_empty());
+        items.map(|item| Self::parse(item).unwrap_or_else(|| Self::Other(item.to_owned()))).collect()
     }
 
+    /// Parses a change of scale (`1 replica -> 3 replicas`), or an added or removed grant (`+db (auto)`).
     fn parse(text: &str) -> Option<Self> {
         if let Some((from, to)) = text.split_once(" -> ") {
             return Some(Self::Scaled { from: parse_count(from, "replica")?, to: parse_count(to, "replica")? });
         }
-        let (sign, grant) = text.split_at_checked(1)?;
+        let (symbol, grant) = text.split_at_checked(1)?;
         let (secret, settings) = grant.split_once(' ')?;
-        match sign {
+        match symbol {
             "+" => Some(Self::GrantAdded { secret: secret.to_owned(), settings: settings.to_owned() }),
             "-" => Some(Self::GrantRemoved { secret: secret.to_owned(), settings: settings.to_owned() }),
             _ => None,
@@ -118,7 +125,9 @@ impl ServiceChange {
 impl fmt::Display for ServiceChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Scaled { from, to } => write!(f, "{} -> {}", count(*from, "replica"), count(*to, "replica")),
+            Self::Scaled { from, to } => {
+                write!(f, "{} -> {}", format_count(*from, "replica"), format_count(*to, "replica"))
+            }
             Self::GrantAdded { secret, settings } => write!(f, "+{secret} {settings}"),
             Self::GrantRemoved { secret, settings } => write!(f, "-{secret} {settings}"),
             Self::Other(text) => f.write_str(text),
@@ -129,9 +138,9 @@ impl fmt::Display for ServiceChange {
 /// How a manager was unlocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unlock<'a> {
-    /// Such as `with the key`.
+    /// A phrase that says what unlocked the manager, such as `with the key`.
     pub means: &'a str,
-    /// How many wrong keys were entered before.
+    /// How many wrong keys were entered before the manager was unlocked.
     pub wrong_keys: u32,
 }
 
@@ -152,15 +161,15 @@ impl fmt::Display for Unlock<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.wrong_keys {
             0 => f.write_str(self.means),
-            wrong_keys => write!(f, "{}, after {}", self.means, count(wrong_keys, "wrong key")),
+            wrong_keys => write!(f, "{}, after {}", self.means, format_count(wrong_keys, "wrong key")),
         }
     }
 }
 
-/// A call that was denied, or several equal ones.
+/// One denied call, or several identical denied calls that share one audit record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeniedCall<'a> {
-    /// The error that the caller got.
+    /// The error message that the caller received.
     pub reason: &'a str,
     pub count: u32,
 }
@@ -168,8 +177,10 @@ pub struct DeniedCall<'a> {
 impl<'a> DeniedCall<'a> {
     pub const ACTION: &'static str = "access.refuse";
 
+    /// Parses a reason, which ends with a count such as `(40 times)` if the call was repeated.
     pub fn parse(text: &'a str) -> Self {
-        if let Some((reason, count)) = text.strip_suffix(" times)").and_then(|rest| rest.rsplit_once('('))
+        if let Some(without_suffix) = text.strip_suffix(" times)")
+            && let Some((reason, count)) = without_suffix.rsplit_once('(')
             && let Ok(count) = count.parse()
         {
             return Self { reason: reason.trim_end(), count };
@@ -177,10 +188,10 @@ impl<'a> DeniedCall<'a> {
         Self { reason: text, count: 1 }
     }
 
-    /// What the caller may not do, such as `remove secrets`, if the reason is a missing permission.
+    /// Returns what the caller may not do, such as `remove secrets`, if the call was denied for a missing permission.
     pub fn forbidden_action(&self) -> Option<&'a str> {
-        let (_, rest) = self.reason.split_once(" may not ")?;
-        rest.split([';', ':']).next()
+        let (_caller, action_and_advice) = self.reason.split_once(" may not ")?;
+        action_and_advice.split([';', ':']).next()
     }
 }
 
@@ -193,16 +204,18 @@ impl fmt::Display for DeniedCall<'_> {
     }
 }
 
-/// The settings before and after a change. The detail of any action lists them as `BEFORE -> AFTER`, between commas.
+/// Returns the old and the new value of each setting that an audit record reports as changed. The details of all
+/// actions use the same format for such changes: `BEFORE -> AFTER`, separated by commas.
 pub fn transitions(detail: &str) -> impl Iterator<Item = (&str, &str)> {
     detail.split(", ").filter_map(|part| part.split_once(" -> "))
 }
 
-fn count(number: u32, noun: &str) -> String {
+fn format_count(number: u32, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 
+/// Returns the number in a text such as `3 replicas`, if the text is exactly what [`format_count`] writes for `noun`.
 fn parse_count(text: &str, noun: &str) -> Option<u32> {
     let number = text.split(' ').next()?.parse().ok()?;
-    (text == count(number, noun)).then_some(number)
+    if text == format_count(number, noun) { Some(number) } else { None }
 }

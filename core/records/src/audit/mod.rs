@@ -11,11 +11,12 @@ mod unlock_key;
 pub use fields::{DOCKER_SWARM, DeniedCall, Receipt, ReceiptKind, ServiceChange, Unlock, Versions, transitions};
 pub use unlock_key::{AutolockTurnedOn, UnlockEpoch, UnlockKeyForm};
 
-/// What an audit record says. A `note` is for people only.
+/// The content of an audit record in typed form. A `note` field is free text for people, which code does not interpret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
     Receipt(Receipt<'a>),
-    /// `name` is that of the new version, and `same_as` the earlier version whose value it has.
+    /// A secret has a new version, which is called `name`. If an earlier version had the same value, `same_as` is the
+    /// number of that version.
     Rotated {
         secret: &'a str,
         from: Option<u32>,
@@ -24,7 +25,7 @@ pub enum Event<'a> {
         size: u32,
         same_as: Option<u32>,
     },
-    /// `from` and `to` are Docker's names of the versions.
+    /// A secret on a Docker Swarm has a new version. `from` and `to` are Docker's names for the two versions.
     RotatedOnSwarm {
         secret: &'a str,
         from: &'a str,
@@ -34,12 +35,13 @@ pub enum Event<'a> {
         versions: Versions<'a>,
         note: &'a str,
     },
-    /// Has Docker's name and id of each version.
+    /// A secret on a Docker Swarm was revoked. `versions` contains Docker's name and id for each version.
     RevokedOnSwarm {
         secret: &'a str,
         versions: Vec<(&'a str, &'a str)>,
     },
-    /// On a Docker Swarm, `versions` has no number, and Docker's name of the version instead of the secret's.
+    /// Values were destroyed. On a Docker Swarm, `versions` has no number, and contains Docker's name for the version
+    /// instead of the name of the secret.
     Destroyed {
         versions: Versions<'a>,
         note: &'a str,
@@ -47,10 +49,13 @@ pub enum Event<'a> {
     /// A file into which `render` had written the value no longer contains it.
     CopyErased {
         versions: Versions<'a>,
+        // RENAME: location
         place: &'a str,
     },
+    /// An operator has written off a copy whose erasure nobody will confirm.
     WrittenOff {
         versions: Versions<'a>,
+        // RENAME: location
         place: &'a str,
         reason: &'a str,
     },
@@ -138,14 +143,21 @@ const COPY_IS_GONE: &str = ": the rendered copy is gone";
 const SAME_AS: &str = ", the value of v";
 
 impl<'a> Event<'a> {
+    /// Converts the event to the texts that its audit record stores.
     pub fn encode(&self) -> Encoded {
         let (action, object, detail) = match self {
             Self::Receipt(Receipt { kind, secret, version, hostname, task, note, .. }) => {
                 (kind.action(), format!("{secret} v{version} -> {hostname} {task}"), note.to_string())
             }
             Self::Rotated { secret, from, to, name, size, same_as } => {
-                let from = from.map_or_else(|| "none".to_owned(), |number| format!("v{number}"));
-                let same_as = same_as.map(|number| format!("{SAME_AS}{number}")).unwrap_or_default();
+                let from = match from {
+                    Some(number) => format!("v{number}"),
+                    None => "none".to_owned(),
+                };
+                let same_as = match same_as {
+                    Some(number) => format!("{SAME_AS}{number}"),
+                    None => String::new(),
+                };
                 ("secret.rotate", secret.to_string(), format!("{from} -> v{to} ({name}), {size} bytes{same_as}"))
             }
             Self::RotatedOnSwarm { secret, from, to } => {
@@ -157,11 +169,11 @@ impl<'a> Event<'a> {
                 ("secret.revoke", secret.to_string(), versions.join(", "))
             }
             Self::Destroyed { versions, note } => ("secret.destroy", versions.to_string(), note.to_string()),
-            Self::CopyErased { versions, place } => {
-                ("secret.erase", versions.to_string(), format!("{place}{COPY_IS_GONE}"))
+            Self::CopyErased { versions, place: location } => {
+                ("secret.erase", versions.to_string(), format!("{location}{COPY_IS_GONE}"))
             }
-            Self::WrittenOff { versions, place, reason } => {
-                ("secret.write-off", versions.to_string(), format!("{place}: {reason}"))
+            Self::WrittenOff { versions, place: location, reason } => {
+                ("secret.write-off", versions.to_string(), format!("{location}: {reason}"))
             }
             Self::Retired { secret, version, hook } => {
                 ("secret.retire", secret.to_string(), format!("v{version}, by hook {hook}"))
@@ -175,10 +187,14 @@ impl<'a> Event<'a> {
             Self::ServiceUpdated { service, changes } => {
                 ("service.update", service.to_string(), ServiceChange::join(changes))
             }
-            Self::OperatorAdded { name, role, note } => ("operator.add", name.to_string(), append(role, ", ", note)),
-            Self::OperatorRemoved { name, role, note } => ("operator.rm", name.to_string(), append(role, ", ", note)),
+            Self::OperatorAdded { name, role, note } => {
+                ("operator.add", name.to_string(), append_optional(role, ", ", note))
+            }
+            Self::OperatorRemoved { name, role, note } => {
+                ("operator.rm", name.to_string(), append_optional(role, ", ", note))
+            }
             Self::NodeState { hostname, from, to, reason } => {
-                ("node.state", hostname.to_string(), format!("{from} -> {}", append(to, ": ", reason)))
+                ("node.state", hostname.to_string(), format!("{from} -> {}", append_optional(to, ": ", reason)))
             }
             Self::BackupWritten { cluster, path, hostname } => {
                 ("backup.write", cluster.to_string(), format!("{path} on {hostname}"))
@@ -186,59 +202,61 @@ impl<'a> Event<'a> {
             Self::Unlocked { hostname, unlock } => (Unlock::ACTION, hostname.to_string(), unlock.to_string()),
             Self::Denied { method, call } => (DeniedCall::ACTION, method.to_string(), call.to_string()),
         };
-        let outcome = match self {
+        Encoded { action, object, outcome: self.outcome(), detail }
+    }
+
+    fn outcome(&self) -> Outcome {
+        match self {
             Self::Receipt(Receipt { has_failed: true, .. }) => Outcome::Failed,
             Self::Denied { .. } => Outcome::Denied,
             _ => Outcome::Ok,
-        };
-        Encoded { action, object, outcome, detail }
+        }
     }
 
-    /// `None` if the record has no more facts than its action and its object, or has them in a form of a later release.
+    /// Parses the texts of an audit record. Returns `None` if the action has no variant here, or if the texts have an
+    /// unknown format, such as that of a later release.
     pub fn parse(action: &str, object: &'a str, outcome: &str, detail: &'a str) -> Option<Self> {
         let has_failed = outcome == Outcome::Failed.as_str();
         if let Some(receipt) = parse_receipt(action, object, has_failed, detail) {
             return Some(Self::Receipt(receipt));
         }
-        Some(match action {
+
+        let event = match action {
             "secret.rotate" => parse_rotation(object, detail)?,
-            "secret.revoke" => match detail.split(", ").map(parse_docker_version).collect() {
-                Some(versions) => Self::RevokedOnSwarm { secret: object, versions },
-                None => Self::Revoked { versions: Versions::parse(object), note: detail },
-            },
+            "secret.revoke" => parse_revocation(object, detail),
             "secret.destroy" => Self::Destroyed { versions: Versions::parse(object), note: detail },
             "secret.erase" => {
                 Self::CopyErased { versions: Versions::parse(object), place: detail.strip_suffix(COPY_IS_GONE)? }
             }
             "secret.write-off" => {
-                let (place, reason) = split(detail, ": ");
-                Self::WrittenOff { versions: Versions::parse(object), place, reason }
+                let (location, reason) = split_optional(detail, ": ");
+                Self::WrittenOff { versions: Versions::parse(object), place: location, reason }
             }
             "secret.retire" => {
                 let (version, hook) = detail.strip_prefix('v')?.split_once(", by hook ")?;
                 Self::Retired { secret: object, version: version.parse().ok()?, hook }
             }
             "secret.disconnect" => {
-                let (version, rest) = detail.strip_prefix('v')?.split_once(", ")?;
-                let (accounts, note) = split(rest, ": ");
+                let (version, accounts_and_note) = detail.strip_prefix('v')?.split_once(", ")?;
+                let (accounts, note) = split_optional(accounts_and_note, ": ");
                 let accounts = accounts.split(" and ").collect();
                 Self::Disconnected { secret: object, version: version.parse().ok()?, accounts, note }
             }
             "secret.give-up" => {
-                let (version, reason) = split(detail.strip_prefix('v')?, ": ");
+                let (version, reason) = split_optional(detail.strip_prefix('v')?, ": ");
                 Self::GivenUp { secret: object, version: version.parse().ok()?, reason }
             }
             "service.update" => Self::ServiceUpdated { service: object, changes: ServiceChange::parse_all(detail) },
             "operator.add" => {
-                let (role, note) = split(detail, ", ");
+                let (role, note) = split_optional(detail, ", ");
                 Self::OperatorAdded { name: object, role, note }
             }
             "operator.rm" => {
-                let (role, note) = split(detail, ", ");
+                let (role, note) = split_optional(detail, ", ");
                 Self::OperatorRemoved { name: object, role, note }
             }
             "node.state" => {
-                let (change, reason) = split(detail, ": ");
+                let (change, reason) = split_optional(detail, ": ");
                 let (from, to) = change.split_once(" -> ")?;
                 Self::NodeState { hostname: object, from, to, reason }
             }
@@ -249,10 +267,12 @@ impl<'a> Event<'a> {
             Unlock::ACTION => Self::Unlocked { hostname: object, unlock: Unlock::parse(detail) },
             DeniedCall::ACTION => Self::Denied { method: object, call: DeniedCall::parse(detail) },
             _ => return None,
-        })
+        };
+        Some(event)
     }
 
-    /// The secret, if the event is about some or all of its versions.
+    /// Returns the versions of a secret that the event delivers, reads, revokes, destroys, erases or writes off.
+    /// Returns `None` for all other events.
     pub fn versions(&self) -> Option<Versions<'a>> {
         match *self {
             Self::Receipt(Receipt { secret, version, .. }) => Some(Versions::one(secret, version)),
@@ -266,25 +286,43 @@ impl<'a> Event<'a> {
     }
 }
 
+/// Parses the record of a receipt, whose object looks like `db v2 -> ember web.1`. Returns `None` for other records.
 fn parse_receipt<'a>(action: &str, object: &'a str, has_failed: bool, note: &'a str) -> Option<Receipt<'a>> {
     let kind = ReceiptKind::ALL.into_iter().find(|kind| kind.action() == action)?;
-    let (versions, place) = object.split_once(" -> ")?;
+    let (versions, location) = object.split_once(" -> ")?;
     let Versions { secret, number } = Versions::parse(versions);
-    let (hostname, task) = place.rsplit_once(' ')?;
+    let (hostname, task) = location.rsplit_once(' ')?;
     Some(Receipt { kind, has_failed, secret, version: number?, hostname, task, note })
 }
 
+/// Parses the detail of a rotation: `v2 -> v3 (db_v3), 9 bytes`, or `db -> db_v2` on a Docker Swarm.
 fn parse_rotation<'a>(secret: &'a str, detail: &'a str) -> Option<Event<'a>> {
-    let (from, rest) = detail.split_once(" -> ")?;
-    let Some((to, rest)) = rest.split_once(" (") else {
-        return Some(Event::RotatedOnSwarm { secret, from, to: rest });
+    let (from, after_arrow) = detail.split_once(" -> ")?;
+    let Some((to, after_number)) = after_arrow.split_once(" (") else {
+        return Some(Event::RotatedOnSwarm { secret, from, to: after_arrow });
     };
-    let (name, rest) = rest.split_once("), ")?;
-    let (size, rest) = rest.split_once(" bytes")?;
-    let (from, to, same_as) = (number_after("v", from), number_after("v", to)?, number_after(SAME_AS, rest));
-    Some(Event::Rotated { secret, from, to, name, size: size.parse().ok()?, same_as })
+    let (name, after_name) = after_number.split_once("), ")?;
+    let (size, after_size) = after_name.split_once(" bytes")?;
+    Some(Event::Rotated {
+        secret,
+        from: number_after("v", from),
+        to: number_after("v", to)?,
+        name,
+        size: size.parse().ok()?,
+        same_as: number_after(SAME_AS, after_size),
+    })
 }
 
+/// Parses the record of a revocation. On a Docker Swarm, the detail lists the versions. Any other detail is a note.
+fn parse_revocation<'a>(object: &'a str, detail: &'a str) -> Event<'a> {
+    let docker_versions: Option<Vec<_>> = detail.split(", ").map(parse_docker_version).collect();
+    match docker_versions {
+        Some(versions) => Event::RevokedOnSwarm { secret: object, versions },
+        None => Event::Revoked { versions: Versions::parse(object), note: detail },
+    }
+}
+
+/// Splits `NAME (ID)` into the name and the id.
 fn parse_docker_version(text: &str) -> Option<(&str, &str)> {
     let (name, id) = text.split_once(' ')?;
     Some((name, id.strip_prefix('(')?.strip_suffix(')')?))
@@ -294,11 +332,12 @@ fn number_after(prefix: &str, text: &str) -> Option<u32> {
     text.strip_prefix(prefix)?.parse().ok()
 }
 
-fn append(text: &str, separator: &str, optional: &str) -> String {
+/// Appends the separator and `optional` to the text, unless `optional` is empty.
+fn append_optional(text: &str, separator: &str, optional: &str) -> String {
     if optional.is_empty() { text.to_owned() } else { format!("{text}{separator}{optional}") }
 }
 
-/// The opposite of [`append`].
-fn split<'a>(text: &'a str, separator: &str) -> (&'a str, &'a str) {
+/// Splits the text at the first separator. If there is no separator, the second part is empty.
+fn split_optional<'a>(text: &'a str, separator: &str) -> (&'a str, &'a str) {
     text.split_once(separator).unwrap_or((text, ""))
 }

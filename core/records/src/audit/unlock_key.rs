@@ -1,14 +1,16 @@
-//! Defines the objects and details of the audit records about the unlock key. `Display` writes the stored text of each.
+//! Defines the objects and details of the audit records about the unlock key. For each type, `Display` writes the text
+//! that is stored.
 
 use std::fmt;
 
-/// The object of a record about one unlock key: the number of that key.
+/// The sequence number of an unlock key. It is the object of the audit records about that key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnlockEpoch(pub u32);
 
 impl UnlockEpoch {
     pub fn parse(object: &str) -> Option<Self> {
-        object.strip_prefix("epoch ")?.parse().ok().map(Self)
+        let epoch = object.strip_prefix("epoch ")?.parse().ok()?;
+        Some(Self(epoch))
     }
 }
 
@@ -21,27 +23,27 @@ impl fmt::Display for UnlockEpoch {
 /// The detail of a `cluster.autolock` record that turns autolock on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AutolockTurnedOn {
-    /// The number of the new unlock key.
+    /// The sequence number of the new unlock key.
     pub epoch: u32,
-    /// The DEK order that came with the key. Only some older records have it.
+    /// The number of the DEK rotation that started together with the new key. Only some older records contain it.
     pub dek_order: Option<u64>,
 }
 
 impl AutolockTurnedOn {
     pub fn parse(detail: &str) -> Option<Self> {
         let numbers = detail.strip_prefix("off -> on: unlock key epoch ")?;
-        match numbers.split_once(", DEK order ") {
-            Some((epoch, order)) => Some(Self { epoch: epoch.parse().ok()?, dek_order: Some(order.parse().ok()?) }),
-            None => Some(Self { epoch: numbers.parse().ok()?, dek_order: None }),
-        }
+        let Some((epoch, dek_order)) = numbers.split_once(", DEK order ") else {
+            return Some(Self { epoch: numbers.parse().ok()?, dek_order: None });
+        };
+        Some(Self { epoch: epoch.parse().ok()?, dek_order: Some(dek_order.parse().ok()?) })
     }
 }
 
 impl fmt::Display for AutolockTurnedOn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "off -> on: unlock key epoch {}", self.epoch)?;
-        if let Some(order) = self.dek_order {
-            write!(f, ", DEK order {order}")?;
+        if let Some(dek_order) = self.dek_order {
+            write!(f, ", DEK order {dek_order}")?;
         }
         Ok(())
     }
@@ -51,7 +53,7 @@ impl fmt::Display for AutolockTurnedOn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnlockKeyForm {
     Whole,
-    /// Any `threshold` of the shares unlock a manager.
+    /// The key was split into `shares` parts, and any `threshold` of them unlock a manager.
     Shares {
         shares: u32,
         threshold: u32,

@@ -5,7 +5,7 @@ use tonic::Status;
 use wardroom_api::v1::{LogLine, LogsRequest};
 use wardroom_api::{CallKind, LogFeed};
 
-use super::script::{Said, Script, says, serve};
+use super::script::{Messages, Script, serve, stream_of};
 
 fn request(follow: bool) -> LogsRequest {
     LogsRequest { references: vec!["web".into()], follow, tail: Some(5), since_ms: 0, ends: false }
@@ -15,13 +15,13 @@ fn line(task: &str, number: u64, at_ms: i64) -> Result<LogLine, Status> {
     Ok(LogLine { task_id: task.into(), number, at_ms, ..LogLine::default() })
 }
 
-fn broken(lines: Vec<Result<LogLine, Status>>) -> Result<Said<LogLine>, Status> {
+fn broken(lines: Vec<Result<LogLine, Status>>) -> Result<Messages<LogLine>, Status> {
     let lost = Status::unavailable("another manager leads now");
-    Ok(says(lines.into_iter().chain([Err(lost)]).collect()).1)
+    Ok(stream_of(lines.into_iter().chain([Err(lost)]).collect()).1)
 }
 
-fn whole(lines: Vec<Result<LogLine, Status>>) -> Result<Said<LogLine>, Status> {
-    Ok(says(lines).1)
+fn whole(lines: Vec<Result<LogLine, Status>>) -> Result<Messages<LogLine>, Status> {
+    Ok(stream_of(lines).1)
 }
 
 async fn read(script: &Script, follow: bool) -> (Vec<(String, u64)>, Option<CallKind>) {
@@ -49,12 +49,12 @@ async fn every_line_is_returned_once_although_the_stream_breaks() {
         broken(vec![line("a", 8, 80), line("", 0, 999), line("b", 2, 90), line("a", 9, 75)]),
         whole(vec![line("a", 9, 75), line("c", 1, 95), line("b", 2, 90), line("b", 3, 91)]),
     ]);
-    let (got, failed) = read(&script, true).await;
-    let wanted = [("a", 7), ("b", 1), ("a", 8), ("", 0), ("b", 2), ("a", 9), ("c", 1), ("b", 3)];
-    assert_eq!((got, failed), (lines(&wanted), None));
-    let asked: Vec<_> = script.logs_asked().iter().map(|asked| (asked.tail, asked.since_ms)).collect();
+    let (received, failed) = read(&script, true).await;
+    let expected = [("a", 7), ("b", 1), ("a", 8), ("", 0), ("b", 2), ("a", 9), ("c", 1), ("b", 3)];
+    assert_eq!((received, failed), (lines(&expected), None));
+    let requests: Vec<_> = script.logs_requests().iter().map(|request| (request.tail, request.since_ms)).collect();
     assert_eq!(
-        asked,
+        requests,
         [(Some(5), 0), (None, 60), (None, 60), (None, 75)],
         "from the newest line of the task that has been silent for longest"
     );
@@ -65,7 +65,7 @@ async fn a_reader_that_does_not_follow_gets_the_error() {
     let script = Script::default();
     script.logs_answer([broken(vec![line("a", 1, 10)])]);
     assert_eq!(read(&script, false).await, (lines(&[("a", 1)]), Some(CallKind::Unavailable)));
-    assert_eq!(script.logs_asked().len(), 1);
+    assert_eq!(script.logs_requests().len(), 1);
 }
 
 #[tokio::test]

@@ -11,23 +11,23 @@ use wardroom_api::v1::control_server::{Control, ControlServer};
 use wardroom_api::v1::{self, LogLine, LogsRequest, WatchMessage, WatchRequest};
 
 /// The messages of a stream.
-pub(crate) type Said<T> = ReceiverStream<Result<T, Status>>;
+pub(crate) type Messages<T> = ReceiverStream<Result<T, Status>>;
 
 /// The scripted answers of one method, one per call, and the requests that it received.
 pub(crate) struct Answers<Q, T> {
-    answers: Vec<Result<Said<T>, Status>>,
-    asked: Vec<Q>,
+    answers: Vec<Result<Messages<T>, Status>>,
+    requests: Vec<Q>,
 }
 
 impl<Q, T> Default for Answers<Q, T> {
     fn default() -> Self {
-        Self { answers: Vec::new(), asked: Vec::new() }
+        Self { answers: Vec::new(), requests: Vec::new() }
     }
 }
 
 impl<Q, T> Answers<Q, T> {
-    fn next(&mut self, asked: Q) -> Result<Response<Said<T>>, Status> {
-        self.asked.push(asked);
+    fn next(&mut self, request: Q) -> Result<Response<Messages<T>>, Status> {
+        self.requests.push(request);
         if self.answers.is_empty() {
             return Err(Status::unavailable("the script has ended"));
         }
@@ -42,32 +42,32 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    pub(crate) fn watch_answers(&self, answers: impl IntoIterator<Item = Result<Said<WatchMessage>, Status>>) {
+    pub(crate) fn watch_answers(&self, answers: impl IntoIterator<Item = Result<Messages<WatchMessage>, Status>>) {
         self.watch.lock().unwrap().answers.extend(answers);
     }
 
-    pub(crate) fn watch_asked(&self) -> Vec<WatchRequest> {
-        self.watch.lock().unwrap().asked.clone()
+    pub(crate) fn watch_requests(&self) -> Vec<WatchRequest> {
+        self.watch.lock().unwrap().requests.clone()
     }
 
-    pub(crate) fn logs_answer(&self, answers: impl IntoIterator<Item = Result<Said<LogLine>, Status>>) {
+    pub(crate) fn logs_answer(&self, answers: impl IntoIterator<Item = Result<Messages<LogLine>, Status>>) {
         self.logs.lock().unwrap().answers.extend(answers);
     }
 
-    pub(crate) fn logs_asked(&self) -> Vec<LogsRequest> {
-        self.logs.lock().unwrap().asked.clone()
+    pub(crate) fn logs_requests(&self) -> Vec<LogsRequest> {
+        self.logs.lock().unwrap().requests.clone()
     }
 }
 
-macro_rules! silent {
+macro_rules! implement_control {
     ($($method:ident: $request:ident -> $response:ident),+ $(,)?) => {
         #[tonic::async_trait]
         impl Control for Script {
-            type WatchStream = Said<WatchMessage>;
+            type WatchStream = Messages<WatchMessage>;
             type BackupStream = tokio_stream::Empty<Result<v1::BackupChunk, Status>>;
-            type LogsStream = Said<LogLine>;
+            type LogsStream = Messages<LogLine>;
 
-            async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Said<LogLine>>, Status> {
+            async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Messages<LogLine>>, Status> {
                 self.logs.lock().unwrap().next(request.into_inner())
             }
 
@@ -75,7 +75,7 @@ macro_rules! silent {
                 Err(Status::unimplemented("backup"))
             }
 
-            async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Said<WatchMessage>>, Status> {
+            async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Messages<WatchMessage>>, Status> {
                 self.watch.lock().unwrap().next(request.into_inner())
             }
 
@@ -85,7 +85,7 @@ macro_rules! silent {
         }
     };
 }
-silent!(
+implement_control!(
     list: ListRequest -> ListResponse,
     status: StatusRequest -> StatusResponse,
     create_secret: CreateSecretRequest -> CreateSecretResponse,
@@ -136,7 +136,7 @@ silent!(
 );
 
 /// Returns a stream of these messages, and a sender that adds more. The stream ends when the sender is dropped.
-pub(crate) fn says<T>(messages: Vec<Result<T, Status>>) -> (mpsc::Sender<Result<T, Status>>, Said<T>) {
+pub(crate) fn stream_of<T>(messages: Vec<Result<T, Status>>) -> (mpsc::Sender<Result<T, Status>>, Messages<T>) {
     let (sender, receiver) = mpsc::channel(16);
     for message in messages {
         sender.try_send(message).unwrap();

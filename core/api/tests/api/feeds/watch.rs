@@ -6,7 +6,7 @@ use wardroom_api::v1::{
 };
 use wardroom_api::{CallKind, Client, FeedEvent, WatchFeed};
 
-use super::script::{Script, says, serve};
+use super::script::{Script, serve, stream_of};
 
 fn snapshot(index: u64) -> WatchMessage {
     WatchMessage { index, body: Some(Body::Snapshot(Snapshot::default())) }
@@ -30,8 +30,8 @@ fn kind(event: &FeedEvent) -> CallKind {
 #[tokio::test]
 async fn a_feed_resumes_after_the_last_objects_it_saw() {
     let script = Script::default();
-    let (first, stream) = says(vec![Ok(snapshot(4)), Ok(changes(7)), Ok(manager(9))]);
-    let (_second, again) = says(vec![Ok(changes(8))]);
+    let (first, stream) = stream_of(vec![Ok(snapshot(4)), Ok(changes(7)), Ok(manager(9))]);
+    let (_second, again) = stream_of(vec![Ok(changes(8))]);
     script.watch_answers([Ok(stream), Ok(again)]);
     let mut feed = WatchFeed::new(serve(&script), &[Kind::Secret], true);
 
@@ -44,11 +44,11 @@ async fn a_feed_resumes_after_the_last_objects_it_saw() {
     assert_eq!(feed.event().await, FeedEvent::Connected);
     assert_eq!(feed.event().await, FeedEvent::Message(changes(8)));
 
-    let asked = script.watch_asked();
+    let requests = script.watch_requests();
     let secret = vec![i32::from(Kind::Secret)];
     let request =
         |resume_index| WatchRequest { resume_index, kinds: secret.clone(), managers: true, ..Default::default() };
-    assert_eq!(asked, [request(0), request(7)]);
+    assert_eq!(requests, [request(0), request(7)]);
 }
 
 #[tokio::test]
@@ -56,22 +56,23 @@ async fn after_a_summary_only_changes_are_watched() {
     let script = Script::default();
     let summary = Snapshot { left_out: Some(SecretsLeftOut::default()), ..Snapshot::default() };
     let summary = WatchMessage { index: 4, body: Some(Body::Snapshot(summary)) };
-    let (_first, stream) = says(vec![Ok(summary.clone()), Ok(snapshot(4))]);
-    let (_second, again) = says(vec![Ok(changes(5))]);
+    let (_first, stream) = stream_of(vec![Ok(summary.clone()), Ok(snapshot(4))]);
+    let (_second, again) = stream_of(vec![Ok(changes(5))]);
     script.watch_answers([Ok(stream), Ok(again)]);
     let mut feed = WatchFeed::everything(serve(&script)).with_summary();
     for expected in [FeedEvent::Connected, FeedEvent::Message(summary), FeedEvent::Message(changes(5))] {
         assert_eq!(feed.event().await, expected);
     }
-    let asked: Vec<_> = script.watch_asked().iter().map(|it| (it.summary_first, it.resume_index)).collect();
-    assert_eq!(asked, [(true, 0), (false, 4)]);
+    let requests: Vec<_> =
+        script.watch_requests().iter().map(|request| (request.summary_first, request.resume_index)).collect();
+    assert_eq!(requests, [(true, 0), (false, 4)]);
 }
 
 #[tokio::test]
 async fn a_refusal_and_a_break_are_reported_and_retried() {
     let script = Script::default();
-    let (_open, stream) = says(vec![Err(Status::aborted("cut"))]);
-    let (_last, again) = says(vec![Ok(snapshot(1))]);
+    let (_open, stream) = stream_of(vec![Err(Status::aborted("cut"))]);
+    let (_last, again) = stream_of(vec![Ok(snapshot(1))]);
     script.watch_answers([Err(Status::permission_denied("not you")), Ok(stream), Ok(again)]);
     let mut feed = WatchFeed::everything(serve(&script));
 
@@ -86,7 +87,7 @@ async fn a_refusal_and_a_break_are_reported_and_retried() {
 #[tokio::test]
 async fn hurry_ends_the_pause_before_the_next_attempt() {
     let script = Script::default();
-    let (_open, stream) = says(vec![Ok(snapshot(1))]);
+    let (_open, stream) = stream_of(vec![Ok(snapshot(1))]);
     let refusals = (0..20).map(|_| Err(Status::failed_precondition("locked")));
     script.watch_answers(refusals.chain([Ok(stream)]));
     let mut feed = WatchFeed::everything(serve(&script));
@@ -102,8 +103,8 @@ async fn hurry_ends_the_pause_before_the_next_attempt() {
 
 #[tokio::test]
 async fn without_a_manager_the_feed_reports_a_socket_error() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut feed = WatchFeed::everything(Client::unix(folder.path().join("w.sock")));
+    let dir = tempfile::tempdir().unwrap();
+    let mut feed = WatchFeed::everything(Client::unix(dir.path().join("w.sock")));
     assert_eq!(kind(&feed.event().await), CallKind::Socket);
     assert_eq!(kind(&feed.event().await), CallKind::Socket);
 }
@@ -111,7 +112,7 @@ async fn without_a_manager_the_feed_reports_a_socket_error() {
 #[tokio::test]
 async fn dropping_the_future_of_an_event_loses_nothing() {
     let script = Script::default();
-    let (sender, stream) = says(vec![]);
+    let (sender, stream) = stream_of(vec![]);
     script.watch_answers([Ok(stream)]);
     let mut feed = WatchFeed::everything(serve(&script));
     // The future is dropped while the stream opens. The feed keeps opening it.
@@ -119,7 +120,7 @@ async fn dropping_the_future_of_an_event_loses_nothing() {
     assert_eq!(feed.event().await, FeedEvent::Connected);
     sender.send(Ok(snapshot(2))).await.unwrap();
     assert_eq!(feed.event().await, FeedEvent::Message(snapshot(2)));
-    assert_eq!(script.watch_asked().len(), 1);
+    assert_eq!(script.watch_requests().len(), 1);
 }
 
 /// Polls the next event exactly once.
