@@ -1,11 +1,12 @@
-//! Defines what a key can do, and how a list offers that.
+//! Defines the actions that keys trigger, and the bindings with which a list offers them.
 
 use super::Selection;
 use crate::input::{Code, Key, key};
 use crate::model::Model;
 use crate::operations::OperationId;
 
-/// For what is rare or grave. The menu offers it, with a letter of its own, and the settings can give it a key.
+/// The keys of a rare or dangerous action: none. The action is offered in the menu, and the user can assign a key to it
+/// in the settings.
 pub const NO_KEY: &[Key] = &[];
 pub const ENTER: &[Key] = &[key(Code::Enter)];
 pub const ESC: &[Key] = &[key(Code::Esc)];
@@ -21,10 +22,10 @@ pub enum Action {
     PageUp,
     Left,
     Right,
-    /// The next list of the screen, or the next field of a form.
+    /// Moves the focus to the next list of the screen, or to the next field of a form.
     Next,
     Previous,
-    /// The screen of a digit, at its first tab.
+    /// Shows the first tab of the screen that has this number in the tab bar.
     Tab(usize),
     NextTab,
     PreviousTab,
@@ -35,6 +36,8 @@ pub enum Action {
     Help,
     Details,
     Copy,
+    /// Shows the audit records of the selected row.
+    // RENAME: ShowHistory
     AuditOf,
     /// Marks the row, so that the next change applies to all marked rows.
     Mark,
@@ -50,21 +53,23 @@ pub enum Action {
     Checks,
     /// Shows who can read the selected secret.
     WhoCanRead,
-    /// Lists all that can be done with the selected row.
+    /// Lists all actions that are available for the selected row.
     Menu,
-    /// Ends the console, and runs this command of the program.
+    /// Quits the console, and runs this wardroom command.
     Start(&'static str),
     UsedBy,
     Why,
     Logs,
+    /// Stops or resumes the scrolling of logs.
+    // RENAME: PauseScrolling
     Hold,
-    /// Breaks long lines of output, or cuts them.
+    /// Switches between wrapping and truncating long lines of output.
     Wrap,
-    /// The next older hit of a search, and the next newer one.
+    /// Goes to the next older match of a search. `PreviousHit` goes to the next newer one.
     NextHit,
     PreviousHit,
     Matrix,
-    /// The next service that has a grant in the selected row of the matrix, and the previous one.
+    /// Selects the next service that has a grant in the selected row of the matrix.
     NextGrant,
     PreviousGrant,
     Join,
@@ -75,7 +80,7 @@ pub enum Action {
     Columns,
     ProblemsOnly,
     NextRefused,
-    /// Lists other audit records: the changes, everything, or what was refused.
+    /// Switches between the views of the audit log: changes, all records, and refused calls.
     NextAuditView,
     /// Turns the slow motion of a demo on or off.
     SlowMotion,
@@ -87,9 +92,10 @@ pub enum Action {
     /// Shows the token for 30 seconds.
     ShowToken,
     ShowUnlockKey,
-    /// Opens the page of this operation, for what is selected.
+    /// Opens the page of this operation for the selected objects.
     Change(OperationId),
-    // in the matrix
+    // Actions in the grant matrix
+    /// Marks the selected grant to be added or removed, or removes that mark.
     Toggle,
     /// Marks the selected secret for every service that is shown.
     ToggleColumn,
@@ -98,50 +104,54 @@ pub enum Action {
     Plan,
     /// Opens the page of the command that solves the selected problem.
     Fix,
-    // on pages, in lines and fields
+    // Actions on pages, and in prompts and fields
     Run,
     Accept,
     Clear,
     Erase,
 }
 
+/// Decides whether an action is offered for the selected row.
 type Condition = fn(&Model, &Selection<'_>) -> bool;
 
+/// Connects keys to an action, and says how the console presents that action.
 #[derive(Clone, Copy, Debug)]
 pub struct Binding {
     /// The name of the binding in the settings.
     pub name: &'static str,
     pub keys: &'static [Key],
     pub action: Action,
-    /// The word for the action, on the last line and in the menu. Without one, only the help lists the key.
+    /// The label of the action in the key bar and in the menu. If it is empty, only the help lists the key.
+    // RENAME: label
     pub word: &'static str,
+    /// Whether the key bar, which is the last line of the screen, shows the action.
     pub is_on_bar: bool,
     pub help: &'static str,
-    /// Whether it leads to a change of the cluster.
+    /// Whether the action leads to a change of the cluster.
     pub writes: bool,
-    /// Decides for which rows it is offered, in place of the general rule for its action.
+    /// Decides for which rows the action is offered. If it is set, it replaces the default rule for the action.
     pub condition: Option<Condition>,
 }
 
 impl Binding {
-    /// A binding that changes nothing, and that the last line does not show.
+    /// Creates a binding that does not change the cluster, and that only the help lists.
     pub(crate) const fn new(name: &'static str, keys: &'static [Key], action: Action) -> Self {
         Self { name, keys, action, word: "", is_on_bar: false, help: "", writes: false, condition: None }
     }
 
-    /// A binding that opens the page of an operation.
+    /// Creates a binding that opens the page of an operation.
     pub(crate) const fn change(name: &'static str, keys: &'static [Key], id: OperationId) -> Self {
         Self::new(name, keys, Action::Change(id)).writing()
     }
 
-    /// Offers the action on the last line, and in the menu.
-    pub(crate) const fn bar(self, word: &'static str) -> Self {
-        Self { word, is_on_bar: true, ..self }
+    /// Offers the action with this label in the key bar and in the menu.
+    pub(crate) const fn bar(self, label: &'static str) -> Self {
+        Self { word: label, is_on_bar: true, ..self }
     }
 
-    /// Offers the action only in the menu.
-    pub(crate) const fn menu(self, word: &'static str) -> Self {
-        Self { word, ..self }
+    /// Offers the action with this label in the menu only.
+    pub(crate) const fn menu(self, label: &'static str) -> Self {
+        Self { word: label, ..self }
     }
 
     pub(crate) const fn help(self, help: &'static str) -> Self {
@@ -152,6 +162,7 @@ impl Binding {
         Self { condition: Some(condition), ..self }
     }
 
+    /// Marks the action as one that leads to a change of the cluster.
     pub(crate) const fn writing(self) -> Self {
         Self { writes: true, ..self }
     }

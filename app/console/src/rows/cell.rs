@@ -9,15 +9,15 @@ use wardroom_view::order::Natural;
 use crate::theme::Tone;
 use crate::widgets::{Text, dim, plain, styled};
 
-/// A cell that shows a number, a size or a time has to carry that value, because its text is never parsed. A [`Text`]
-/// alone is a name or a word.
+/// The content of one column in one row. A cell that shows a number, a size or a time also stores that value for
+/// sorting, because its text is never parsed. Other cells sort by their text.
 #[derive(Clone, Debug)]
 pub struct Cell {
     pub text: Text,
     value: Option<i64>,
 }
 
-/// Values come first, then words such as `never`, then empty cells.
+/// What a cell is sorted by. Numeric values come first, then texts such as `never`, then empty cells.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SortKey {
     Value(i64),
@@ -26,40 +26,43 @@ pub enum SortKey {
 }
 
 impl SortKey {
-    /// Ignores case.
+    /// Returns a key that sorts in natural order and ignores case.
     pub fn name(name: &str) -> Self {
         if name.is_empty() { Self::Empty } else { Self::Name(Natural(name.to_lowercase().into())) }
     }
 
-    /// For a word in lower case.
-    pub fn word(word: &'static str) -> Self {
-        Self::Name(Natural(word.into()))
+    /// Returns the key of a fixed label without allocating. The label must be in lower case.
+    pub fn label(label: &'static str) -> Self {
+        Self::Name(Natural(label.into()))
     }
 }
 
 impl Cell {
-    /// The cell of a column that a command prints, too.
-    pub fn of<T, C>(column: &Column<T, C>, object: &T, context: &C) -> Self {
+    /// Builds the object's cell from a column definition that the console shares with the command line.
+    pub fn from_column<T, C>(column: &Column<T, C>, object: &T, context: &C) -> Self {
         Self {
             text: plain((column.text)(object, context)),
             value: column.sort_value.map(|value| value(object, context)),
         }
     }
 
+    /// Replaces an empty cell with a dash.
     pub fn or_dash(self) -> Self {
         if self.text.width() == 0 { dim("-").into() } else { self }
     }
 
-    pub fn after(self, symbol: Text) -> Self {
+    /// Puts a symbol in front of the text.
+    pub fn with_symbol(self, symbol: Text) -> Self {
         Self { text: symbol + " ".into() + self.text, ..self }
     }
 
     pub fn sort_key(&self) -> SortKey {
-        match self.value {
-            Some(value) => SortKey::Value(value),
-            // A state begins with a symbol, and sorts by the word after it.
-            None => SortKey::name(self.text.string().trim_start_matches(|it: char| !it.is_alphanumeric())),
+        if let Some(value) = self.value {
+            return SortKey::Value(value);
         }
+        // A state begins with a symbol, but should sort by the label after it.
+        let text = self.text.string();
+        SortKey::name(text.trim_start_matches(|character: char| !character.is_alphanumeric()))
     }
 }
 
@@ -70,46 +73,51 @@ impl From<Text> for Cell {
 }
 
 impl Text {
-    /// A cell that sorts by this count or size, smallest first.
+    /// Turns the text into a cell that sorts by this count or size, smallest first.
     pub fn by_number(self, number: impl TryInto<i64>) -> Cell {
         Cell { text: self, value: Some(number.try_into().unwrap_or(i64::MAX)) }
     }
 
-    /// A cell that sorts by this time, earliest first. 0 means that there is none.
+    /// Turns the text into a cell that sorts by this time, earliest first. If the time is 0, the cell sorts by its
+    /// text.
     pub fn by_time(self, at_ms: i64) -> Cell {
-        Cell { text: self, value: (at_ms != 0).then_some(at_ms) }
+        let value = if at_ms == 0 { None } else { Some(at_ms) };
+        Cell { text: self, value }
     }
 
-    /// A cell that sorts by the time that has passed since then, newest first. 0 means that there is none.
+    /// Turns the text into a cell that sorts by this time, newest first. If the time is 0, the cell sorts by its text.
     pub fn by_age(self, at_ms: i64) -> Cell {
         self.by_time(at_ms.saturating_neg())
     }
 }
 
-/// The state of an object: a coloured glyph, and the word that means the same.
+/// The state of an object, shown as a coloured symbol and a label that means the same.
 #[derive(Clone, Copy, Debug)]
 pub struct Status {
-    glyph: &'static str,
+    symbol: &'static str,
     pub tone: Tone,
+    // RENAME: label
     pub word: &'static str,
 }
 
 impl Status {
-    pub fn new(glyph: &'static str, tone: Tone, word: &'static str) -> Self {
-        Self { glyph, tone, word }
+    pub fn new(symbol: &'static str, tone: Tone, label: &'static str) -> Self {
+        Self { symbol, tone, word: label }
     }
 
+    /// Returns the symbol and the label, such as `● in use`.
     pub fn text(self) -> Text {
-        styled(format!("{} ", self.glyph), self.tone) + self.word.into()
+        styled(format!("{} ", self.symbol), self.tone) + self.word.into()
     }
 
-    /// `● 12 in use`
+    /// Returns the symbol, a count and the label, such as `● 12 in use`.
+    // RENAME: text_with_count
     pub fn counted(self, count: usize) -> Text {
-        styled(format!("{} ", self.glyph), self.tone) + plain(format!("{} {}", format::number(count), self.word))
+        styled(format!("{} ", self.symbol), self.tone) + plain(format!("{} {}", format::number(count), self.word))
     }
 }
 
-/// The cells of a row, from texts and cells.
+/// Builds the cells of a row from a mix of [`Text`] and [`Cell`] values.
 macro_rules! cells {
     ($($cell:expr),* $(,)?) => {
         vec![$($crate::rows::Cell::from($cell)),*]

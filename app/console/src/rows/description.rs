@@ -9,53 +9,64 @@ use crate::model::screen_cache::ScreenCache;
 use crate::model::{List, ListId, Model, ScreenId, Tab};
 use crate::widgets::Text;
 
-/// Derives something from the selected row.
-type OfRow<T> = fn(&Model, &Selection<'_>) -> Option<T>;
+/// A function that derives something from the selected row.
+type FromRow<T> = fn(&Model, &Selection<'_>) -> Option<T>;
 
 type Remarks = fn(&Model, width: usize) -> Vec<Text>;
 
-/// A list names the fields that it needs, and takes the others from [`Description::new`].
+/// The content and behaviour of one list. Each list sets the fields that it needs, and takes the defaults for the
+/// others from [`Description::new`].
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Description {
-    /// How a digit and `:` reach the list. Empty for a list that is only a part of another one's screen.
+    /// The tabs through which a digit key or `:name` opens the list. Empty if the list only appears on the screen of
+    /// another list.
     pub tabs: &'static [Tab],
-    /// Whether `tab` gives it the focus. If not, another list moves in it or filters it.
+    /// Whether `tab` can give this list the focus. If not, the user controls it through another list.
+    // RENAME: is_focusable
     pub is_part: bool,
-    /// Whether the screen draws its selected row even while another list has the focus. Otherwise it stays at its top.
+    /// Whether the screen shows this list's selected row even while another list has the focus. If not, the list stays
+    /// at its top.
     pub keeps_selection: bool,
-    /// The list in which `left` and `right` move while this one has the focus.
+    /// The list whose selection `left` and `right` move while this list has the focus.
+    // RENAME: horizontal_list
     pub across: Option<ListId>,
-    /// The list that `/` filters while this one has the focus, if that is another one.
+    /// The list that `/` filters while this list has the focus. `None` means this list itself.
+    // RENAME: filter_target
     pub filters: Option<ListId>,
-    /// The list whose rows head the groups of this one. Its description applies while such a row is selected.
+    /// The list that describes the group headings in this list, such as the stacks among the services. Its description
+    /// applies while a heading is selected.
+    // RENAME: group_list
     pub groups: Option<ListId>,
-    /// Collects from many objects what its cells need. It runs when the rows are built, not for each frame.
+    /// Fills the screen cache with the data that the cells need. It runs when the rows are built, not for each frame.
     pub gather: fn(&Model, &mut ScreenCache),
-    /// Whether it changes with each new audit record.
+    /// Whether the list has to be rebuilt after each new audit record.
     pub follows_records: bool,
-    /// Whether it needs the audit records from before the console was started.
+    /// Whether the list needs the audit records from before the console was started.
     pub needs_older_records: bool,
-    /// Its columns, rows and cells.
+    /// Builds the table with the list's columns, rows and cells.
     pub table: fn(&Model) -> Table<'_>,
-    /// Applies its filter and its order. While a filter is typed, it may stop after `most` rows.
-    pub set_rows: fn(&Model, ListId, &mut List, most: usize),
-    /// The key of the row that is selected at first, if that is not the top one.
+    /// Sets the list's rows according to its filter and sort order. While the user is typing a filter, it may stop
+    /// after `max_rows` matches.
+    pub set_rows: fn(&Model, ListId, &mut List, max_rows: usize),
+    /// Returns the key of the row that is selected initially. `None` selects the top row.
+    // RENAME: initial_row
     pub first_row: fn(&Model) -> Option<String>,
-    /// Whether the selection moves on with that row, for as long as the user leaves it there.
+    /// Whether the selection follows when the initial row changes, as long as the user has not selected another row.
+    // RENAME: follows_initial_row
     pub follows_first_row: bool,
-    /// The lines below a list that has its screen to itself.
+    /// Returns the lines that are drawn below the list, if it is the only list on its screen.
     pub remarks: Option<Remarks>,
-    /// Fills in the objects that the row with `Selection::key` stands for.
+    /// Fills the selection with the objects that the row with the key `Selection::key` stands for.
     pub select: for<'a> fn(&'a Model, &mut Selection<'a>),
-    /// The facts about a row. Without them, its secret, service or node is shown.
-    pub details: OfRow<Details>,
-    /// Where `enter` leads. Without a destination, it shows the details.
-    pub open: OfRow<Destination>,
-    /// The command that solves the problem of a row, or shows more about it.
-    pub fix: OfRow<String>,
-    /// The name of a row's object in audit records.
-    pub audit_name: OfRow<String>,
-    /// What can be done with a row, beside what every list offers.
+    /// Returns the details of a row. If there are none, the console shows the row's secret, service or node.
+    pub details: FromRow<Details>,
+    /// Returns where `enter` leads. If there is no destination, `enter` shows the details.
+    pub open: FromRow<Destination>,
+    /// Returns the command that solves the problem of a row, or shows more about it.
+    pub fix: FromRow<String>,
+    /// Returns the name that audit records use for the object of a row.
+    pub audit_name: FromRow<String>,
+    /// The actions that this list offers in addition to those of every list.
     pub actions: &'static [Binding],
 }
 
@@ -86,6 +97,7 @@ impl Description {
     }
 }
 
+/// Where `enter` takes the user from the selected row.
 pub enum Destination {
     Screen(ScreenId),
     /// A screen with a filter on its main list.
@@ -94,29 +106,36 @@ pub enum Destination {
     Row(ScreenId, String),
     /// A screen, with the focus on one of its lists.
     Part(ScreenId, ListId),
+    /// The dialog that shows the unlock key.
     UnlockKey,
 }
 
 impl Destination {
+    /// Leads to the screen of the row's secret.
     pub fn secret(_: &Model, row: &Selection<'_>) -> Option<Self> {
         Some(Self::Screen(ScreenId::Secret(row.secret?.id.clone())))
     }
 
+    /// Leads to the screen of the row's service.
     pub fn service(_: &Model, row: &Selection<'_>) -> Option<Self> {
         Some(Self::Screen(ScreenId::Service(row.service?.id.clone())))
     }
 
+    /// Leads to the screen of the row's node.
     pub fn node(_: &Model, row: &Selection<'_>) -> Option<Self> {
         Some(Self::Screen(ScreenId::Node(row.node?.id.clone())))
     }
 
-    /// The objects that the row's finding is about.
+    /// Leads to the objects that the row's finding is about.
     pub fn finding(_: &Model, row: &Selection<'_>) -> Option<Self> {
         let about = &row.finding?.about;
-        Some(match about.filter() {
-            _ if *about == About::Due => Self::Part(ScreenId::Checks, ListId::Due),
-            "" => Self::Screen(ScreenId::about(about)),
-            filter => Self::Filtered(ScreenId::about(about), filter.to_owned()),
-        })
+        if *about == About::Due {
+            return Some(Self::Part(ScreenId::Checks, ListId::Due));
+        }
+        let screen = ScreenId::about(about);
+        match about.filter() {
+            "" => Some(Self::Screen(screen)),
+            filter => Some(Self::Filtered(screen, filter.to_owned())),
+        }
     }
 }

@@ -1,69 +1,87 @@
-//! Holds the facts about the selected row: below or beside its list if there is room, and on the page that `d` opens.
+//! Defines the details of the selected row. They are shown below or beside the list if there is space, and on the page
+//! that `d` opens.
 
 use wardroom_view::time;
 
 use crate::model::Model;
+use crate::theme::Tone;
 use crate::widgets::{Text, dim, key, plain, styled, wrap};
 
-/// The name of each fact, and its text.
-pub type Facts<'a> = Vec<(&'a str, Text)>;
+/// The name and the value of each property of an object.
+pub type Properties<'a> = Vec<(&'a str, Text)>;
 
 pub struct Details {
     pub title: String,
-    facts: Vec<(String, Text)>,
-    /// Ids, hashes and the like, which only the page shows.
+    properties: Vec<(String, Text)>,
+    /// Properties such as ids and hashes, which only the details page shows.
     technical: Vec<(String, Text)>,
 }
 
 impl Details {
-    /// Leaves out the facts without a text.
-    pub fn new(title: impl Into<String>, facts: Facts<'_>) -> Self {
-        Self { title: title.into(), facts: with_text(facts), technical: Vec::new() }
+    /// Creates the details, and omits properties whose value is empty.
+    pub fn new(title: impl Into<String>, properties: Properties<'_>) -> Self {
+        Self { title: title.into(), properties: without_empty(properties), technical: Vec::new() }
     }
 
-    /// Adds facts that only the page shows.
-    pub fn with_technical(self, facts: Facts<'_>) -> Self {
-        Self { technical: with_text(facts), ..self }
+    /// Adds properties that only the details page shows.
+    pub fn with_technical(self, properties: Properties<'_>) -> Self {
+        Self { technical: without_empty(properties), ..self }
     }
 
     pub fn has_technical(&self) -> bool {
         !self.technical.is_empty()
     }
 
-    /// The same with every fact, for the page.
+    /// Makes the technical properties visible too, for the details page.
+    // RENAME: expanded
     pub fn in_full(mut self) -> Self {
-        self.facts.append(&mut self.technical);
+        self.properties.append(&mut self.technical);
         self
     }
 
-    /// The facts below each other, broken where they are too wide.
+    /// Lays out the properties in two columns, names and values. Values that are too wide continue on further lines.
     pub fn lines(&self, width: usize) -> Vec<Text> {
-        let names = match self.facts.iter().map(|(name, _)| name.len()).max() {
+        let name_width = match self.properties.iter().map(|(name, _)| name.len()).max() {
             None | Some(0) => 0,
             Some(widest) => widest + 3,
         };
-        let room = width.saturating_sub(names).max(12);
+        let value_width = width.saturating_sub(name_width).max(12);
+
         let mut lines = Vec::new();
-        for (name, text) in &self.facts {
-            let names =
-                std::iter::once(name.as_str()).chain(std::iter::repeat("")).map(|name| dim(format!("{name:<names$}")));
-            lines.extend(names.zip(wrapped(text, room)).map(|(name, part)| name + part));
+        for (name, value) in &self.properties {
+            for (index, line) in wrapped(value, value_width).into_iter().enumerate() {
+                let label = if index == 0 { name.as_str() } else { "" };
+                lines.push(dim(format!("{label:<name_width$}")) + line);
+            }
         }
         lines
     }
 }
 
-fn with_text(facts: Facts<'_>) -> Vec<(String, Text)> {
-    let facts = facts.into_iter().filter(|(_, text)| text.width() > 0);
-    facts.map(|(name, text)| (name.to_owned(), text)).collect()
+fn without_empty(properties: Properties<'_>) -> Vec<(String, Text)> {
+    let non_empty = properties.into_iter().filter(|(_, value)| value.width() > 0);
+    non_empty.map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-/// Breaks a text that is too wide between its words. All its lines then have its first tone.
+/// Breaks a text between words into lines of at most `width` columns. Each word keeps its tone.
 pub fn wrapped(text: &Text, width: usize) -> Vec<Text> {
     if text.width() <= width {
         return vec![text.clone()];
     }
-    // Each word keeps the tone in which it begins.
+    let mut tones = word_tones(text).into_iter();
+    let mut lines = Vec::new();
+    for plain_line in wrap(&text.string(), width) {
+        let mut line = Text::default();
+        for (word, tone) in plain_line.split_inclusive(' ').zip(&mut tones) {
+            line = line + styled(word, tone);
+        }
+        lines.push(line);
+    }
+    lines
+}
+
+/// Returns the tone of the first character of each word.
+fn word_tones(text: &Text) -> Vec<Tone> {
     let mut tones = Vec::new();
     let mut is_in_word = false;
     for (part, tone) in &text.0 {
@@ -74,26 +92,22 @@ pub fn wrapped(text: &Text, width: usize) -> Vec<Text> {
             is_in_word = !character.is_whitespace();
         }
     }
-    let mut tones = tones.into_iter();
-    let mut lines = Vec::new();
-    for line in wrap(&text.string(), width) {
-        let words = line.split_inclusive(' ').zip(&mut tones);
-        lines.push(words.fold(Text::default(), |line, (word, tone)| line + styled(word, tone)));
-    }
-    lines
+    tones
 }
 
-/// The command, behind the key that opens its page.
+/// Shows a fix command after the key `f`, which opens its page. Returns an empty text if there is no command.
 pub fn fix_command(command: &str) -> Text {
     if command.is_empty() { Text::default() } else { key("f") + dim("  $ ") + plain(command) }
 }
 
-/// Several lines under one name.
-pub fn labelled(name: &'static str, lines: impl IntoIterator<Item = Text>) -> Facts<'static> {
-    std::iter::once(name).chain(std::iter::repeat("")).zip(lines).collect()
+/// Builds a property that has several lines. Only the first line shows the name.
+pub fn labelled(name: &'static str, lines: impl IntoIterator<Item = Text>) -> Properties<'static> {
+    let names = std::iter::once(name).chain(std::iter::repeat(""));
+    names.zip(lines).collect()
 }
 
-/// A time in the past. Empty for 0.
+/// Formats a past time as its date and how long ago it was. Returns an empty text if the time is 0.
+// RENAME: date_and_age
 pub fn when(model: &Model, at_ms: i64) -> Text {
     if at_ms == 0 {
         return Text::default();

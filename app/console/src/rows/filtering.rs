@@ -1,51 +1,89 @@
-//! Decides which rows a list has, and in which order: by its filter, its sort order and its fold.
+//! Decides which rows a list shows and in which order, by applying its filter, its sort order and its fold.
 
 use std::collections::BTreeSet;
 
-use super::{Row, lists};
-use crate::model::{FOLD, Folded, List, ListId, Model};
+use super::{Row, Table, lists};
+use crate::model::{FOLD, Fields, Folded, List, ListId, Model};
 
-/// Returns the list with new rows: those that pass its filter, in its order. While the filter is typed, only as many as
-/// `most` are searched for.
-pub fn with_rows(model: &Model, id: ListId, mut list: List, most: usize) -> List {
+/// Rebuilds the rows of the list from its filter and sort order. While the user is typing a filter, `max_rows` limits
+/// the search; otherwise it is `usize::MAX`.
+// RENAME: rebuild_list
+pub fn with_rows(model: &Model, id: ListId, mut list: List, max_rows: usize) -> List {
     list.folded = None;
     list.has_more = false;
-    (lists::of(id).set_rows)(model, id, &mut list, most);
+    (lists::of(id).set_rows)(model, id, &mut list, max_rows);
     list
 }
 
-/// Searches the name, the labels and every cell of each row. Lists that can be very long have their own way.
-pub fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
+/// The default way to set the rows of a list: a filter searches the name, the labels and every cell of each row. Lists
+/// that can be very long have faster functions of their own.
+pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let table = lists::table(model, id);
     let rows = table.ordered(model.problems_only, list.sort);
     let total = rows.len();
+
+    // Drop the marks of objects that no longer exist.
     if !list.marked.is_empty() && !model.problems_only {
-        let there: BTreeSet<&str> = rows.iter().map(|row| row.key.as_ref()).collect();
-        list.marked.retain(|key| there.contains(key.as_str()));
+        let existing_keys: BTreeSet<&str> = rows.iter().map(|row| row.key.as_ref()).collect();
+        list.marked.retain(|key| existing_keys.contains(key.as_str()));
     }
-    let known = std::mem::take(&mut list.searched);
-    if !list.filter.is_empty() {
-        // What was searched for the letters before has still the same text.
-        let mut known = known.into_iter().filter(|_| most < usize::MAX).peekable();
-        let mut keys = Vec::new();
-        for row in &rows {
-            if keys.len() == most {
-                list.has_more = true;
-                break;
-            }
-            let known = known.next_if(|(key, _)| *key == row.key);
-            let (key, text) = known.unwrap_or_else(|| (row.key.to_string(), table.text(row)));
-            keys.extend(list.passes(&text).then(|| key.clone()));
-            list.searched.push((key, text));
-        }
-        list.set_keys(keys, total);
-        return;
-    }
-    let (old, now): (Vec<Row<'_>>, Vec<Row<'_>>) = rows.into_iter().partition(|row| row.is_old && !model.problems_only);
-    let newest_ms = old.iter().map(|row| row.at_ms).max().filter(|_| table.fold.is_past).unwrap_or(0);
-    list.folded = (!old.is_empty()).then_some(Folded { count: old.len(), newest_ms });
-    let fold = list.folded.map(|_| FOLD.to_owned());
-    let unfolded = old.into_iter().filter(|_| list.unfolded).map(|row| row.key.into_owned());
-    let keys: Vec<String> = now.into_iter().map(|row| row.key.into_owned()).chain(fold).chain(unfolded).collect();
+
+    // While the user is typing, the texts that were searched for the previous letter are still valid.
+    let previous_texts = std::mem::take(&mut list.searched);
+    let is_typing = max_rows < usize::MAX;
+    let reusable_texts = if is_typing { previous_texts } else { Vec::new() };
+
+    let keys = if list.filter.is_empty() {
+        fold_rows(model, &table, rows, list)
+    } else {
+        search_rows(&table, &rows, reusable_texts, list, max_rows)
+    };
     list.set_keys(keys, total);
+}
+
+/// Returns the keys of the first `max_rows` rows that pass the list's filter, and stores the searched text of each row
+/// in the list. `reusable_texts` are the texts that the previous search stored, in the order of the rows.
+fn search_rows(
+    table: &Table<'_>,
+    rows: &[Row<'_>],
+    reusable_texts: Vec<(String, Fields)>,
+    list: &mut List,
+    max_rows: usize,
+) -> Vec<String> {
+    let mut reusable_texts = reusable_texts.into_iter().peekable();
+    let mut keys = Vec::new();
+    for row in rows {
+        if keys.len() == max_rows {
+            list.has_more = true;
+            break;
+        }
+        let (key, text) = match reusable_texts.next_if(|(key, _)| *key == row.key) {
+            Some(reused) => reused,
+            None => (row.key.to_string(), table.text(row)),
+        };
+        if list.passes(&text) {
+            keys.push(key.clone());
+        }
+        list.searched.push((key, text));
+    }
+    keys
+}
+
+/// Returns the keys of an unfiltered list. The foldable rows are replaced by one summary row at the end, and follow
+/// that row if the user has opened it.
+fn fold_rows(model: &Model, table: &Table<'_>, rows: Vec<Row<'_>>, list: &mut List) -> Vec<String> {
+    let (foldable, current): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| row.is_old && !model.problems_only);
+    let mut keys: Vec<String> = current.into_iter().map(|row| row.key.into_owned()).collect();
+    if foldable.is_empty() {
+        list.folded = None;
+        return keys;
+    }
+
+    let newest_ms = if table.fold.is_past { foldable.iter().map(|row| row.at_ms).max().unwrap_or(0) } else { 0 };
+    list.folded = Some(Folded { count: foldable.len(), newest_ms });
+    keys.push(FOLD.to_owned());
+    if list.unfolded {
+        keys.extend(foldable.into_iter().map(|row| row.key.into_owned()));
+    }
+    keys
 }

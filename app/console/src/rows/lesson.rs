@@ -1,5 +1,6 @@
-//! Gives a lesson the facts that it checks and shows, which include the screen and the selected row.
+//! Provides the facts that a lesson checks and shows, including the current screen and the selected row.
 
+use wardroom_api::ClusterView;
 use wardroom_view::format;
 
 use super::{selection, tabs};
@@ -7,33 +8,38 @@ use crate::lesson::facts::FactSource;
 use crate::lesson::file::{Part, Prose};
 use crate::model::{Model, ScreenId, TABS};
 
+/// Collects the state from which the facts of a lesson are computed.
+// RENAME: fact_source
 pub fn facts(model: &Model) -> FactSource<'_> {
     let selected = selection::name(model).unwrap_or_default();
-    let service = selection::service(model).map_or("", format::service_name);
-    let secret = selection::secret(model).map_or("", |secret| secret.name.as_str());
+    let service = selection::service(model).map(format::service_name).unwrap_or_default();
+    let secret = selection::secret(model).map(|secret| secret.name.as_str()).unwrap_or_default();
     FactSource {
         view: &model.cluster,
         states: &model.states,
         now_ms: model.now_ms,
-        screen: screen(model),
+        screen: screen_name(model),
         selected,
         service,
         secret,
     }
 }
 
-/// The name of the screen, as conditions write it: `raft`, `secret db_password`.
-fn screen(model: &Model) -> String {
+/// Returns the name by which the conditions of a lesson refer to the current screen, such as `raft` or
+/// `secret db_password`.
+fn screen_name(model: &Model) -> String {
     let view = &model.cluster;
-    let service = |id: &String| view.services.get(id).map_or("", format::service_name);
-    let secret = |id: &String| view.secrets.get(id).map_or("", |secret| secret.name.as_str());
     match model.screen() {
-        ScreenId::Secret(id) => format!("secret {}", secret(id)),
-        ScreenId::Rotation(id) => {
-            format!("rotation {}", view.rotations.get(id).map_or("", |rotation| rotation.secret_name.as_str()))
+        ScreenId::Secret(id) => {
+            let name = view.secrets.get(id).map(|secret| secret.name.as_str());
+            format!("secret {}", name.unwrap_or_default())
         }
-        ScreenId::Service(id) => format!("service {}", service(id)),
-        ScreenId::Logs { service: id, .. } => format!("logs {}", service(id)),
+        ScreenId::Rotation(id) => {
+            let name = view.rotations.get(id).map(|rotation| rotation.secret_name.as_str());
+            format!("rotation {}", name.unwrap_or_default())
+        }
+        ScreenId::Service(id) => format!("service {}", service_name(view, id)),
+        ScreenId::Logs { service: id, .. } => format!("logs {}", service_name(view, id)),
         ScreenId::Node(id) => format!("node {}", view.hostname(id)),
         // Lessons rely on these names, whatever their tabs are called.
         ScreenId::Cluster => "cluster".to_owned(),
@@ -43,16 +49,26 @@ fn screen(model: &Model) -> String {
         ScreenId::Why { .. } => "why".to_owned(),
         ScreenId::Leak { secret: name, .. } => format!("leak {name}"),
         ScreenId::Audit(_) => "audit".to_owned(),
-        other => tabs::of_lists().find(|tab| tab.screen == *other).unwrap_or(&TABS[other.tab()]).name.to_lowercase(),
+        screen => {
+            let list_tab = tabs::of_lists().find(|tab| tab.screen == *screen);
+            list_tab.unwrap_or(&TABS[screen.tab()]).name.to_lowercase()
+        }
     }
 }
 
-/// The text with the current values of its facts.
+fn service_name<'a>(view: &'a ClusterView, id: &str) -> &'a str {
+    view.services.get(id).map(format::service_name).unwrap_or_default()
+}
+
+/// Returns a text of a lesson, with each placeholder replaced by the current value of its fact.
 pub fn prose_text(model: &Model, prose: &Prose) -> String {
     let source = facts(model);
-    let part = |part: &Part| match part {
-        Part::Text(text) => text.clone(),
-        Part::Fact(fact) => fact.value(&source).to_string(),
-    };
-    prose.0.iter().map(part).collect()
+    let mut text = String::new();
+    for part in &prose.0 {
+        match part {
+            Part::Text(literal) => text.push_str(literal),
+            Part::Fact(fact) => text.push_str(&fact.value(&source).to_string()),
+        }
+    }
+    text
 }

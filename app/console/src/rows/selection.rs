@@ -1,4 +1,4 @@
-//! Says which objects the selected row stands for. The description of each list finds them.
+//! Finds the objects that the selected row stands for, through the description of the focused list.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
@@ -12,16 +12,16 @@ use wardroom_view::{format, rotations};
 use super::details::Details;
 use super::lists::access::people;
 use super::{Description, Destination, lists};
-use crate::model::{List, ListId, Model, ScreenId};
+use crate::model::{ListId, Model, ScreenId};
 use crate::operations::Selected;
 
-/// A row can stand for several objects, such as a task and its service. The object of the screen is selected even if
-/// the list has no row.
+/// The objects that the selected row stands for. There can be several, such as a task and its service. On the screen of
+/// one object, that object is selected even if the list is empty.
 #[derive(Default)]
 pub struct Selection<'a> {
-    /// Empty if the list has no row.
+    /// The key of the selected row. Empty if the list has no rows.
     pub key: &'a str,
-    /// The name of the row, unless it is that of its task, secret, service, operator or node.
+    /// The name of the row. Lists leave it unset if the row is named after its task, secret, service, operator or node.
     pub name: Option<&'a str>,
     pub secret: Option<&'a Secret>,
     pub version: Option<u32>,
@@ -43,7 +43,7 @@ pub struct Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
-    /// Selects a finding, and the one object that it is about.
+    /// Selects a finding. If it is about a single secret, service or node, selects that object too.
     pub fn set_finding(&mut self, view: &'a ClusterView, finding: Option<&'a Attention>) {
         self.finding = finding;
         match finding.map(|finding| &finding.about) {
@@ -55,108 +55,121 @@ impl<'a> Selection<'a> {
     }
 }
 
-fn description(model: &Model) -> &'static Description {
+fn selected_description(model: &Model) -> &'static Description {
     lists::of(lists::of_selected_row(model, model.focused()))
 }
 
-/// The selected row of the list that receives the keys.
+/// Returns the objects of the selected row in the focused list.
+// RENAME: current
 pub fn of(model: &Model) -> Selection<'_> {
     let view = &model.cluster;
     let list = model.focused();
     let mut row = Selection { key: model.selected(list).unwrap_or_default(), ..Selection::default() };
     match model.screen() {
         ScreenId::Secret(id) => row.secret = view.secrets.get(id),
-        ScreenId::Rotation(id) => row.secret = view.rotations.get(id).and_then(|it| view.secrets.get(&it.secret_id)),
+        ScreenId::Rotation(id) => {
+            row.secret = view.rotations.get(id).and_then(|rotation| view.secrets.get(&rotation.secret_id));
+        }
         ScreenId::Service(id) | ScreenId::Logs { service: id, .. } => row.service = view.services.get(id),
         ScreenId::Node(id) => row.node = view.nodes.get(id),
         _ => {}
     }
-    (description(model).select)(model, &mut row);
+    (selected_description(model).select)(model, &mut row);
     row
 }
 
+/// Returns the selected secret.
 pub fn secret(model: &Model) -> Option<&Secret> {
     of(model).secret
 }
 
+/// Returns the selected service.
 pub fn service(model: &Model) -> Option<&Service> {
     of(model).service
 }
 
+/// Returns the details of the selected row, or `None` if the list is empty or has no details.
 pub fn details(model: &Model) -> Option<Details> {
     model.selected(model.focused())?;
-    (description(model).details)(model, &of(model))
+    (selected_description(model).details)(model, &of(model))
 }
 
+/// Returns where `enter` leads from the selected row.
 pub fn destination(model: &Model) -> Option<Destination> {
-    (description(model).open)(model, &of(model))
+    (selected_description(model).open)(model, &of(model))
 }
 
-/// The command that solves the selected problem, or shows more about it.
+/// Returns the command that solves the selected problem, or shows more about it.
 pub fn fix(model: &Model) -> Option<String> {
-    let command = (description(model).fix)(model, &of(model))?;
+    let command = (selected_description(model).fix)(model, &of(model))?;
     if command.is_empty() { None } else { Some(command) }
 }
 
-/// A finding about several objects has no command for all of them.
+/// Returns the fix command of the row's finding. A finding that sums up several objects has no single command.
 pub fn fix_of_finding(_: &Model, row: &Selection<'_>) -> Option<String> {
     let finding = row.finding?;
     if finding.is_sum() { None } else { Some(finding.command.clone()) }
 }
 
-/// The finding of the selected row, or that about the selected date.
+/// Returns the finding that the mute key applies to: the one about the selected due date, the first one if the focus
+/// is on the secrets beside the map, or else that of the selected row. A cluster without monitoring cannot mute.
 pub fn finding_to_mute(model: &Model) -> Option<&Attention> {
     model.cluster.monitoring.as_ref()?;
     let row = of(model);
-    match row.due.map(|due| &due.about) {
-        Some(about @ About::Secret(_)) => {
-            let mut findings = model.screen_cache.checklist.iter().filter_map(Checked::finding);
-            findings.find(|it| it.about == *about && matches!(it.check, Check::SecretEnds | Check::SecretAge))
-        }
-        _ if model.focused() == ListId::Memory => model.problems.first(),
-        _ => row.finding,
+    if let Some(due) = row.due
+        && matches!(due.about, About::Secret(_))
+    {
+        let mut findings = model.screen_cache.checklist.iter().filter_map(Checked::finding);
+        return findings.find(|finding| {
+            finding.about == due.about && matches!(finding.check, Check::SecretEnds | Check::SecretAge)
+        });
     }
+    if model.focused() == ListId::Memory { model.problems.first() } else { row.finding }
 }
 
 /// Whether the selected secret is being rotated.
+// RENAME: is_rotating
 pub fn rotates(model: &Model) -> bool {
-    let rotation = secret(model).and_then(|secret| model.cluster.rotation_of_secret(&secret.id));
-    rotation.is_some_and(rotations::is_running)
+    let Some(secret) = secret(model) else { return false };
+    model.cluster.rotation_of_secret(&secret.id).is_some_and(rotations::is_running)
 }
 
-/// Whether the selected row has a chain from a grant to a program.
+/// Whether the Why screen can be opened for the selected row, which needs a service or a granted secret.
 pub fn can_explain(model: &Model) -> bool {
     let row = of(model);
-    let is_granted = |secret: &Secret| !model.states.readers(&secret.id).is_empty();
-    let is_shown = matches!(model.screen(), ScreenId::Why { .. } | ScreenId::Logs { .. });
-    !is_shown && (row.service.is_some() || row.secret.is_some_and(is_granted))
+    if matches!(model.screen(), ScreenId::Why { .. } | ScreenId::Logs { .. }) {
+        return false;
+    }
+    row.service.is_some() || row.secret.is_some_and(|secret| !model.states.readers(&secret.id).is_empty())
 }
 
-/// The filter that finds the audit records of the selected row.
+/// Returns the filter that finds the audit records of the selected row.
 pub fn history_filter(model: &Model) -> Option<String> {
     let row = of(model);
     if let Some(operator) = row.operator {
-        return Some(format!("who={}", people::actor(operator)));
+        return Some(format!("who={}", people::actor_name(operator)));
     }
-    let name = (description(model).audit_name)(model, &row)?;
-    // A version follows the name of its secret.
-    Some(format!("object={}", name.split(' ').next()?))
+    let name = (selected_description(model).audit_name)(model, &row)?;
+    // The name of a secret may be followed by a version, as in `db_password v3`.
+    let without_version = name.split(' ').next()?;
+    Some(format!("object={without_version}"))
 }
 
+/// Returns the name that audit records use for the row's object. This is the default for all lists.
 pub fn audit_name(model: &Model, row: &Selection<'_>) -> Option<String> {
     match row.task {
-        // The id of the node is part of the name that records have for a global service's task.
+        // Records name the task of a global service with the id of its node, which `name` replaces by the hostname.
         Some(task) => Some(task.name.clone()),
         None => name(model),
     }
 }
 
-/// The role of the selected token, or else workers.
+/// Returns the role of the selected join token, or the worker role if no token is selected.
 pub fn token_role(model: &Model) -> Role {
     of(model).token_role.unwrap_or(Role::Worker)
 }
 
-/// The name of the selected row's object.
+/// Returns the name of the object that the selected row stands for.
 pub fn name(model: &Model) -> Option<String> {
     let name = match of(model) {
         Selection { name: Some(name), .. } => name,
@@ -173,11 +186,15 @@ pub fn name(model: &Model) -> Option<String> {
     Some(name.to_owned())
 }
 
-/// Everything that an operation may apply to.
+/// Collects all selected and marked objects that an operation may apply to.
+// RENAME: operation_targets
 pub fn all(model: &Model) -> Selected<'_> {
     let view = &model.cluster;
     let row = of(model);
-    let with_marks = model.list(model.focused()).filter(|list| !list.marked.is_empty());
+    let marked = match model.list(model.focused()) {
+        Some(list) if !list.marked.is_empty() => Some(list.marked_and_shown()),
+        _ => None,
+    };
     Selected {
         view,
         secret: row.secret,
@@ -197,6 +214,6 @@ pub fn all(model: &Model) -> Selected<'_> {
         token_role: token_role(model),
         is_read_only: model.read_only(),
         now_ms: model.now_ms,
-        marked: with_marks.map(List::marked_and_shown),
+        marked,
     }
 }

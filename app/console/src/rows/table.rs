@@ -17,11 +17,14 @@ use crate::widgets::{Column, Text};
 pub struct Row<'a> {
     pub key: Cow<'a, str>,
     pub name: Cow<'a, str>,
-    /// When the object was created, for sorting by age.
+    /// The time by which the row sorts by age. For most objects, it is the creation time.
     pub at_ms: i64,
+    /// Whether the row is still listed when the user asks for problems only.
+    // RENAME: has_problem
     pub problem: bool,
-    /// Whether the row belongs to the past, such as an ended task, or is like all others. Such rows are folded into
-    /// one.
+    /// Whether the row is of little interest, like a stopped task or a passed check. The list folds all such rows into
+    /// one summary row.
+    // RENAME: is_foldable
     pub is_old: bool,
     pub labels: Option<&'a BTreeMap<String, String>>,
 }
@@ -31,16 +34,19 @@ impl<'a> Row<'a> {
         Self { key: key.into(), name: name.into(), ..Self::default() }
     }
 
+    /// Sets the time by which the row sorts by age.
     pub fn at(self, at_ms: i64) -> Self {
         Self { at_ms, ..self }
     }
 
-    pub fn problem(self, problem: bool) -> Self {
-        Self { problem, ..self }
+    /// Sets whether the row is still listed when the user asks for problems only.
+    pub fn problem(self, has_problem: bool) -> Self {
+        Self { problem: has_problem, ..self }
     }
 
-    pub fn old(self, is_old: bool) -> Self {
-        Self { is_old, ..self }
+    /// Sets whether the row is hidden in the list's summary row.
+    pub fn foldable(self, is_foldable: bool) -> Self {
+        Self { is_old: is_foldable, ..self }
     }
 
     pub fn labels(self, labels: Option<&'a BTreeMap<String, String>>) -> Self {
@@ -48,38 +54,42 @@ impl<'a> Row<'a> {
     }
 }
 
-type Rows<'a> = Box<dyn Fn() -> Vec<Row<'a>> + 'a>;
+/// Builds all rows, in the list's default order.
+type RowsFn<'a> = Box<dyn Fn() -> Vec<Row<'a>> + 'a>;
 
-type Cells<'a> = Box<dyn Fn(&str) -> Vec<Cell> + 'a>;
+/// Builds all cells of the row with this key.
+type CellsFn<'a> = Box<dyn Fn(&str) -> Vec<Cell> + 'a>;
 
-type Group<'a> = Box<dyn Fn(&str) -> Option<String> + 'a>;
+/// Returns the name of the group that the row with this key belongs to.
+type GroupFn<'a> = Box<dyn Fn(&str) -> Option<String> + 'a>;
 
-/// Returns one cell of a row.
-type OneCell<'a> = Rc<dyn Fn(&str, usize) -> Option<Cell> + 'a>;
+/// Builds one cell, from the key of its row and the index of its column.
+type SingleCellFn<'a> = Rc<dyn Fn(&str, usize) -> Option<Cell> + 'a>;
 
-/// What the rows are that a list folds into one.
+/// Describes the summary row that replaces the foldable rows of a list.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fold {
-    /// One of them, such as `ended task`.
+    /// What one of the folded rows is, such as `stopped task`.
     pub noun: &'static str,
+    /// Whether the rows are past events. If so, the summary row shows the time of the newest.
     pub is_past: bool,
 }
 
-/// How the rows of a list hang below the rows of their groups, as long as it is neither filtered nor sorted.
+/// Draws the rows of a list as branches below their groups, as long as the list is neither filtered nor sorted.
 pub struct Tree<'a> {
-    /// The title of the column that names the group of a row. The tree takes its place.
+    /// The title of the column that names the group of a row. The tree replaces that column.
     pub column: &'static str,
-    /// The name of the group that a row belongs to.
-    pub parent: Group<'a>,
+    /// Returns the name of the group that a row belongs to.
+    pub parent: GroupFn<'a>,
 }
 
-/// Returns an object's cell in one column.
-type CellOf<'a, T> = Box<dyn Fn(&T) -> Cell + 'a>;
+/// Builds an object's cell in one column.
+type ObjectCellFn<'a, T> = Box<dyn Fn(&T) -> Cell + 'a>;
 
 /// The columns of a list of objects `T`, each next to the function that builds its cells.
 pub struct Columns<'a, T> {
     headings: Vec<Column>,
-    cells: Vec<CellOf<'a, T>>,
+    cells: Vec<ObjectCellFn<'a, T>>,
 }
 
 impl<'a, T: 'a> Columns<'a, T> {
@@ -94,6 +104,11 @@ impl<'a, T: 'a> Columns<'a, T> {
         self
     }
 
+    /// Adds a column on the right if `is_visible` is true.
+    pub fn with_if<C: Into<Cell>>(self, is_visible: bool, column: Column, cell: impl Fn(&T) -> C + 'a) -> Self {
+        if is_visible { self.with(column, cell) } else { self }
+    }
+
     /// Returns what a [`Table`] is made of: the columns, and a function that builds all cells of one object.
     pub fn split(self) -> (Vec<Column>, impl Fn(&T) -> Vec<Cell> + 'a) {
         let Self { headings, cells } = self;
@@ -101,24 +116,28 @@ impl<'a, T: 'a> Columns<'a, T> {
     }
 }
 
+/// The columns of a list, and the functions that build its rows and cells when they are needed.
 pub struct Table<'a> {
     pub columns: Vec<Column>,
-    rows: Rows<'a>,
-    cells: Cells<'a>,
-    /// For a list that is too long to build all cells of each row.
-    cell: Option<OneCell<'a>>,
+    rows: RowsFn<'a>,
+    cells: CellsFn<'a>,
+    /// Builds a single cell. Very long lists have this, so that sorting by one column does not build all cells.
+    cell: Option<SingleCellFn<'a>>,
+    /// The message that is shown if there are no rows.
+    // RENAME: empty_message
     pub empty: &'static str,
     pub fold: Fold,
     /// Whether a line connects the cells of a row.
     pub is_linked: bool,
-    /// The heading of the group that a row belongs to, for a list in its own order.
-    group: Option<Group<'a>>,
+    /// Returns the heading above a row's group. Headings are drawn only while the list is in its default order.
+    group: Option<GroupFn<'a>>,
     pub tree: Option<Tree<'a>>,
-    /// If the last column continues on further lines instead of being cut: the width of the columns before it.
+    /// If this is set, the last column wraps instead of being cut. The value is the width of the columns before it.
     pub wraps_after: Option<u16>,
 }
 
 impl<'a> Table<'a> {
+    /// Creates a table from a function that lists the rows, and one that builds the cells of the row with a given key.
     pub fn new<C: Into<Cell>>(
         columns: impl Into<Vec<Column>>,
         rows: impl Fn() -> Vec<Row<'a>> + 'a,
@@ -139,45 +158,51 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// A table of objects that are found together.
+    /// Creates a table with one row for each of the objects.
+    // RENAME: from_objects
     pub fn of<T: 'a, C: Into<Cell>>(
         columns: impl Into<Vec<Column>>,
-        found: Vec<T>,
-        row: impl Fn(&T) -> Row<'a> + 'a,
-        cells: impl Fn(&T) -> Vec<C> + 'a,
+        objects: Vec<T>,
+        row_of: impl Fn(&T) -> Row<'a> + 'a,
+        cells_of: impl Fn(&T) -> Vec<C> + 'a,
     ) -> Self {
-        let found = Rc::new(found);
-        let row = Rc::new(row);
+        let objects = Rc::new(objects);
+        let row_of = Rc::new(row_of);
         let rows = {
-            let found = Rc::clone(&found);
-            let row = Rc::clone(&row);
-            move || found.iter().map(&*row).collect()
+            let objects = Rc::clone(&objects);
+            let row_of = Rc::clone(&row_of);
+            move || objects.iter().map(&*row_of).collect()
         };
-        // A frame asks for neighbouring rows, so each search begins where the last one has ended.
-        let last = std::cell::Cell::new(0);
-        let cells = move |key: &str| {
-            let at = (last.get()..found.len()).chain(0..last.get()).find(|at| row(&found[*at]).key == key)?;
-            last.set(at);
-            Some(cells(&found[at]))
-        };
-        Self::new(columns, rows, cells)
+
+        // A frame draws neighbouring rows, so each search for a key starts at the previous match and wraps around.
+        let previous_match = std::cell::Cell::new(0);
+        Self::new(columns, rows, move |key| {
+            let start = previous_match.get();
+            let index = (start..objects.len()).chain(0..start).find(|index| row_of(&objects[*index]).key == key)?;
+            previous_match.set(index);
+            Some(cells_of(&objects[index]))
+        })
     }
 
-    /// A table whose cells are built one by one. Its rows are known already.
-    pub fn of_cells(columns: Vec<Column>, cell: impl Fn(&str, usize) -> Option<Cell> + 'a) -> Self {
-        let cell: OneCell<'a> = Rc::new(cell);
-        let of_row = Rc::clone(&cell);
-        let count = columns.len();
-        let cells = move |key: &str| (0..count).map(|column| of_row(key, column)).collect::<Option<Vec<Cell>>>();
-        Self { cell: Some(cell), ..Self::new(columns, Vec::new, cells) }
+    /// Creates a table whose cells are built one at a time, from the key of a row and the index of a column. The table
+    /// lists no rows, so the list needs its own `set_rows`.
+    pub fn from_cell_fn(columns: Vec<Column>, cell: impl Fn(&str, usize) -> Option<Cell> + 'a) -> Self {
+        let cell: SingleCellFn<'a> = Rc::new(cell);
+        let single_cell = Rc::clone(&cell);
+        let column_count = columns.len();
+        let table = Self::new(columns, Vec::new, move |key| {
+            (0..column_count).map(|column| cell(key, column)).collect::<Option<Vec<Cell>>>()
+        });
+        Self { cell: Some(single_cell), ..table }
     }
 
-    pub fn or_empty(self, empty: &'static str) -> Self {
+    /// Sets the message that is shown if there are no rows.
+    pub fn with_empty_message(self, empty: &'static str) -> Self {
         Self { empty, ..self }
     }
 
-    /// Lists the rows by name, unless the user chooses another order.
-    pub fn by_name(self) -> Self {
+    /// Makes the order of the names the table's default order.
+    pub fn sorted_by_name(self) -> Self {
         let unsorted = self.rows;
         let rows = move || {
             let mut rows = unsorted();
@@ -209,69 +234,88 @@ impl<'a> Table<'a> {
         }
     }
 
+    /// Returns the plain text of one cell, or an empty string if there is no such cell.
+    // RENAME: cell_text
     pub fn text_of(&self, key: &str, column: usize) -> String {
         self.cell(key, column).map(|cell| cell.text.string()).unwrap_or_default()
     }
 
     pub fn sort_key(&self, key: &str, column: usize) -> SortKey {
-        self.cell(key, column).map_or(SortKey::Empty, |cell| cell.sort_key())
+        match self.cell(key, column) {
+            Some(cell) => cell.sort_key(),
+            None => SortKey::Empty,
+        }
     }
 
-    /// Whether a line of titles is drawn above the rows.
+    /// Whether a line of column titles is drawn above the rows.
+    // RENAME: has_header
     pub fn is_headed(&self) -> bool {
         self.columns.iter().any(|column| !column.title.is_empty())
     }
 
+    /// Connects the cells of each row with a line.
     pub fn linked(self) -> Self {
         Self { is_linked: true, ..self }
     }
 
+    /// Groups the rows under headings. `heading` returns the heading for the row with a given key.
     pub fn grouped(self, heading: impl Fn(&str) -> Option<String> + 'a) -> Self {
         Self { group: Some(Box::new(heading)), ..self }
     }
 
+    /// Draws the rows as a tree, which replaces the column with this title. `parent` returns the group of a row.
     pub fn with_tree(self, column: &'static str, parent: impl Fn(&str) -> Option<String> + 'a) -> Self {
         Self { tree: Some(Tree { column, parent: Box::new(parent) }), ..self }
     }
 
+    /// Wraps the last column instead of cutting it. `width` is the width of the columns before it.
     pub fn wrapping_after(self, width: u16) -> Self {
         Self { wraps_after: Some(width), ..self }
     }
 
+    /// Returns the heading of the group that the row with this key belongs to.
+    // RENAME: group_heading
     pub fn group_of(&self, key: &str) -> Option<String> {
         self.group.as_ref()?(key)
     }
 
+    /// Sets how the summary row describes the foldable rows.
     pub fn folded(self, fold: Fold) -> Self {
         Self { fold, ..self }
     }
 
-    /// The text that a filter searches: the name, the labels, and the cells, such as `state=running`.
+    /// Returns the fields of a row that a filter searches: its name, its labels and its cells, such as `state=running`.
+    // RENAME: searchable_fields
     pub fn text(&self, row: &Row<'_>) -> Fields {
         let mut fields = Fields::default();
         fields.add("name", &row.name);
-        fields.add_labels(row.labels.into_iter().flatten());
+        if let Some(labels) = row.labels {
+            fields.add_labels(labels);
+        }
         for (column, cell) in self.columns.iter().zip(self.cells(&row.key)) {
             fields.add(column.word(), &cell.string());
         }
         fields
     }
 
-    /// Whether the row has a text in the column with that name.
-    pub fn has(&self, key: &str, name: &str, text: &str) -> bool {
-        let column = self.columns.iter().position(|column| column.word().eq_ignore_ascii_case(name));
-        column.is_some_and(|column| has_word(&self.text_of(key, column).to_lowercase(), text))
+    /// Whether the row's cell in the named column matches a word of a filter.
+    pub fn cell_matches(&self, key: &str, column_name: &str, word: &str) -> bool {
+        let column = self.columns.iter().position(|column| column.word().eq_ignore_ascii_case(column_name));
+        column.is_some_and(|column| has_word(&self.text_of(key, column).to_lowercase(), word))
     }
 
-    /// The rows that need attention, or all, in the order of the list.
+    /// Returns all rows, or only those with a problem. They are in the default order unless `order` is given.
+    // RENAME: sorted_rows
     pub fn ordered(&self, problems_only: bool, order: Option<SortOrder>) -> Vec<Row<'a>> {
         let mut rows = self.rows();
         if problems_only {
             rows.retain(|row| row.problem);
         }
         let Some(SortOrder { by, is_reversed }) = order else { return rows };
-        // Another order separates the rows from their groups.
-        rows.retain(|row| self.tree.is_none() || group_name(&row.key).is_none());
+        // Sorting separates the rows from their groups, so the rows that head the groups are dropped.
+        if self.tree.is_some() {
+            rows.retain(|row| group_name(&row.key).is_none());
+        }
         match by {
             Sort::Name => rows.sort_by_cached_key(|row| SortKey::name(&row.name)),
             Sort::Age => rows.sort_by_key(|row| Reverse(row.at_ms)),

@@ -6,42 +6,49 @@ use wardroom_view::Capabilities;
 use super::lists;
 use crate::model::{ScreenId, TABS, Tab};
 
-/// The tabs of the lists, in the order in which they are shown.
+/// Returns the tabs of all lists, in the order in which they are shown.
+// RENAME: all_list_tabs
 pub fn of_lists() -> impl Iterator<Item = &'static Tab> {
     lists::all().flat_map(|list| list.tabs)
 }
 
-/// The tab bar, then the tabs of the lists.
+/// Returns the entries of the tab bar, followed by the tabs of all lists.
 pub fn all() -> impl Iterator<Item = &'static Tab> {
     TABS.iter().chain(of_lists())
 }
 
-/// The tab with this name. The singular and the noun only count if the word is alone, because they begin commands.
-pub fn named(word: &str, is_alone: bool) -> Option<&'static Tab> {
-    let is_named = |tab: &&Tab| {
-        let is_singular = tab.name.strip_suffix('s').is_some_and(|singular| singular.eq_ignore_ascii_case(word));
-        let is_noun = tab.noun == Some(word.strip_suffix('s').unwrap_or(word));
-        tab.name.eq_ignore_ascii_case(word) || tab.aliases.contains(&word) || (is_alone && (is_singular || is_noun))
-    };
-    all().find(is_named)
+/// Finds the tab that has `name` as its name or alias. If `name` is the only argument that the user has typed, the
+/// tab's singular and its noun match too. With more arguments they begin a command, as in `secret create`.
+// RENAME: find_by_name
+pub fn named(name: &str, is_only_arg: bool) -> Option<&'static Tab> {
+    all().find(|tab| {
+        let is_name_or_alias = tab.name.eq_ignore_ascii_case(name) || tab.aliases.contains(&name);
+        let is_singular = tab.name.strip_suffix('s').is_some_and(|singular| singular.eq_ignore_ascii_case(name));
+        let is_noun = tab.noun == Some(name.strip_suffix('s').unwrap_or(name));
+        is_name_or_alias || (is_only_arg && (is_singular || is_noun))
+    })
 }
 
-/// The tab that shows what `NOUN ls` prints.
+/// Finds the tab that shows what the command `NOUN ls` prints.
+// RENAME: find_by_noun
 pub fn of_noun(noun: &str) -> Option<&'static Tab> {
     of_lists().find(|tab| tab.noun == Some(noun))
 }
 
 impl ScreenId {
-    /// The index of its digit in the tab bar.
+    /// Returns the index of the entry in the tab bar that this screen belongs to.
     pub fn tab(&self) -> usize {
-        let listed = match self {
+        let list_screen = match self {
             Self::Secret(_) | Self::Leak { .. } => &Self::Secrets,
             Self::Rotation(_) => &Self::Tasks,
             Self::Service(_) | Self::Why { .. } | Self::Logs { .. } => &Self::Services,
             Self::Node(_) => &Self::Nodes,
             other => other,
         };
-        all().find(|tab| tab.screen == *listed).map_or(0, |tab| tab.digit - 1)
+        match all().find(|tab| tab.screen == *list_screen) {
+            Some(tab) => tab.digit - 1,
+            None => 0,
+        }
     }
 
     /// Whether this kind of cluster has what the screen shows.
@@ -50,12 +57,13 @@ impl ScreenId {
         of_lists().filter(|tab| tab.screen == *self).all(|tab| (tab.requirement)(capabilities))
     }
 
-    /// This screen and the other lists of its digit. Empty for a screen that is no such list.
+    /// Returns the tabs that are drawn above this screen: its own, and the others that share its digit in the tab bar.
+    /// Returns none if the screen has no tab of its own.
     pub fn list_tabs(&self, view: &ClusterView) -> Vec<&'static Tab> {
-        let Some(own) = of_lists().find(|tab| tab.screen == *self) else { return Vec::new() };
-        if !own.is_listed {
-            return vec![own];
+        let Some(own_tab) = of_lists().find(|tab| tab.screen == *self) else { return Vec::new() };
+        if !own_tab.is_listed {
+            return vec![own_tab];
         }
-        of_lists().filter(|tab| tab.digit == own.digit && tab.is_listed && tab.screen.exists_on(view)).collect()
+        of_lists().filter(|tab| tab.digit == own_tab.digit && tab.is_listed && tab.screen.exists_on(view)).collect()
     }
 }

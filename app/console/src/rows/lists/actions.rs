@@ -7,7 +7,7 @@ use crate::rows::binding::{Action, Binding, ENTER, NO_KEY};
 pub const OPEN: Binding =
     Binding::new("open", ENTER, Action::Open).bar("open").help("show the selected row on its own screen");
 
-// secrets
+// Actions on secrets
 pub const CREATE_SECRET: Binding =
     Binding::change("new", &[char_key('n')], OperationId::CreateSecret).bar("new").help("create a secret");
 pub const ROTATE_SECRET: Binding = Binding::change("rotate", &[char_key('r')], OperationId::RotateSecret)
@@ -45,7 +45,7 @@ pub const USED_BY: Binding = Binding::new("used-by", &[char_key('u')], Action::U
     .menu("used by")
     .help("list the services that may read the secret");
 
-// rotations
+// Actions on rotations
 pub const PAUSE_ROTATION: Binding = Binding::change("hold", &[char_key('p')], OperationId::PauseOrResumeRotation)
     .bar("pause")
     .help("pause or resume the rotation");
@@ -56,7 +56,7 @@ pub const ROLL_BACK_ROTATION: Binding =
 pub const CANCEL_ROTATION: Binding =
     Binding::change("call-off", &[ctrl('d')], OperationId::CancelRotation).help("cancel the secret's rotation");
 
-// services
+// Actions on services
 pub const SERVICE_LOGS: Binding = Binding::new("logs", &[char_key('l')], Action::Logs)
     .bar("logs")
     .help("show the logs of the selected task or service");
@@ -77,7 +77,7 @@ pub const ROLL_BACK_SERVICE: Binding = Binding::change("roll-back", &[char_key('
     .bar("roll back")
     .help("restore the settings from before the last update");
 
-// other rows
+// Actions on other rows
 pub const MARK: Binding =
     Binding::new("mark", &[char_key(' ')], Action::Mark).menu("mark").help("select several rows for one change");
 pub const MARK_ALL: Binding =

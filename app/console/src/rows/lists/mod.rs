@@ -51,11 +51,14 @@ pub mod services {
 use super::{Description, Table};
 use crate::model::{ListId, Model, group_name};
 
-/// With a `match`, so that a list without a description does not compile.
+/// Defines `IDS` and the lookup of descriptions. The lookup is a `match`, so a list without a description does not
+/// compile.
 macro_rules! registry {
     ($($id:ident => $description:path,)*) => {
         pub const IDS: &[ListId] = &[$(ListId::$id),*];
 
+        /// Returns the description of a list.
+        // RENAME: description
         pub fn of(id: ListId) -> &'static Description {
             match id {
                 $(ListId::$id => &$description,)*
@@ -64,7 +67,7 @@ macro_rules! registry {
     };
 }
 
-// The tabs of a digit are in this order.
+// Tabs that share a digit in the tab bar are shown in this order.
 registry! {
     Attention => cluster::overview::ATTENTION,
     Memory => cluster::memory::MEMORY,
@@ -114,17 +117,23 @@ pub fn all() -> impl Iterator<Item = &'static Description> {
     IDS.iter().copied().map(of)
 }
 
-/// The lists of the current screen.
+/// Returns the descriptions of the lists on the current screen.
+// RENAME: on_current_screen
 pub fn shown(model: &Model) -> impl Iterator<Item = &'static Description> {
     model.screen().lists().iter().copied().map(of)
 }
 
-/// The list that describes the selected row of this one: that of its groups, if the row heads a group.
+/// Returns the list whose description applies to the selected row of list `id`. That is `id` itself, unless the row is
+/// a group heading, such as a stack among the services.
+// RENAME: list_for_selected_row
 pub fn of_selected_row(model: &Model, id: ListId) -> ListId {
-    match of(id).groups {
-        Some(groups) if model.selected(id).and_then(group_name).is_some() => groups,
-        _ => id,
+    if let Some(group_list) = of(id).groups
+        && let Some(key) = model.selected(id)
+        && group_name(key).is_some()
+    {
+        return group_list;
     }
+    id
 }
 
 pub fn table(model: &Model, id: ListId) -> Table<'_> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::teams::owns;
-use wardroom_api::v1::{AuditRecord, Operator, OperatorRole};
+use wardroom_api::v1::{AuditRecord, Operator, OperatorRole, Team};
 use wardroom_api::{FormerAccess, SOURCE};
 use wardroom_view::access::Way;
 use wardroom_view::attention::certificates::is_expiring;
@@ -36,12 +36,12 @@ pub static PEOPLE: Description = Description {
         gather_readable(model, screen_cache);
     },
     groups: Some(ListId::Teams),
-    first_row: |model| Some(rows(model).into_iter().find(|row| group_name(&row.key).is_none())?.key.into_owned()),
+    first_row: first_person,
     follows_records: true,
     needs_older_records: true,
     select: |model, row| {
         row.operator = model.cluster.operators.get(row.key);
-        row.finding = checks::of_key(model, row.key).and_then(Checked::finding);
+        row.finding = checks::find_line(model, row.key).and_then(Checked::finding);
     },
     details,
     actions: &[
@@ -62,177 +62,235 @@ pub static PEOPLE: Description = Description {
     ..Description::new(table)
 };
 
-/// How many of an operator's records its details show.
-const LATEST: usize = 5;
+/// How many of an operator's latest audit records the details show.
+const LATEST_RECORDS: usize = 5;
 
-/// The cells of the bar that shows which part of the secrets somebody can read.
-const BAR: usize = 8;
+/// The width of the bar that shows the share of all secrets that somebody can read.
+const BAR_WIDTH: usize = 8;
 
+/// Returns the note about the admins who need no role, and therefore have no row.
+// RENAME: unnamed_admins_note
 pub fn unnamed_admins(model: &Model) -> Text {
     dim(format!("Also admins: {}.", access::unnamed_admins(&model.cluster)))
 }
 
+/// Returns the number of secrets, without configs.
 fn secret_count(model: &Model) -> usize {
     model.cluster.secret_count().saturating_sub(model.secrets.config_count())
 }
 
-/// Counts the secrets that each operator can read, by the team that owns them.
+/// Counts the secrets that each operator can read, and stores the result in the screen cache. There is one count for
+/// the secrets of each team, and a last one for the secrets that no team owns.
 fn gather_readable(model: &Model, screen_cache: &mut ScreenCache) {
-    let view = &model.cluster;
-    let teams = access::teams(view);
-    let mut all: Vec<usize> =
-        teams.iter().map(|team| screen_cache.secrets_of_team.get(&team.name).map_or(0, |owned| owned.count)).collect();
-    all.push(secret_count(model).saturating_sub(all.iter().sum()));
-    let owner = |name: &str| teams.iter().position(|team| owns(&team.patterns, name)).unwrap_or(teams.len());
-    for operator in view.operators.values() {
-        let own = teams.iter().position(|team| team.name == operator.team);
-        // What a role or a team gives is counted already. Only the exceptions are checked one by one.
-        let mut counts = vec![0; all.len()];
-        let mut candidates: BTreeSet<&str> = BTreeSet::new();
-        match (operator.role(), own) {
-            (OperatorRole::Admin, _) | (OperatorRole::Operator, None) => counts.clone_from(&all),
-            (OperatorRole::Operator, Some(own)) => {
-                counts[own] = all[own];
-                candidates.extend(access::services(view, &teams[own]).into_iter().flat_map(access::granted));
-            }
-            (OperatorRole::Runner, _) => {
-                candidates.extend(model.secrets.matching(&operator.secrets).into_iter().map(String::as_str));
-            }
-            _ => {}
-        }
-        let reach = access::Reach::of(view, operator);
-        for secret in candidates.into_iter().filter_map(|id| view.secrets.get(id)).filter(|it| !is_config(it)) {
-            if matches!(reach.way(secret), Some(Way::Shared(_) | Way::Token)) {
-                counts[owner(&secret.name)] += 1;
-            }
-        }
-        // Only admins can read the credentials of sources.
-        if operator.role() == OperatorRole::Operator {
-            let credentials = model.secrets.beginning_with(SOURCE).filter_map(|id| view.secrets.get(id));
-            for at in credentials.map(|secret| owner(&secret.name)).filter(|at| own.is_none_or(|own| own == *at)) {
-                counts[at] = counts[at].saturating_sub(1);
-            }
-        }
-        screen_cache.readable.insert(operator.id.clone(), counts);
+    let teams = access::teams(&model.cluster);
+    let mut totals: Vec<usize> = teams.iter().map(|team| teams::owned_secret_count(screen_cache, team)).collect();
+    let unowned_count = secret_count(model).saturating_sub(totals.iter().sum());
+    totals.push(unowned_count);
+
+    for operator in model.cluster.operators.values() {
+        screen_cache.readable.insert(operator.id.clone(), readable_counts(model, operator, &totals));
     }
 }
 
-/// How many secrets the operator can read: in all, of each team, and of no team.
+/// Counts the secrets that the operator can read, by owner. `totals` is the number of all secrets of each owner, in the
+/// order of [`owner_index`].
+fn readable_counts(model: &Model, operator: &Operator, totals: &[usize]) -> Vec<usize> {
+    let view = &model.cluster;
+    let teams = access::teams(view);
+    let team_index = teams.iter().position(|team| team.name == operator.team);
+
+    // Access through a role or a team covers all secrets of an owner, so it is taken from the totals. Only secrets
+    // that are shared with a team, or that match a runner's patterns, are checked one by one.
+    let mut counts = vec![0; totals.len()];
+    let mut candidate_ids: BTreeSet<&str> = BTreeSet::new();
+    match (operator.role(), team_index) {
+        (OperatorRole::Admin, _) | (OperatorRole::Operator, None) => counts.copy_from_slice(totals),
+        (OperatorRole::Operator, Some(index)) => {
+            counts[index] = totals[index];
+            candidate_ids.extend(access::services(view, &teams[index]).into_iter().flat_map(access::granted));
+        }
+        (OperatorRole::Runner, _) => {
+            candidate_ids.extend(model.secrets.matching(&operator.secrets).into_iter().map(String::as_str));
+        }
+        _ => {}
+    }
+    let reach = access::Reach::of(view, operator);
+    for secret in candidate_ids.into_iter().filter_map(|id| view.secrets.get(id)) {
+        if !is_config(secret) && matches!(reach.way(secret), Some(Way::Shared(_) | Way::Token)) {
+            counts[owner_index(teams, &secret.name)] += 1;
+        }
+    }
+
+    // The totals include the credentials of sources, which only admins can read.
+    if operator.role() == OperatorRole::Operator {
+        for credentials in model.secrets.beginning_with(SOURCE).filter_map(|id| view.secrets.get(id)) {
+            let owner = owner_index(teams, &credentials.name);
+            let was_counted = team_index.is_none_or(|index| index == owner);
+            if was_counted {
+                counts[owner] = counts[owner].saturating_sub(1);
+            }
+        }
+    }
+    counts
+}
+
+/// Returns the index of the team that owns the secret, or `teams.len()` if no team does.
+fn owner_index(teams: &[Team], secret_name: &str) -> usize {
+    teams.iter().position(|team| owns(&team.patterns, secret_name)).unwrap_or(teams.len())
+}
+
+/// Builds the cells that show how many secrets the operator can read: the total and, if there are teams, the number
+/// for each owner.
 fn readable_cells(model: &Model, operator: &Operator) -> Vec<Cell> {
-    let counts = model.screen_cache.readable.get(&operator.id).map_or(&[][..], Vec::as_slice);
-    let is_loading = model.cluster.left_out.all > 0;
-    let number = |count: usize| match count {
-        _ if is_loading => dim("?").by_number(0),
-        0 => line(symbol::NOTHING).by_number(0),
-        count => plain(format::number(count)).by_number(count),
-    };
-    let sum: usize = counts.iter().sum();
-    let share = bar(sum as u64, secret_count(model) as u64, BAR, Tone::Accent);
-    let mut cells = match sum {
-        _ if is_loading => cells![dim("loading")],
-        0 => cells![(share + dim(" none")).by_number(0)],
-        _ => cells![(share + plain(format!(" {}", format::number(sum)))).by_number(sum)],
-    };
+    let counts = model.screen_cache.readable.get(&operator.id).map(Vec::as_slice).unwrap_or_default();
+    let mut cells = vec![readable_total_cell(model, counts.iter().sum())];
     if counts.len() > 1 {
-        cells.extend(counts.iter().copied().map(number));
+        cells.extend(counts.iter().map(|count| readable_count_cell(model, *count)));
     }
     cells
 }
 
-/// The name of the operator in audit records.
-pub fn actor(operator: &Operator) -> String {
+fn readable_total_cell(model: &Model, total: usize) -> Cell {
+    if is_loading_secrets(model) {
+        return dim("loading").into();
+    }
+    let share = bar(total as u64, secret_count(model) as u64, BAR_WIDTH, Tone::Accent);
+    let number = if total == 0 { dim(" none") } else { plain(format!(" {}", format::number(total))) };
+    (share + number).by_number(total)
+}
+
+fn readable_count_cell(model: &Model, count: usize) -> Cell {
+    if is_loading_secrets(model) {
+        return dim("?").by_number(0);
+    }
+    let text = if count == 0 { line(symbol::NOTHING) } else { plain(format::number(count)) };
+    text.by_number(count)
+}
+
+fn is_loading_secrets(model: &Model) -> bool {
+    model.cluster.left_out.all > 0
+}
+
+/// Returns the name under which the operator appears as the actor of audit records.
+pub fn actor_name(operator: &Operator) -> String {
     let is_remote_admin = operator.role() == OperatorRole::Admin && operator.unix_user.is_empty();
     let role = if is_remote_admin { "remote-admin" } else { members::operator_role(operator) };
     format!("{role}:{}", operator.name)
 }
 
+/// Returns the audit record of the operator's latest action.
 fn last_record<'a>(model: &'a Model, operator: &Operator) -> Option<&'a AuditRecord> {
-    let last = model.record(*model.screen_cache.audit.last_of_actor.get(&actor(operator))?);
-    last.filter(|record| record.at_ms >= since_ms(model, operator))
+    let sequence = model.screen_cache.audit.last_of_actor.get(&actor_name(operator))?;
+    let record = model.record(*sequence)?;
+    if record.at_ms >= first_added_ms(model, operator) { Some(record) } else { None }
 }
 
-/// Records before this time are of an earlier operator with the same name.
-pub fn since_ms(model: &Model, operator: &Operator) -> i64 {
+/// Returns when the operator was first added, before any renewal. Earlier audit records with this name belong to a
+/// previous operator.
+fn first_added_ms(model: &Model, operator: &Operator) -> i64 {
     model.screen_cache.audit.operator_since_ms.get(&operator.name).copied().unwrap_or(operator.created_at_ms)
 }
 
+/// Whether the operator's certificate or token should be renewed.
 pub fn expires_soon(model: &Model, operator: &Operator) -> bool {
     let (from_ms, until_ms) = members::operator_lifetime(operator);
     until_ms > 0 && (is_soon(model, until_ms, Renewal::ByPerson) || is_expiring(model.now_ms, from_ms, until_ms))
 }
 
-pub fn access_ends(model: &Model, operator: &Operator) -> Text {
-    match members::operator_lifetime(operator).1 {
-        0 => dim("never"),
-        at_ms if expires_soon(model, operator) => {
-            warning(format!("{} {}", symbol::WARNING, time::relative(model.now_ms, at_ms)))
-        }
-        at_ms => plain(time::relative(model.now_ms, at_ms)),
-    }
+/// Shows when the operator's certificate or token expires, as a warning if that is soon.
+fn expiry_cell(model: &Model, operator: &Operator) -> Cell {
+    let (_, expires_ms) = members::operator_lifetime(operator);
+    let text = if expires_ms == 0 {
+        dim("never")
+    } else if expires_soon(model, operator) {
+        warning(format!("{} {}", symbol::WARNING, time::relative(model.now_ms, expires_ms)))
+    } else {
+        plain(time::relative(model.now_ms, expires_ms))
+    };
+    text.by_time(expires_ms)
 }
 
-/// The removed operators who could read a value that is still current, each with that finding.
-fn removed(model: &Model) -> impl Iterator<Item = (&str, &Attention)> {
+/// Returns the name of each removed operator who could read a value that is still current, and the finding about it.
+fn removed_operators(model: &Model) -> impl Iterator<Item = (&str, &Attention)> {
     let findings = model.screen_cache.checklist.iter().filter_map(Checked::finding);
-    let findings = findings.filter(|finding| finding.check == Check::FormerOperator);
-    findings.filter_map(|finding| Some((finding.object()?, finding)))
+    findings
+        .filter(|finding| finding.check == Check::FormerOperator)
+        .filter_map(|finding| Some((finding.object()?, finding)))
 }
 
-/// Those without a team, then each team above its members, then those who were removed.
-fn rows<'a>(model: &'a Model) -> Vec<Row<'a>> {
+/// Returns the key of the first row that is not the heading of a team.
+fn first_person(model: &Model) -> Option<String> {
+    let row = rows(model).into_iter().find(|row| group_name(&row.key).is_none())?;
+    Some(row.key.into_owned())
+}
+
+/// Lists the operators without a team, then each team followed by its members, then the removed operators.
+fn rows(model: &Model) -> Vec<Row<'_>> {
     let view = &model.cluster;
     let mut operators: Vec<&Operator> = view.operators.values().collect();
     operators.sort_by_key(|operator| Natural(&operator.name));
-    let members = |team: Option<&str>| {
-        let row = |it: &&'a Operator| Row::new(&it.id, &it.name).at(it.created_at_ms).problem(expires_soon(model, it));
-        operators.iter().filter(|it| team_name(model, it) == team).map(row).collect::<Vec<_>>()
-    };
-    let mut teams: Vec<&str> = access::teams(view).iter().map(|team| team.name.as_str()).collect();
-    teams.sort_by_key(|name| Natural(*name));
-    let mut rows = members(None);
-    for team in teams {
+    let mut team_names: Vec<&str> = access::teams(view).iter().map(|team| team.name.as_str()).collect();
+    team_names.sort_by_key(|name| Natural(*name));
+
+    let mut rows = member_rows(model, &operators, None);
+    for team in team_names {
         rows.push(Row::new(group_key(team), team));
-        rows.extend(members(Some(team)));
+        rows.extend(member_rows(model, &operators, Some(team)));
     }
-    rows.extend(removed(model).map(|(name, finding)| Row::new(&finding.name, name).problem(true)));
+    rows.extend(removed_operators(model).map(|(name, finding)| Row::new(&finding.name, name).problem(true)));
     rows
+}
+
+/// Builds the rows of the operators who are in this team, or in no team if `team` is `None`.
+fn member_rows<'a>(model: &Model, operators: &[&'a Operator], team: Option<&str>) -> Vec<Row<'a>> {
+    let members = operators.iter().filter(|operator| team_name(model, operator) == team);
+    let rows = members.map(|operator| {
+        Row::new(&operator.id, &operator.name).at(operator.created_at_ms).problem(expires_soon(model, operator))
+    });
+    rows.collect()
 }
 
 fn team_name<'a>(model: &'a Model, operator: &Operator) -> Option<&'a str> {
     Some(&access::team_of(&model.cluster, operator)?.name)
 }
 
-fn cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
-    if let Some(team) = teams::of_key(model, key) {
-        return Some(teams::cells(model, team));
+/// Builds the cells of a row, which is a team, a removed operator or an operator.
+fn row_cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
+    if let Some(team) = teams::find_team(model, key) {
+        return Some(teams::team_cells(model, team));
     }
-    if let Some((name, finding)) = removed(model).find(|(_, finding)| finding.name == key) {
-        let known = match FormerAccess::parse(&finding.what) {
-            Some(access) => format!("could read {}", format::count(access.readable_values, "current value")),
-            None => finding.what.clone(),
-        };
-        return Some(cells![dim(name), dim("removed, ") + warning(format!("{} {known}", symbol::WARNING))]);
+    if let Some((name, finding)) = removed_operators(model).find(|(_, finding)| finding.name == key) {
+        return Some(removed_operator_cells(name, finding));
     }
-    let operator = model.cluster.operators.get(key)?;
+    Some(operator_cells(model, model.cluster.operators.get(key)?))
+}
+
+fn removed_operator_cells(name: &str, finding: &Attention) -> Vec<Cell> {
+    let summary = match FormerAccess::parse(&finding.what) {
+        Some(access) => format!("could read {}", format::count(access.readable_values, "current value")),
+        None => finding.what.clone(),
+    };
+    cells![dim(name), dim("removed, ") + warning(format!("{} {summary}", symbol::WARNING))]
+}
+
+fn operator_cells(model: &Model, operator: &Operator) -> Vec<Cell> {
     let team = if operator.team.is_empty() { dim("all") } else { plain(&operator.team) };
+    let last_action = match last_record(model, operator) {
+        Some(record) => plain(time::relative(model.now_ms, record.at_ms)).by_age(record.at_ms),
+        None => dim("-").into(),
+    };
     let mut cells = cells![plain(&operator.name), plain(members::operator_role(operator)), team];
     cells.extend(readable_cells(model, operator));
-    cells.extend(cells![
-        plain(members::comes_in_with(operator)),
-        match last_record(model, operator) {
-            Some(record) => plain(time::relative(model.now_ms, record.at_ms)).by_age(record.at_ms),
-            None => dim("-").into(),
-        },
-        access_ends(model, operator).by_time(members::operator_lifetime(operator).1),
-    ]);
-    Some(cells)
+    cells.extend(cells![plain(members::comes_in_with(operator)), last_action, expiry_cell(model, operator)]);
+    cells
 }
 
 pub fn table(model: &Model) -> Table<'_> {
     let view = &model.cluster;
+    let teams = access::teams(view);
     let mut columns = Vec::from(["NAME", "ROLE", "TEAM", "CAN READ"].map(Column::new));
-    if !access::teams(view).is_empty() {
-        let owners = access::teams(view).iter().map(|team| team.name.as_str()).chain(["no team"]);
+    if !teams.is_empty() {
+        let owners = teams.iter().map(|team| team.name.as_str()).chain(["no team"]);
         columns.extend(owners.map(|name| Column::new(name).right_aligned().optional(2)));
     }
     columns.extend([
@@ -240,84 +298,112 @@ pub fn table(model: &Model) -> Table<'_> {
         Column::new("LAST ACTION").optional(3),
         Column::new("EXPIRES"),
     ]);
-    let table = Table::new(columns, || rows(model), |key| cells(model, key))
-        .or_empty("nobody has a role yet: press n to add a person or a runner");
-    if access::teams(view).is_empty() {
+
+    let table = Table::new(columns, || rows(model), |key| row_cells(model, key))
+        .with_empty_message("nobody has a role yet: press n to add a person or a runner");
+    if teams.is_empty() {
         return table;
     }
-    let heading = |key: &str| match view.operators.get(key) {
+    table.grouped(|key| group_heading(model, key)).with_tree("TEAM", |key| Some(view.operators.get(key)?.team.clone()))
+}
+
+/// Returns the heading for the rows that are not below a team: operators without a team, and removed operators.
+fn group_heading(model: &Model, key: &str) -> Option<String> {
+    match model.cluster.operators.get(key) {
         Some(operator) if team_name(model, operator).is_none() => Some("No team".to_owned()),
         None if group_name(key).is_none() => Some("Removed".to_owned()),
         _ => None,
-    };
-    table.grouped(heading).with_tree("TEAM", |key| Some(view.operators.get(key)?.team.clone()))
+    }
 }
 
-/// `11 secrets and 6 services`
-fn everything(model: &Model) -> String {
-    format!(
-        "{} and {}",
-        format::count(secret_count(model), "secret"),
-        format::count(model.cluster.services.len(), "service")
-    )
+/// Counts the secrets and services of the cluster, as in `11 secrets and 6 services`.
+fn cluster_totals(model: &Model) -> String {
+    let secrets = format::count(secret_count(model), "secret");
+    let services = format::count(model.cluster.services.len(), "service");
+    format!("{secrets} and {services}")
 }
 
-/// What the role allows, and what it does not.
-fn rights(model: &Model, operator: &Operator) -> (String, &'static str) {
+/// What an operator's role allows and forbids, as phrases that follow "can" and "cannot".
+struct Rights {
+    can: String,
+    cannot: &'static str,
+}
+
+fn rights(model: &Model, operator: &Operator) -> Rights {
     let team = &operator.team;
     match operator.role() {
-        OperatorRole::Runner if !team.is_empty() => (
-            format!("get the secrets of team {team} that match {}", operator.secrets.join(", ")),
-            "see or change anything else",
-        ),
-        OperatorRole::Operator if !team.is_empty() => (
-            format!("change team {team}'s resources, and therefore read its services' secrets"),
-            "change or read what others own; change nodes, keys, people or sources",
-        ),
-        OperatorRole::Viewer if !team.is_empty() => (
-            format!("see names, states and audit records, and the configs and variables of team {team}"),
-            "change anything, or read secret values or task output",
-        ),
-        OperatorRole::Runner => (
-            format!("get the values of {}, for a program that it runs", operator.secrets.join(", ")),
-            "see or change anything else",
-        ),
-        OperatorRole::Operator => (
-            format!("change {}, and therefore read any value through a service", everything(model)),
-            "change nodes, keys, people or sources, or create a backup",
-        ),
-        OperatorRole::Admin => ("change everything, and read any value through a service or a backup".to_owned(), ""),
-        OperatorRole::Viewer | OperatorRole::Unspecified => (
-            "see names, states, configs and audit records".to_owned(),
-            "change anything, or read secret values or task output",
-        ),
+        OperatorRole::Runner if !team.is_empty() => Rights {
+            can: format!("get the secrets of team {team} that match {}", operator.secrets.join(", ")),
+            cannot: "see or change anything else",
+        },
+        OperatorRole::Operator if !team.is_empty() => Rights {
+            can: format!("change team {team}'s resources, and therefore read its services' secrets"),
+            cannot: "change or read what others own; change nodes, keys, people or sources",
+        },
+        OperatorRole::Viewer if !team.is_empty() => Rights {
+            can: format!("see names, states and audit records, and the configs and variables of team {team}"),
+            cannot: "change anything, or read secret values or task output",
+        },
+        OperatorRole::Runner => Rights {
+            can: format!("get the values of {}, for a program that it runs", operator.secrets.join(", ")),
+            cannot: "see or change anything else",
+        },
+        OperatorRole::Operator => Rights {
+            can: format!("change {}, and therefore read any value through a service", cluster_totals(model)),
+            cannot: "change nodes, keys, people or sources, or create a backup",
+        },
+        OperatorRole::Admin => {
+            Rights { can: "change everything, and read any value through a service or a backup".to_owned(), cannot: "" }
+        }
+        OperatorRole::Viewer | OperatorRole::Unspecified => Rights {
+            can: "see names, states, configs and audit records".to_owned(),
+            cannot: "change anything, or read secret values or task output",
+        },
     }
 }
 
+/// Returns the details of the selected operator. For a removed operator, they are those of the finding.
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let Some(operator) = row.operator else { return checks::finding_details(model, row) };
-    let (can, cannot) = rights(model, operator);
-    let added =
-        format!("{} by {}", time::date(operator.created_at_ms), history::who(&model.cluster, &operator.created_by));
-    let claims = operator.identity.iter().flat_map(|identity| &identity.claims);
-    let mut facts = vec![("can", plain(can))];
-    if let Some(reach) = teams::Reach::of(model, row) {
-        facts.extend(teams::access_facts(model, reach));
+    let Rights { can, cannot } = rights(model, operator);
+    let was_renewed = first_added_ms(model, operator) < operator.created_at_ms;
+    let creator = history::who(&model.cluster, &operator.created_by);
+    let created = format!("{} by {creator}", time::date(operator.created_at_ms));
+
+    let mut properties = vec![("can", plain(can))];
+    if let Some(scope) = teams::Reach::of(model, row) {
+        properties.extend(teams::access_properties(model, scope));
     }
-    facts.extend([
+    properties.extend([
         ("cannot", plain(cannot)),
         ("signs in", plain(format!("with {}", members::comes_in_with(operator)))),
-        ("claims", plain(claims.map(|(name, pattern)| format!("{name}={pattern}")).collect::<Vec<_>>().join(" "))),
-        (if since_ms(model, operator) < operator.created_at_ms { "renewed" } else { "added" }, plain(added)),
-        ("expires", access_ends(model, operator)),
+        ("claims", plain(required_claims(operator))),
+        (if was_renewed { "renewed" } else { "added" }, plain(created)),
+        ("expires", expiry_cell(model, operator).text),
     ]);
-    let actor = actor(operator);
-    let since_ms = since_ms(model, operator);
-    let own = model.records().rev().take_while(|record| record.at_ms >= since_ms);
-    let line = |record: &AuditRecord| {
-        dim(format!("{}  ", time::day_and_minute(record.at_ms))) + audit::sentence(model, record)
-    };
-    facts.extend(labelled("latest", own.filter(|record| record.actor == actor).take(LATEST).map(line)));
-    let details = Details::new(format!("{}, {}", operator.name, members::operator_role(operator)), facts);
+    properties.extend(labelled("latest", latest_actions(model, operator)));
+
+    let details = Details::new(format!("{}, {}", operator.name, members::operator_role(operator)), properties);
     Some(details.with_technical(vec![("sha256", dim(&operator.certificate_fingerprint))]))
+}
+
+/// Lists the claims that the identity of a runner's CI job must match, as `name=pattern`.
+fn required_claims(operator: &Operator) -> String {
+    let Some(identity) = &operator.identity else { return String::new() };
+    let claims: Vec<String> = identity.claims.iter().map(|(name, pattern)| format!("{name}={pattern}")).collect();
+    claims.join(" ")
+}
+
+/// Returns a line for each of the operator's latest audit records, newest first.
+fn latest_actions(model: &Model, operator: &Operator) -> Vec<Text> {
+    let actor = actor_name(operator);
+    let added_ms = first_added_ms(model, operator);
+    model
+        .records()
+        .rev()
+        .take_while(|record| record.at_ms >= added_ms)
+        .filter(|record| record.actor == actor)
+        .take(LATEST_RECORDS)
+        .map(|record| dim(format!("{}  ", time::day_and_minute(record.at_ms))) + audit::sentence(model, record))
+        .collect()
 }

@@ -1,4 +1,4 @@
-//! Describes the teams, whose rows head the groups of the list of people, and what each can access.
+//! Describes the teams, whose rows head the groups in the list of people, and draws the tree of what a team can access.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,12 @@ use wardroom_view::{access, format};
 
 use super::people;
 use crate::input::{char_key, ctrl};
-use crate::model::screen_cache::ScreenCache;
+use crate::model::screen_cache::{OwnedSecrets, ScreenCache};
 use crate::model::size::WIDEST;
 use crate::model::{ListId, Model, ScreenId, Tab, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Binding, NO_KEY};
-use crate::rows::details::{Details, Facts, labelled};
+use crate::rows::details::{Details, Properties, labelled};
 use crate::rows::{Cell, Description, Selection, cells};
 use crate::theme::symbol;
 use crate::widgets::{Text, dim, good, line, plain, strong, warning};
@@ -23,7 +23,7 @@ use crate::widgets::{Text, dim, good, line, plain, strong, warning};
 pub static TEAMS: Description = Description {
     tabs: &[Tab::new(9, "Teams", ScreenId::People).noun("team").part(ListId::Teams)],
     select: |model, row| {
-        row.team = of_key(model, row.key);
+        row.team = find_team(model, row.key);
         row.name = row.team.map(|team| team.name.as_str());
     },
     details: |model, row| Some(details(model, row.team?)),
@@ -47,74 +47,93 @@ pub static TEAMS: Description = Description {
     ..Description::new(people::table)
 };
 
-/// Up to this number, the tree lists the secrets that no service reads. More are only counted.
+/// The tree lists the secrets that no service reads only if there are at most this many. Otherwise it counts them.
 const UNREAD_LISTED: usize = 5;
 
+/// Counts the secrets that each team owns, and stores the result in the screen cache.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
-    let view = &model.cluster;
-    for team in access::teams(view) {
-        let read: BTreeSet<&str> = access::services(view, team).into_iter().flat_map(access::granted).collect();
+    for team in access::teams(&model.cluster) {
         let owned = screen_cache.secrets_of_team.entry(team.name.clone()).or_default();
-        for id in model.secrets.matching(&team.patterns) {
-            owned.count += 1;
-            if !read.contains(id.as_str()) {
-                owned.unread_count += 1;
-                if owned.unread_count <= UNREAD_LISTED {
-                    owned.unread_names.extend(view.secrets.get(id).map(|secret| secret.name.clone()));
-                }
-            }
+        count_owned_secrets(model, team, owned);
+    }
+}
+
+/// Adds the team's secrets to `owned`, and notes those that none of the team's services reads.
+fn count_owned_secrets(model: &Model, team: &Team, owned: &mut OwnedSecrets) {
+    let view = &model.cluster;
+    let granted_ids: BTreeSet<&str> = access::services(view, team).into_iter().flat_map(access::granted).collect();
+    for id in model.secrets.matching(&team.patterns) {
+        owned.count += 1;
+        if granted_ids.contains(id.as_str()) {
+            continue;
+        }
+        owned.unread_count += 1;
+        if owned.unread_count <= UNREAD_LISTED
+            && let Some(secret) = view.secrets.get(id)
+        {
+            owned.unread_names.push(secret.name.clone());
         }
     }
 }
 
-pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Team> {
+/// Returns how many secrets the team owns, as [`gather`] has counted them.
+pub fn owned_secret_count(screen_cache: &ScreenCache, team: &Team) -> usize {
+    screen_cache.secrets_of_team.get(&team.name).map(|owned| owned.count).unwrap_or_default()
+}
+
+/// Finds the team that has this row key.
+pub fn find_team<'a>(model: &'a Model, key: &str) -> Option<&'a Team> {
     let name = group_name(key)?;
     access::teams(&model.cluster).iter().find(|team| team.name == name)
 }
 
-pub fn cells(model: &Model, team: &Team) -> Vec<Cell> {
-    let secrets = model.screen_cache.secrets_of_team.get(&team.name).map_or(0, |owned| owned.count);
-    let services = access::services(&model.cluster, team).len();
-    let counts = format!("{} and {}", format::count(secrets, "secret"), format::count(services, "service"));
+pub fn team_cells(model: &Model, team: &Team) -> Vec<Cell> {
+    let secrets = format::count(owned_secret_count(&model.screen_cache, team), "secret");
+    let services = format::count(access::services(&model.cluster, team).len(), "service");
+    let counts = format!("{secrets} and {services}");
     cells![strong(format!("Team {}", team.name)), dim(format!("owns {counts}: {}", team.patterns.join(", ")))]
 }
 
 fn details(model: &Model, team: &Team) -> Details {
     let view = &model.cluster;
-    let or_none = |names: Vec<&str>, none: &str| if names.is_empty() { dim(none) } else { plain(names.join(", ")) };
-    let mut facts = vec![
-        ("patterns", plain(team.patterns.join(" "))),
-        ("members", or_none(access::members(view, team), "none yet")),
-    ];
-    facts.extend(access_facts(model, Reach::Team(team)));
-    facts.push((
-        "own nodes",
-        or_none(access::nodes(view, team), "none: members can run containers only without host access"),
-    ));
-    Details::new(format!("Team {}", team.name), facts)
+    let members = names_or(&access::members(view, team), "none yet");
+    let nodes = names_or(&access::nodes(view, team), "none: members can run containers only without host access");
+    let mut properties = vec![("patterns", plain(team.patterns.join(" "))), ("members", members)];
+    properties.extend(access_properties(model, Reach::Team(team)));
+    properties.push(("own nodes", nodes));
+    Details::new(format!("Team {}", team.name), properties)
 }
 
-/// A service, or `no service`, with what hangs below it in the tree.
+/// Lists the names, or shows the placeholder if there are none.
+fn names_or(names: &[&str], placeholder: &str) -> Text {
+    if names.is_empty() { dim(placeholder) } else { plain(names.join(", ")) }
+}
+
+/// One branch of the access tree: a service with the secrets that it reads.
 struct Branch<'a> {
-    root: &'a str,
+    /// The name of the service, or `no service` for the secrets that none reads.
+    label: &'a str,
     leaves: Vec<Leaf<'a>>,
 }
 
 enum Leaf<'a> {
     Secret(&'a str),
-    /// So many secrets, which are not listed.
+    /// The number of further secrets, for which there is no space.
     Count(usize),
 }
 
-/// What somebody can read and change.
+/// The services and secrets that an operator or a team can read and change.
 #[derive(Clone, Copy)]
+// RENAME: AccessScope
 pub enum Reach<'a> {
     Everything,
     Team(&'a Team),
 }
 
 impl<'a> Reach<'a> {
-    /// `None` for a viewer or a runner, who can change no service.
+    /// Returns the scope of the selected operator or team. Viewers and runners have none, because they cannot change
+    /// any service.
+    // RENAME: of_selection
     pub fn of(model: &'a Model, row: &Selection<'a>) -> Option<Self> {
         let Some(operator) = row.operator else { return row.team.map(Self::Team) };
         match (operator.role(), access::team_of(&model.cluster, operator)) {
@@ -125,39 +144,47 @@ impl<'a> Reach<'a> {
     }
 }
 
-/// The tree as one of the facts about a row. A wide screen draws it beside them.
-pub fn access_facts(model: &Model, reach: Reach<'_>) -> Facts<'static> {
+/// Returns the access tree as a property for the details. It returns nothing on a wide screen, which draws the tree
+/// beside the details.
+pub fn access_properties(model: &Model, scope: Reach<'_>) -> Properties<'static> {
     if model.size.width >= WIDEST {
         return Vec::new();
     }
-    // The other facts need the rest of the screen.
-    labelled("access", tree(model, reach, usize::from(model.size.height / 5).max(4)))
+    // The other properties need the rest of the screen.
+    let max_lines = usize::from(model.size.height / 5).max(4);
+    labelled("access", tree(model, scope, max_lines))
 }
 
-/// Each service with its secrets on at most `lines_max` lines, then the team's secrets that none of them reads.
-pub fn tree(model: &Model, reach: Reach<'_>, lines_max: usize) -> Vec<Text> {
-    let mut services = match reach {
+/// Draws the services in the scope, each with its secrets, on at most `max_lines` lines. For a team, the secrets that
+/// none of its services reads follow.
+// RENAME: access_tree
+pub fn tree(model: &Model, scope: Reach<'_>, max_lines: usize) -> Vec<Text> {
+    let mut services = match scope {
         Reach::Everything => model.cluster.services.values().collect(),
         Reach::Team(team) => access::services(&model.cluster, team),
     };
     services.sort_by_key(|service| Natural(format::service_name(service)));
+
     let mut branches = Vec::new();
-    let mut room = lines_max;
+    let mut free_lines = max_lines;
     for service in &services {
-        if room == 0 {
+        if free_lines == 0 {
             break;
         }
-        let branch = service_branch(&model.cluster, service, room);
-        room = room.saturating_sub(branch.leaves.len().max(1));
+        let branch = service_branch(&model.cluster, service, free_lines);
+        free_lines = free_lines.saturating_sub(branch.leaves.len().max(1));
         branches.push(branch);
     }
-    let left_out = services.len() - branches.len();
-    if let Reach::Team(team) = reach {
-        branches.extend(unread_branch(model, team));
+    let omitted_services = services.len() - branches.len();
+    if let Reach::Team(team) = scope
+        && let Some(branch) = unread_branch(model, team)
+    {
+        branches.push(branch);
     }
-    let mut lines = branch_lines(&branches, reach);
-    if left_out > 0 {
-        lines.push(dim(format!("and {}", format::count(left_out, "more service"))));
+
+    let mut lines = branch_lines(&branches, scope);
+    if omitted_services > 0 {
+        lines.push(dim(format!("and {}", format::count(omitted_services, "more service"))));
     }
     if lines.is_empty() {
         lines.push(dim("nothing yet"));
@@ -165,18 +192,21 @@ pub fn tree(model: &Model, reach: Reach<'_>, lines_max: usize) -> Vec<Text> {
     lines
 }
 
-fn service_branch<'a>(view: &'a ClusterView, service: &'a Service, room: usize) -> Branch<'a> {
+/// Builds the branch of a service. If its secrets do not fit into `max_lines`, the last line counts the others.
+fn service_branch<'a>(view: &'a ClusterView, service: &'a Service, max_lines: usize) -> Branch<'a> {
     let secrets = access::granted(service).into_iter().filter_map(|id| view.secrets.get(id));
     let mut names: Vec<&str> = secrets.map(|secret| secret.name.as_str()).collect();
     names.sort_by_key(|name| Natural(*name));
-    let listed = if names.len() > room { room - 1 } else { names.len() };
-    let mut leaves: Vec<Leaf<'_>> = names[..listed].iter().map(|name| Leaf::Secret(name)).collect();
-    if listed < names.len() {
-        leaves.push(Leaf::Count(names.len() - listed));
+
+    let listed_count = if names.len() > max_lines { max_lines - 1 } else { names.len() };
+    let mut leaves: Vec<Leaf<'_>> = names[..listed_count].iter().map(|name| Leaf::Secret(name)).collect();
+    if listed_count < names.len() {
+        leaves.push(Leaf::Count(names.len() - listed_count));
     }
-    Branch { root: format::service_name(service), leaves }
+    Branch { label: format::service_name(service), leaves }
 }
 
+/// Builds the branch of the team's secrets that none of its services reads, if there are any.
 fn unread_branch<'a>(model: &'a Model, team: &Team) -> Option<Branch<'a>> {
     let owned = model.screen_cache.secrets_of_team.get(&team.name)?;
     let leaves = match owned.unread_count {
@@ -188,30 +218,32 @@ fn unread_branch<'a>(model: &'a Model, team: &Team) -> Option<Branch<'a>> {
         }
         count => vec![Leaf::Count(count)],
     };
-    Some(Branch { root: "no service", leaves })
+    Some(Branch { label: "no service", leaves })
 }
 
-fn branch_lines(branches: &[Branch<'_>], reach: Reach<'_>) -> Vec<Text> {
-    let root_width = branches.iter().map(|branch| branch.root.len()).max().unwrap_or(0);
-    let width_of = |leaf: &Leaf<'_>| if let Leaf::Secret(name) = leaf { name.len() } else { 0 };
-    let name_width = branches.iter().flat_map(|branch| &branch.leaves).map(width_of).max().unwrap_or(0);
+/// Draws the branches with one line for each leaf, aligned in three columns: service, secret and rights.
+fn branch_lines(branches: &[Branch<'_>], scope: Reach<'_>) -> Vec<Text> {
+    let label_width = branches.iter().map(|branch| branch.label.len()).max().unwrap_or(0);
+    let name_width = branches.iter().flat_map(|branch| &branch.leaves).map(name_length).max().unwrap_or(0);
+    let indent = " ".repeat(label_width + 2);
+
     let mut lines = Vec::new();
-    for Branch { root, leaves } in branches {
-        let root = strong(*root) + line(format!(" {}", "─".repeat(root_width - root.len())));
+    for Branch { label, leaves } in branches {
+        let root = strong(*label) + line(format!(" {}", "─".repeat(label_width - label.len())));
         if leaves.is_empty() {
             lines.push(root.clone() + line("─── ") + dim("no secret"));
         }
-        for (at, leaf) in leaves.iter().enumerate() {
-            let indent = || plain(" ".repeat(root_width + 2));
-            let stem = match (at == 0, at + 1 == leaves.len()) {
-                (true, true) => root.clone() + line("─── "),
-                (true, false) => root.clone() + line("─┬─ "),
-                (false, false) => indent() + line(symbol::BRANCH),
-                (false, true) => indent() + line(symbol::LAST_BRANCH),
+        for (index, leaf) in leaves.iter().enumerate() {
+            let is_first = index == 0;
+            let is_last = index + 1 == leaves.len();
+            let stem = if is_first {
+                root.clone() + line(if is_last { "─── " } else { "─┬─ " })
+            } else {
+                plain(&indent) + line(if is_last { symbol::LAST_BRANCH } else { symbol::BRANCH })
             };
             let text = match leaf {
-                Leaf::Secret(name) => plain(format!("{name:<name_width$}  ")) + rights(reach, name),
-                Leaf::Count(count) => dim(format::count(*count, if at == 0 { "secret" } else { "more secret" })),
+                Leaf::Secret(name) => plain(format!("{name:<name_width$}  ")) + rights_text(scope, name),
+                Leaf::Count(count) => dim(format::count(*count, if is_first { "secret" } else { "more secret" })),
             };
             lines.push(stem + text);
         }
@@ -219,9 +251,17 @@ fn branch_lines(branches: &[Branch<'_>], reach: Reach<'_>) -> Vec<Text> {
     lines
 }
 
-fn rights(reach: Reach<'_>, secret: &str) -> Text {
-    match reach {
-        Reach::Team(team) if !owns(&team.patterns, secret) => {
+fn name_length(leaf: &Leaf<'_>) -> usize {
+    match leaf {
+        Leaf::Secret(name) => name.len(),
+        Leaf::Count(_) => 0,
+    }
+}
+
+/// Says what may be done with a secret. A team can only read a secret that it does not own.
+fn rights_text(scope: Reach<'_>, secret_name: &str) -> Text {
+    match scope {
+        Reach::Team(team) if !owns(&team.patterns, secret_name) => {
             warning(symbol::GOOD) + plain(" read") + dim(", shared by an admin")
         }
         _ => good(symbol::GOOD) + dim(" read and change"),

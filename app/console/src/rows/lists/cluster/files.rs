@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{FileRecord, FileRecordState, Reading, RotationPhase, Secret, Task, TaskState};
+use wardroom_api::v1::{FileRecord, FileRecordState, Reading, RotationPhase, Secret, ServiceSpec, Task, TaskState};
 use wardroom_view::copies::swarm;
 use wardroom_view::states::{FileCounts, States};
 use wardroom_view::{format, members, rotations, secrets};
@@ -12,55 +12,65 @@ use wardroom_view::{format, members, rotations, secrets};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Text, plain, styled};
 
-/// A file may have reports about several versions. The map shows the one whose state comes first here.
+/// The state of a file on the map. If a file has records for several versions, the map shows the one whose state comes
+/// first in this enum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileState {
     MustBeErased,
     Failed,
-    /// Its worker is down, so nobody knows what has become of it.
+    /// The file's worker is down, so its state is unknown.
     Unknown,
     Arriving,
-    /// Its task is being stopped, and keeps the file until it has exited.
+    /// The file's task is being stopped, and keeps the file until it has exited.
     Stopping,
-    /// It has the version of a running rotation, which restarts its task unless the program reads it in time.
+    /// The file has the new version of a running rotation, which restarts the task unless its program reads the file in
+    /// time.
     Monitored,
     Verified,
-    /// It is in a synced Docker Swarm, which sends no receipts.
+    /// The file is in a synced Docker Swarm, which sends no receipts.
     Unverified,
-    /// It has the version that a rotation is replacing, or an earlier one that its service pins.
+    /// The file has the version that a rotation is replacing, or an earlier version that its service has pinned.
     Old,
     Erased,
 }
 
 impl FileState {
+    /// Derives the state of a file on a worker from its record.
     fn of(view: &ClusterView, file_record: &FileRecord) -> Self {
-        match file_record.state() {
-            FileRecordState::Erased if !file_record.erasure_pending => Self::Erased,
-            _ if view.nodes.get(&file_record.node_id).is_some_and(members::is_down) => {
-                if file_record.erasure_pending {
-                    Self::MustBeErased
-                } else {
-                    Self::Unknown
-                }
-            }
-            _ if is_being_replaced(view, file_record) => Self::Old,
-            _ if is_stopping(view, file_record) => Self::Stopping,
-            _ if file_record.erasure_pending => Self::MustBeErased,
-            FileRecordState::Failed => Self::Failed,
-            _ if secrets::is_proof(file_record) && is_earlier(view, file_record) => Self::Old,
-            _ if secrets::is_proof(file_record) && is_monitored(view, file_record) => Self::Monitored,
-            _ if secrets::is_proof(file_record) => Self::Verified,
-            _ => Self::Arriving,
+        if file_record.state() == FileRecordState::Erased && !file_record.erasure_pending {
+            return Self::Erased;
+        }
+        if view.nodes.get(&file_record.node_id).is_some_and(members::is_down) {
+            return if file_record.erasure_pending { Self::MustBeErased } else { Self::Unknown };
+        }
+
+        if is_being_replaced(view, file_record) {
+            Self::Old
+        } else if is_stopping(view, file_record) {
+            Self::Stopping
+        } else if file_record.erasure_pending {
+            Self::MustBeErased
+        } else if file_record.state() == FileRecordState::Failed {
+            Self::Failed
+        } else if !secrets::is_proof(file_record) {
+            Self::Arriving
+        } else if has_outdated_version(view, file_record) {
+            Self::Old
+        } else if is_monitored(view, file_record) {
+            Self::Monitored
+        } else {
+            Self::Verified
         }
     }
 
+    /// Derives the state of a copy in a synced Docker Swarm from its record.
     pub fn in_swarm(view: &ClusterView, copy: &FileRecord) -> Self {
-        // The view of a large cluster does not have every secret.
+        // The view of a large cluster may lack the secret, which does not mean that the version is destroyed.
         let is_destroyed =
             view.secrets.contains_key(&copy.secret_id) && !secrets::is_encrypted(view, &copy.secret_id, copy.version);
         match swarm::copy_of(copy) {
-            Some(known) if known.revoked || is_destroyed => Self::MustBeErased,
-            Some(known) if known.swarm_id.is_empty() => Self::Arriving,
+            Some(swarm_copy) if swarm_copy.revoked || is_destroyed => Self::MustBeErased,
+            Some(swarm_copy) if swarm_copy.swarm_id.is_empty() => Self::Arriving,
             _ if is_being_replaced(view, copy) => Self::Old,
             _ => Self::Unverified,
         }
@@ -78,6 +88,7 @@ impl FileState {
         }
     }
 
+    /// Returns the background colour of a file in this state.
     pub fn tint(self) -> Option<Tint> {
         match self {
             Self::MustBeErased | Self::Failed => Some(Tint::Bad),
@@ -88,7 +99,8 @@ impl FileState {
         }
     }
 
-    /// The state that stands for several files: the one that is furthest from done.
+    /// Returns the most urgent state among the files, which represents all of them.
+    // RENAME: most_urgent
     pub fn of_all(files: &[File<'_>]) -> Option<Self> {
         let by_urgency = [
             Self::MustBeErased,
@@ -105,7 +117,8 @@ impl FileState {
     }
 }
 
-/// A revoked version has to go at once, and does not wait for the next one.
+/// Whether a running rotation is replacing the file's version. It is false for a revoked version, which has to be
+/// erased at once and does not wait for its replacement.
 fn is_being_replaced(view: &ClusterView, file_record: &FileRecord) -> bool {
     let Some(rotation) = view.rotation_of_secret(&file_record.secret_id) else { return false };
     rotations::is_running(rotation)
@@ -114,90 +127,112 @@ fn is_being_replaced(view: &ClusterView, file_record: &FileRecord) -> bool {
         && secrets::is_encrypted(view, &file_record.secret_id, file_record.version)
 }
 
-/// Whether the service of the file's task pins its version.
+/// Whether the service of the file's task has pinned the file's version.
 pub fn is_pinned(view: &ClusterView, file_record: &FileRecord) -> bool {
-    let service = view.tasks.get(&file_record.task_id).and_then(|task| view.services.get(&task.service_id));
-    let mut grants = service.iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.grants);
-    grants.any(|grant| grant.secret_id == file_record.secret_id && grant.pinned == file_record.version)
+    let Some(task) = view.tasks.get(&file_record.task_id) else { return false };
+    let Some(spec) = service_spec(view, task) else { return false };
+    spec.grants.iter().any(|grant| grant.secret_id == file_record.secret_id && grant.pinned == file_record.version)
 }
 
+fn service_spec<'a>(view: &'a ClusterView, task: &Task) -> Option<&'a ServiceSpec> {
+    view.services.get(&task.service_id)?.spec.as_ref()
+}
+
+/// Whether a rotation is waiting for the task's program to read the new file, and will restart the task otherwise.
 fn is_monitored(view: &ClusterView, file_record: &FileRecord) -> bool {
     let Some(rotation) = view.rotation_of_secret(&file_record.secret_id) else { return false };
     if rotation.to != file_record.version || file_record.told {
         return false;
     }
     let Some(task) = view.tasks.get(&file_record.task_id) else { return false };
-    if file_record.reading() == Reading::Read || task.created_at_ms >= rotation.started_at_ms {
+    let has_new_value = file_record.reading() == Reading::Read || task.created_at_ms >= rotation.started_at_ms;
+    if has_new_value {
         return false;
     }
-    let spec = view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
-    if !spec.is_some_and(|spec| rotations::may_replace_tasks(view, rotation, spec)) {
+    let Some(spec) = service_spec(view, task) else { return false };
+    if !rotations::may_replace_tasks(view, rotation, spec) {
         return false;
     }
-    let part = rotation.services.iter().find(|part| part.service_id == task.service_id);
-    part.is_some_and(|part| part.settled < part.verified)
+    let progress = rotation.services.iter().find(|progress| progress.service_id == task.service_id);
+    progress.is_some_and(|progress| progress.settled < progress.verified)
 }
 
-fn is_earlier(view: &ClusterView, file_record: &FileRecord) -> bool {
+fn has_outdated_version(view: &ClusterView, file_record: &FileRecord) -> bool {
     view.secrets.get(&file_record.secret_id).is_some_and(|secret| file_record.version < secret.current)
 }
 
-/// A revoked value does not wait for the end of its task.
+/// Whether the file's erasure only waits for its task to exit. It is false for a revoked version, which has to be
+/// erased at once.
 fn is_stopping(view: &ClusterView, file_record: &FileRecord) -> bool {
     let Some(task) = view.tasks.get(&file_record.task_id) else { return false };
+    let is_task_stopping = task.desired() > TaskState::Running && task.state() <= TaskState::Running;
     file_record.erasure_pending
         && file_record.state() != FileRecordState::Failed
-        && task.desired() > TaskState::Running
-        && task.state() <= TaskState::Running
+        && is_task_stopping
         && secrets::is_encrypted(view, &file_record.secret_id, file_record.version)
 }
 
-/// What becomes of the tasks that are being stopped: a rotation starts them again.
+/// Returns the label for a secret's tasks that are being stopped. During a rotation, they will be started again.
+// RENAME: stopping_label
 pub fn stopping_word(view: &ClusterView, secret_id: &str) -> &'static str {
     if view.rotation_of_secret(secret_id).is_some_and(rotations::is_running) { "restarting" } else { "stopping" }
 }
 
-/// The files of a secret. Those of stopping tasks count as under way, because their erasure is not due yet.
+/// Counts the files of a secret by state. Files of stopping tasks count as waiting, because their erasure is not due
+/// yet.
 pub fn counts(view: &ClusterView, states: &States, secret_id: &str) -> FileCounts {
-    let counts = states.files(secret_id);
+    let mut counts = states.files(secret_id);
     let pending = states.pending_erasures(view, secret_id);
-    let stopping = pending.filter(|file_record| FileState::of(view, file_record) == FileState::Stopping).count();
-    FileCounts { waiting: counts.waiting + stopping, erasure_pending: counts.erasure_pending - stopping, ..counts }
+    let stopping_count = pending.filter(|file_record| FileState::of(view, file_record) == FileState::Stopping).count();
+    counts.waiting += stopping_count;
+    counts.erasure_pending -= stopping_count;
+    counts
 }
 
+/// A file on the map, with its state.
 #[derive(Clone, Copy, Debug)]
 pub struct File<'a> {
     pub file_record: &'a FileRecord,
     pub state: FileState,
 }
 
-impl File<'_> {
+impl<'a> File<'a> {
     pub fn is_in_memory(&self) -> bool {
         self.state != FileState::Erased
     }
+
+    /// Returns the task id, secret name and path, which are the same for all versions of one file.
+    fn identity(&self) -> (&'a str, &'a str, &'a str) {
+        (&self.file_record.task_id, &self.file_record.secret_name, &self.file_record.target)
+    }
 }
 
-/// One file for each path of each task, in the order of the holdings' tasks. Erased files of ended tasks are left out.
-fn files<'a>(view: &'a ClusterView, file_records: impl Iterator<Item = &'a FileRecord>) -> Vec<File<'a>> {
-    let is_active = |file: &File<'_>| view.tasks.get(&file.file_record.task_id).is_some_and(format::is_active);
-    let path = |file: &File<'a>| (&file.file_record.task_id, &file.file_record.secret_name, &file.file_record.target);
-    let files = file_records.map(|file_record| File { file_record, state: FileState::of(view, file_record) });
-    let mut files: Vec<File<'a>> = files.filter(|file| file.is_in_memory() || is_active(file)).collect();
-    files.sort_by_key(|file| (path(file), file.state, Reverse(file.file_record.version)));
-    files.dedup_by_key(|file| path(file));
+/// Turns file records into files, sorted by task. Of several versions of one file, it keeps the one with the most
+/// urgent state. It omits erased files of tasks that have stopped.
+fn collect_files<'a>(view: &'a ClusterView, file_records: impl Iterator<Item = &'a FileRecord>) -> Vec<File<'a>> {
+    let mut files = Vec::new();
+    for file_record in file_records {
+        let file = File { file_record, state: FileState::of(view, file_record) };
+        if file.is_in_memory() || view.tasks.get(&file_record.task_id).is_some_and(format::is_active) {
+            files.push(file);
+        }
+    }
+    files.sort_by_key(|file| (file.identity(), file.state, Reverse(file.file_record.version)));
+    files.dedup_by_key(|file| file.identity());
     files
 }
 
-/// The files of a secret, and its values inside the files of templates.
+/// Returns the files of a secret, including the template files into which its value is inserted.
 pub fn of_secret<'a>(view: &'a ClusterView, secret_id: &'a str) -> Vec<File<'a>> {
-    files(view, view.file_records.of(secret_id).chain(view.insertions.of(secret_id)))
+    collect_files(view, view.file_records.of(secret_id).chain(view.insertions.of(secret_id)))
 }
 
+/// Returns the files of a task, including the values that are inserted into its template files.
 pub fn of_task<'a>(view: &'a ClusterView, task: &Task) -> Vec<File<'a>> {
-    files(view, secrets::file_records_of(view, task).chain(secrets::insertions_of(view, task)))
+    collect_files(view, secrets::file_records_of(view, task).chain(secrets::insertions_of(view, task)))
 }
 
-/// Where one secret is.
+/// The files of one secret, grouped by the node that has them.
 pub struct Distribution<'a> {
     pub secret: &'a Secret,
     by_node: BTreeMap<&'a str, Vec<File<'a>>>,
@@ -212,8 +247,9 @@ impl<'a> Distribution<'a> {
         Self { secret, by_node }
     }
 
+    // RENAME: files_on
     pub fn on(&self, node_id: &str) -> &[File<'a>] {
-        self.by_node.get(node_id).map_or(&[], Vec::as_slice)
+        self.by_node.get(node_id).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Whether the worker has the secret in memory, or is about to get it.
@@ -221,49 +257,78 @@ impl<'a> Distribution<'a> {
         self.on(node_id).iter().any(File::is_in_memory)
     }
 
-    /// Whether the worker has confirmed the erasure of a file, also for a task that has ended since.
+    /// Whether the worker has confirmed the erasure of a file, even if the file's task has stopped since.
     pub fn was_erased_on(&self, view: &ClusterView, node_id: &str) -> bool {
         let mut file_records = view.file_records.of(&self.secret.id).chain(view.insertions.of(&self.secret.id));
         file_records.any(|file_record| file_record.node_id == node_id && file_record.state() == FileRecordState::Erased)
     }
 
+    /// Returns the files that are not erased, on all nodes.
     pub fn in_memory(&self) -> impl Iterator<Item = &File<'a>> {
         self.by_node.values().flatten().filter(|file| file.is_in_memory())
     }
 
+    /// Counts the workers that have the secret in memory.
     pub fn worker_count(&self) -> usize {
         self.by_node.keys().filter(|id| self.is_on(id)).count()
     }
 }
 
-/// A symbol for each file in memory. If there are more than `most`, the most urgent state and its number.
-pub fn state_symbols(files: &[File<'_>], most: usize) -> Text {
-    let mut states: Vec<FileState> = files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect();
-    if let Some(state) = FileState::of_all(files).filter(|_| states.len() > most) {
-        let count = format::number(states.iter().filter(|known| **known == state).count());
-        let gap = if count.len() + 2 <= most { " " } else { "" };
-        return state.symbol() + plain(format!("{gap}{count}"));
+fn states_in_memory(files: &[File<'_>]) -> Vec<FileState> {
+    files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect()
+}
+
+/// Sorts the states like a progress bar, with the verified files first.
+fn sort_verified_first(states: &mut [FileState]) {
+    states.sort_by_key(|state| (*state != FileState::Verified, *state));
+}
+
+/// Draws a symbol for each file in memory. If there are more than `max_width` files, it shows only the most urgent
+/// state and the number of files in that state.
+pub fn state_symbols(files: &[File<'_>], max_width: usize) -> Text {
+    let mut states = states_in_memory(files);
+    if states.len() > max_width
+        && let Some(most_urgent) = FileState::of_all(files)
+    {
+        let count = format::number(states.iter().filter(|state| **state == most_urgent).count());
+        let gap = if count.len() + 2 <= max_width { " " } else { "" };
+        return most_urgent.symbol() + plain(format!("{gap}{count}"));
     }
-    // Like a progress bar: what is done comes first.
-    states.sort_by_key(|state| (*state != FileState::Verified, *state));
-    states.into_iter().fold(Text::default(), |all, state| all + state.symbol())
+    sort_verified_first(&mut states);
+    states.into_iter().fold(Text::default(), |text, state| text + state.symbol())
 }
 
-/// Like [`dots`], but more than `most` files share that many symbols.
-pub fn progress(files: &[File<'_>], most: usize) -> Text {
-    let mut states: Vec<FileState> = files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect();
-    states.sort_by_key(|state| (*state != FileState::Verified, *state));
-    let cells = most.min(states.len());
-    // Each symbol stands for the last of its files, so that all are green only at the end.
-    let shown = (1..=cells).map(|cell| states[cell * states.len() / cells - 1]);
-    shown.fold(Text::default(), |all, state| all + state.symbol())
+/// Draws the states of the files in memory as a bar of at most `max_width` symbols. If there are more files, each
+/// symbol represents several.
+pub fn progress_symbols(files: &[File<'_>], max_width: usize) -> Text {
+    let mut states = states_in_memory(files);
+    sort_verified_first(&mut states);
+    let width = max_width.min(states.len());
+    let mut text = Text::default();
+    for position in 1..=width {
+        // A symbol shows the last of its files, so that the bar is all green only when all files are verified.
+        let last_index = position * states.len() / width - 1;
+        text = text + states[last_index].symbol();
+    }
+    text
 }
 
-/// The number of files that are in use, and of those that must be erased.
+/// Shows the number of files that are in use and the number that must be erased, each after its symbol.
+// RENAME: counts_text
 pub fn counted(counts: FileCounts, is_rotating: bool) -> Text {
-    let state = if counts.waiting > 0 || is_rotating { FileState::Arriving } else { FileState::Verified };
-    let parts = [(state, counts.verified + counts.waiting), (FileState::MustBeErased, counts.erasure_pending)];
-    let parts = parts.into_iter().filter(|(_, count)| *count > 0);
-    let texts = parts.map(|(state, count)| state.symbol() + format!(" {}", format::number(count)).into());
-    texts.reduce(|all, text| all + " ".into() + text).unwrap_or_default()
+    let in_use_count = counts.verified + counts.waiting;
+    let mut text = Text::default();
+    if in_use_count > 0 {
+        let state = if counts.waiting > 0 || is_rotating { FileState::Arriving } else { FileState::Verified };
+        text = symbol_with_count(state, in_use_count);
+    }
+    if counts.erasure_pending > 0 {
+        let separator = if in_use_count > 0 { plain(" ") } else { Text::default() };
+        text = text + separator + symbol_with_count(FileState::MustBeErased, counts.erasure_pending);
+    }
+    text
+}
+
+fn symbol_with_count(state: FileState, count: usize) -> Text {
+    state.symbol() + plain(format!(" {}", format::number(count)))
 }

@@ -1,5 +1,6 @@
 //! Describes the machines on the map, and the tasks of the selected worker.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use wardroom_api::v1::Node;
@@ -18,7 +19,7 @@ use crate::widgets::{Column, plain};
 
 pub static MACHINES: Description = Description {
     filters: Some(ListId::Memory),
-    select: |model, row| row.node = node_of(model, row.key),
+    select: |model, row| row.node = find_node(model, row.key),
     details: raft::manager_details,
     open: Destination::node,
     actions: &[
@@ -50,17 +51,18 @@ pub static TASKS: Description = Description {
     ..Description::new(tasks_table)
 };
 
-fn node_of<'a>(model: &'a Model, key: &str) -> Option<&'a Node> {
+fn find_node<'a>(model: &'a Model, key: &str) -> Option<&'a Node> {
     model.cluster.nodes.get(Machine::of_key(key)?.node_id())
 }
 
-/// The machines that run tasks, and those that no longer do but may still have files.
+/// Whether the map shows the node as a worker: it runs tasks, or it no longer does but may still have files.
 fn is_worker(model: &Model, node: &Node) -> bool {
     let is_gone = node.has_left() || members::is_lost_runner(node);
     (node.runs_tasks && !is_gone) || model.states.files_of_node(&node.id).sum() > 0
 }
 
-/// For screens without the list of machines, which keeps this order.
+/// Returns the workers sorted by name, with the runners last. On a screen that has the list of machines, [`workers`]
+/// returns the same without sorting again.
 pub fn sorted_workers(model: &Model) -> Vec<&Node> {
     let mut workers: Vec<&Node> = model.cluster.nodes.values().filter(|node| is_worker(model, node)).collect();
     workers.sort_by_key(|node| (node.runner, Natural(&node.hostname)));
@@ -68,65 +70,82 @@ pub fn sorted_workers(model: &Model) -> Vec<&Node> {
 }
 
 fn machines_table(model: &Model) -> Table<'_> {
-    let rows = || {
-        let workers = sorted_workers(model);
-        let managers = managers(&model.cluster).into_iter().map(|it| (Machine::Manager(&it.node.id), it.node));
-        let workers = workers.into_iter().map(|node| (Machine::Worker(&node.id), node));
-        // `!` hides no machine, because the map would be wrong without it.
-        managers.chain(workers).map(|(machine, node)| Row::new(machine.key(), &node.hostname).problem(true)).collect()
-    };
-    Table::new([Column::untitled()], rows, |key| Some(vec![plain(&node_of(model, key)?.hostname)]))
+    Table::new([Column::untitled()], || machine_rows(model), |key| Some(vec![plain(&find_node(model, key)?.hostname)]))
 }
 
-/// The workers in the order of the list.
+/// Lists the managers, then the workers. A manager that runs tasks has a row of each kind.
+fn machine_rows(model: &Model) -> Vec<Row<'_>> {
+    let mut rows = Vec::new();
+    for manager in managers(&model.cluster) {
+        rows.push(always_visible_row(Machine::Manager(&manager.node.id).key(), &manager.node.hostname));
+    }
+    for node in sorted_workers(model) {
+        rows.push(always_visible_row(Machine::Worker(&node.id).key(), &node.hostname));
+    }
+    rows
+}
+
+/// Builds a row that stays listed when the user asks for problems only, because the map would be wrong without it.
+fn always_visible_row<'a>(key: impl Into<Cow<'a, str>>, name: &'a str) -> Row<'a> {
+    Row::new(key, name).problem(true)
+}
+
+/// Returns the workers in the list of machines, in the order of that list.
 pub fn workers(model: &Model) -> Vec<&Node> {
-    let keys = model.list(ListId::Machines).into_iter().flat_map(|list| list.keys.iter());
-    let worker = |key: &String| match Machine::of_key(key)? {
+    let Some(list) = model.list(ListId::Machines) else { return Vec::new() };
+    let workers = list.keys.iter().filter_map(|key| match Machine::of_key(key)? {
         Machine::Worker(id) => model.cluster.nodes.get(id),
         Machine::Manager(_) => None,
-    };
-    keys.filter_map(worker).collect()
+    });
+    workers.collect()
 }
 
 pub fn selected(model: &Model) -> Option<Machine<'_>> {
     Machine::of_key(model.selected(ListId::Machines)?)
 }
 
-/// A task on the map. It may have ended, and be known only from a file that is left.
+/// A task on the map. It may have stopped already, and be known only from the record of one of its files.
+// RENAME: MapTask
 pub struct ShownTask<'a> {
     pub id: &'a str,
     pub name: &'a str,
-    /// Whether it has or had the selected secret.
+    /// Whether the task has or had the selected secret.
+    // RENAME: is_highlighted
     pub is_lit: bool,
 }
 
-/// The tasks of a worker, those with the selected secret first.
+/// Returns the tasks that the map shows on a worker: active tasks, tasks with files that must be erased, and tasks with
+/// the selected secret, whose files are in `distribution`. The latter come first.
 pub fn tasks_on<'a>(model: &'a Model, node_id: &'a str, distribution: Option<&Distribution<'a>>) -> Vec<ShownTask<'a>> {
-    let mut found = BTreeMap::new();
+    let mut tasks_by_id = BTreeMap::new();
     for task in model.cluster.tasks_on_node(node_id).filter(|task| format::is_active(task)) {
-        found.insert(task.id.as_str(), ShownTask { id: &task.id, name: &task.name, is_lit: false });
+        tasks_by_id.insert(task.id.as_str(), ShownTask { id: &task.id, name: &task.name, is_lit: false });
     }
     if model.states.files_of_node(node_id).erasure_pending > 0 {
-        for left in secrets::file_records_on(&model.cluster, node_id).filter(|file_record| file_record.erasure_pending)
-        {
-            found.insert(&left.task_id, ShownTask { id: &left.task_id, name: &left.task_name, is_lit: false });
+        for file in secrets::file_records_on(&model.cluster, node_id).filter(|file| file.erasure_pending) {
+            tasks_by_id.insert(&file.task_id, ShownTask { id: &file.task_id, name: &file.task_name, is_lit: false });
         }
     }
-    for file in distribution.into_iter().flat_map(|distribution| distribution.on(node_id)) {
-        let id = file.file_record.task_id.as_str();
-        found.insert(id, ShownTask { id, name: &file.file_record.task_name, is_lit: true });
+    if let Some(distribution) = distribution {
+        for file in distribution.on(node_id) {
+            let id = file.file_record.task_id.as_str();
+            tasks_by_id.insert(id, ShownTask { id, name: &file.file_record.task_name, is_lit: true });
+        }
     }
-    let mut found: Vec<ShownTask<'_>> = found.into_values().collect();
-    found.sort_by_key(|task| (!task.is_lit, Natural(task.name)));
-    found
+
+    let mut tasks: Vec<ShownTask<'_>> = tasks_by_id.into_values().collect();
+    tasks.sort_by_key(|task| (!task.is_lit, Natural(task.name)));
+    tasks
 }
 
 fn tasks_table(model: &Model) -> Table<'_> {
-    let rows = || {
-        let Some(Machine::Worker(node_id)) = selected(model) else { return Vec::new() };
-        let distribution = memory::followed(model).map(|secret| Distribution::of(&model.cluster, secret));
-        let tasks = tasks_on(model, node_id, distribution.as_ref());
-        tasks.into_iter().map(|task| Row::new(task.id, task.name).problem(true)).collect()
-    };
-    Table::new([Column::untitled()], rows, |id| Some(vec![plain(&model.cluster.tasks.get(id)?.name)]))
+    Table::new([Column::untitled()], || task_rows(model), |id| Some(vec![plain(&model.cluster.tasks.get(id)?.name)]))
+}
+
+/// Lists the tasks of the selected worker.
+fn task_rows(model: &Model) -> Vec<Row<'_>> {
+    let Some(Machine::Worker(node_id)) = selected(model) else { return Vec::new() };
+    let distribution = memory::followed(model).map(|secret| Distribution::of(&model.cluster, secret));
+    let tasks = tasks_on(model, node_id, distribution.as_ref());
+    tasks.into_iter().map(|task| always_visible_row(task.id, task.name)).collect()
 }

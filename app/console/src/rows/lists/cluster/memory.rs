@@ -1,6 +1,7 @@
-//! Describes the list beside the map: the secrets that workers have in memory. Of many, it shows the groups that their
-//! names form.
+//! Describes the list beside the map, which shows the secrets that workers have in memory. If there are many, they are
+//! grouped by the prefixes of their names.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -18,20 +19,22 @@ use crate::model::{List, ListId, Model, ScreenId, Tab};
 use crate::rows::binding::Binding;
 use crate::rows::lists::actions;
 use crate::rows::lists::secrets::{search, secret};
-use crate::rows::{Description, Destination, Selection, Table, cells};
+use crate::rows::{Cell, Description, Destination, Selection, Table, cells};
 use crate::theme::symbol;
 use crate::widgets::{Column, SafeText, Text, dim, plain};
 
-/// With more secrets in memory, the list shows groups. With more groups, it lists the secrets again.
+/// With more secrets in memory than this, the list shows groups. If there would also be more groups than this, it shows
+/// the secrets after all.
 const LISTED_MAX: usize = 60;
-/// The most secrets that are listed above the groups, because something happens to them.
+/// The maximum number of secrets that are listed above the groups because they are being rotated or erased.
 const ABOVE_GROUPS_MAX: usize = 8;
+/// Up to this number, each file of a secret has its own symbol.
 const DOTS_MAX: usize = 7;
-/// A secret may have thousands of files, which cannot be examined for each row.
+/// The maximum number of files whose states are examined for one row. A secret may have thousands.
 const EXAMINED_MAX: usize = 200;
-/// As wide as the heading, so that a rotation takes no room from the names.
+/// The width of a rotation's progress bar. It is that of the column title, so the bar takes no space from the names.
 const PROGRESS_CELLS: usize = 5;
-/// A longer prefix would push the number of its secrets out of the column.
+/// The maximum width of a group's prefix. A longer one would push the number of its secrets out of the column.
 const PREFIX_MAX: usize = 14;
 
 pub static MEMORY: Description = Description {
@@ -39,7 +42,7 @@ pub static MEMORY: Description = Description {
     keeps_selection: true,
     gather,
     set_rows,
-    first_row,
+    first_row: initial_secret,
     select: secret::select,
     open,
     fix: |model, _| overview::first_fix(model),
@@ -70,136 +73,184 @@ pub static MEMORY: Description = Description {
     ..Description::new(table)
 };
 
-/// The secret that is lit on the map.
+/// Returns the selected secret, whose files the map highlights.
+// RENAME: highlighted_secret
 pub fn followed(model: &Model) -> Option<&Secret> {
     model.cluster.secrets.get(model.selected(ListId::Memory)?)
 }
 
-/// The number of secrets and configs that no worker has. The list leaves them out, unless one is selected.
+/// Counts the secrets and configs that the list omits because no worker has them. It omits none if it is filtered or
+/// sorted, or if no secret is in memory at all.
+// RENAME: omitted_count
 pub fn left_out(model: &Model) -> usize {
-    let held = model.secrets.held.len() + model.screen_cache.map.inserted.len();
+    let in_memory_count = model.secrets.held.len() + model.screen_cache.map.inserted.len();
     let Some(list) = model.list(ListId::Memory) else { return 0 };
-    if held == 0 || !is_plain(model, list) {
+    if in_memory_count == 0 || !is_default_view(model, list) {
         return 0;
     }
-    model.cluster.secret_count().saturating_sub(held)
+    model.cluster.secret_count().saturating_sub(in_memory_count)
 }
 
-fn is_plain(model: &Model, list: &List) -> bool {
+fn is_default_view(model: &Model, list: &List) -> bool {
     list.filter.is_empty() && list.sort.is_none() && !model.problems_only
 }
 
-fn name_of<'a>(model: &'a Model, id: &str) -> &'a str {
-    model.cluster.secrets.get(id).map_or("", |secret| &secret.name)
+fn secret_name<'a>(model: &'a Model, id: &str) -> &'a str {
+    model.cluster.secrets.get(id).map(|secret| secret.name.as_str()).unwrap_or_default()
 }
 
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
-    let inserted = model.cluster.insertions.values().filter(|file_record| secrets::is_in_memory(file_record));
-    let inserted = inserted.map(|file_record| &file_record.secret_id).filter(|id| model.states.files(id).sum() == 0);
-    screen_cache.map.inserted = inserted.cloned().collect();
-    let held = &model.secrets.held;
-    if held.len() <= LISTED_MAX {
-        return;
-    }
-    let name = |row: usize| name_of(model, &held[row]);
-    // What the first and the last name have in common, all have.
-    let common = format::common_start([name(0), name(held.len() - 1)]);
-    let mut groups = Vec::new();
-    if group_by_word(&name, 0..held.len(), common, &mut groups) {
-        let group = |(prefix, rows): (&str, Range<usize>)| SecretGroup {
-            prefix: prefix.to_owned(),
-            first_id: held[rows.start].clone(),
-            count: rows.len(),
-            files: held[rows].iter().map(|id| file_counts(model, id)).fold(FileCounts::default(), FileCounts::with),
-        };
-        screen_cache.map.groups = groups.into_iter().map(group).collect();
+    screen_cache.map.inserted = only_in_templates(model);
+    if model.secrets.held.len() > LISTED_MAX {
+        screen_cache.map.groups = secret_groups(model);
     }
 }
 
-/// Groups sorted names by their start, up to the first separator after `common` bytes. If the first and the last name
-/// of some rows start alike, all between them do, and are not examined. Returns false if there are too many groups.
+/// Returns the ids of the secrets that are in memory only inside the files of templates.
+fn only_in_templates(model: &Model) -> BTreeSet<String> {
+    let insertions = model.cluster.insertions.values().filter(|insertion| secrets::is_in_memory(insertion));
+    let secret_ids = insertions.map(|insertion| &insertion.secret_id);
+    secret_ids.filter(|id| model.states.files(id).sum() == 0).cloned().collect()
+}
+
+/// Groups the secrets in memory, of which there must be at least one, by the first word in which their names differ.
+/// Returns no groups if there would be too many.
+fn secret_groups(model: &Model) -> Vec<SecretGroup> {
+    let ids = &model.secrets.held;
+    // The ids are sorted by name, so all names share the common prefix of the first and the last one.
+    let common_length = format::common_start([secret_name(model, &ids[0]), secret_name(model, &ids[ids.len() - 1])]);
+    let mut ranges = Vec::new();
+    if !group_by_word(&|index| secret_name(model, &ids[index]), 0..ids.len(), common_length, &mut ranges) {
+        return Vec::new();
+    }
+    let groups = ranges.into_iter().map(|(prefix, range)| SecretGroup {
+        prefix: prefix.to_owned(),
+        first_id: ids[range.start].clone(),
+        count: range.len(),
+        files: ids[range].iter().map(|id| file_counts(model, id)).fold(FileCounts::default(), FileCounts::with),
+    });
+    groups.collect()
+}
+
+/// Groups the sorted names in `range` by [`group_prefix`], and appends each prefix with its range to `groups`. Returns
+/// false as soon as there are too many groups.
+///
+/// It halves the range until the first and the last name have the same prefix. All names between them then have that
+/// prefix too, so most names are never looked up.
 fn group_by_word<'a>(
-    name: &dyn Fn(usize) -> &'a str,
-    rows: Range<usize>,
-    common: usize,
+    name_at: &dyn Fn(usize) -> &'a str,
+    range: Range<usize>,
+    common_length: usize,
     groups: &mut Vec<(&'a str, Range<usize>)>,
 ) -> bool {
-    let prefix = |row: usize| {
-        let name = name(row);
-        let rest = name.get(common..).unwrap_or_default();
-        let word = rest.split_inclusive(|character: char| !character.is_alphanumeric()).next().unwrap_or_default();
-        name.get(..common + word.len()).unwrap_or(name)
-    };
-    let first = prefix(rows.start);
-    if rows.len() > 1 && first != prefix(rows.end - 1) {
-        let middle = rows.start.midpoint(rows.end);
-        return group_by_word(name, rows.start..middle, common, groups)
-            && group_by_word(name, middle..rows.end, common, groups);
+    let prefix = group_prefix(name_at(range.start), common_length);
+    if range.len() > 1 && prefix != group_prefix(name_at(range.end - 1), common_length) {
+        let middle = range.start.midpoint(range.end);
+        return group_by_word(name_at, range.start..middle, common_length, groups)
+            && group_by_word(name_at, middle..range.end, common_length, groups);
     }
     match groups.last_mut() {
-        Some((known, before)) if *known == first => before.end = rows.end,
-        _ => groups.push((first, rows)),
+        Some((last_prefix, last_range)) if *last_prefix == prefix => last_range.end = range.end,
+        _ => groups.push((prefix, range)),
     }
     groups.len() <= LISTED_MAX
 }
 
-/// A filter searches all secrets.
-fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
-    let facts = &model.screen_cache.map;
-    if !is_plain(model, list) || (model.secrets.held.is_empty() && facts.inserted.is_empty()) {
-        return search::set_rows(model, id, list, most);
+/// Returns the name up to and including the first separator after its first `common_length` bytes, or the whole name if
+/// there is no such separator.
+fn group_prefix(name: &str, common_length: usize) -> &str {
+    let suffix = name.get(common_length..).unwrap_or_default();
+    let word = suffix.split_inclusive(|character: char| !character.is_alphanumeric()).next().unwrap_or_default();
+    name.get(..common_length + word.len()).unwrap_or(name)
+}
+
+/// Lists the secrets in memory, or their groups. If there are none, or if the list is filtered or sorted, it lists all
+/// secrets instead.
+fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
+    let map_cache = &model.screen_cache.map;
+    let is_memory_empty = model.secrets.held.is_empty() && map_cache.inserted.is_empty();
+    if !is_default_view(model, list) || is_memory_empty {
+        search::set_rows(model, id, list, max_rows);
+        return;
     }
-    // A demo that nobody has touched shows each rotation. Otherwise the selection never moves by itself.
+    // A demo that nobody has touched selects each secret that is rotated. Otherwise only the user moves the selection.
     let is_unattended = model.is_demo && !model.has_had_input && model.lesson_state.is_none();
-    if is_unattended && let Some(rotated) = model.states.in_state(SecretState::Rolling).first() {
-        list.selected = Some(rotated.clone());
+    if is_unattended && let Some(rotating_id) = model.states.in_state(SecretState::Rolling).first() {
+        list.selected = Some(rotating_id.clone());
     }
-    let mut keys = Rc::clone(&model.secrets.held);
-    if !facts.groups.is_empty() {
-        keys = Rc::new(grouped_keys(model));
+
+    let mut keys =
+        if map_cache.groups.is_empty() { Rc::clone(&model.secrets.held) } else { Rc::new(grouped_keys(model)) };
+    for secret_id in &map_cache.inserted {
+        ensure_listed(&mut keys, list, secret_id);
     }
-    // The selected secret stays, also after its last file was erased or its rotation has ended.
-    let selected = list.selected.iter().filter(|id| model.cluster.secrets.contains_key(*id));
-    for id in facts.inserted.iter().chain(selected) {
-        if !keys.contains(id) {
-            let at = list.position().filter(|_| list.selected.as_ref() == Some(id));
-            let at = at.unwrap_or(usize::MAX).min(keys.len());
-            Rc::make_mut(&mut keys).insert(at, id.clone());
-        }
+    // The selected secret stays listed, even after its last file was erased or its rotation has ended.
+    if let Some(selected_id) = &list.selected
+        && model.cluster.secrets.contains_key(selected_id)
+    {
+        ensure_listed(&mut keys, list, selected_id);
     }
     list.searched.clear();
     list.set_keys(keys, model.cluster.secret_count());
 }
 
-fn grouped_keys(model: &Model) -> Vec<String> {
-    let states = [SecretState::Rolling, SecretState::Paused, SecretState::Erasing];
-    let busy = states.into_iter().flat_map(|state| model.states.in_state(state));
-    let mut keys: Vec<String> = busy.take(ABOVE_GROUPS_MAX).cloned().collect();
-    // The map should always have a secret to light up.
-    if keys.is_empty() {
-        keys.extend(model.secrets.held.first().cloned());
+/// Adds the secret to `keys` if it is missing. The selected secret keeps its position in `list`, and any other secret
+/// is added at the end.
+fn ensure_listed(keys: &mut Rc<Vec<String>>, list: &List, secret_id: &String) {
+    if keys.contains(secret_id) {
+        return;
     }
-    let groups = model.screen_cache.map.groups.iter().map(SecretGroup::key);
-    let groups: Vec<String> = groups.filter(|key| !keys.contains(key)).collect();
-    keys.extend(groups);
+    let mut position = keys.len();
+    if list.selected.as_ref() == Some(secret_id)
+        && let Some(previous_position) = list.position()
+    {
+        position = position.min(previous_position);
+    }
+    Rc::make_mut(keys).insert(position, secret_id.clone());
+}
+
+/// Returns the row keys of a grouped list: the secrets that are being rotated or erased, and then the groups.
+fn grouped_keys(model: &Model) -> Vec<String> {
+    let changing_states = [SecretState::Rolling, SecretState::Paused, SecretState::Erasing];
+    let changing_ids = changing_states.into_iter().flat_map(|state| model.states.in_state(state));
+    let mut keys: Vec<String> = changing_ids.take(ABOVE_GROUPS_MAX).cloned().collect();
+    // The map should always have a secret to highlight.
+    if keys.is_empty()
+        && let Some(first_id) = model.secrets.held.first()
+    {
+        keys.push(first_id.clone());
+    }
+    // A group with a single secret has the key of that secret, which may already be listed.
+    let all_group_keys = model.screen_cache.map.groups.iter().map(SecretGroup::key);
+    let group_keys: Vec<String> = all_group_keys.filter(|key| !keys.contains(key)).collect();
+    keys.extend(group_keys);
     keys
 }
 
-/// A secret that somebody rotates, or else the one with the most files. A schedule must not decide what a key acts on.
-fn first_row(model: &Model) -> Option<String> {
-    let is_manual =
-        |id: &&String| model.cluster.rotation_of_secret(id).is_some_and(|it| it.cause() <= RotationCause::Operator);
-    let rotated = model.states.in_state(SecretState::Rolling).iter().find(is_manual);
-    let first_held = model.secrets.held.iter().take(LISTED_MAX).rev();
-    rotated.or_else(|| first_held.max_by_key(|id| model.states.files(id).sum())).cloned()
+/// Chooses the secret that is selected initially: one that an operator is rotating, or else the one with the most
+/// files. Automatic rotations are ignored, because a schedule must not decide which secret a key acts on.
+fn initial_secret(model: &Model) -> Option<String> {
+    let rotating_ids = model.states.in_state(SecretState::Rolling);
+    if let Some(id) = rotating_ids.iter().find(|id| is_rotated_manually(model, id)) {
+        return Some(id.clone());
+    }
+    // `max_by_key` returns the last maximum, so the reverse order makes the first name win a tie.
+    let candidates = model.secrets.held.iter().take(LISTED_MAX).rev();
+    candidates.max_by_key(|id| model.states.files(id).sum()).cloned()
 }
 
-fn group_of<'a>(model: &'a Model, key: &str) -> Option<&'a SecretGroup> {
+fn is_rotated_manually(model: &Model, secret_id: &str) -> bool {
+    model.cluster.rotation_of_secret(secret_id).is_some_and(|rotation| rotation.cause() <= RotationCause::Operator)
+}
+
+/// Finds the group that has this row key. A group with a single secret is shown as that secret instead.
+fn find_group<'a>(model: &'a Model, key: &str) -> Option<&'a SecretGroup> {
     model.screen_cache.map.groups.iter().find(|group| group.count > 1 && group.key() == key)
 }
 
+/// Opening a group filters the list by the group's prefix. Opening a secret leads to its screen.
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
-    match group_of(model, row.key) {
+    match find_group(model, row.key) {
         Some(group) => Some(Destination::Filtered(ScreenId::Cluster, group.prefix.clone())),
         None => Destination::secret(model, row),
     }
@@ -209,38 +260,46 @@ fn file_counts(model: &Model, secret_id: &str) -> FileCounts {
     files::counts(&model.cluster, &model.states, secret_id)
 }
 
+/// Shows the files of a secret. A few files get a symbol each. Many files are counted, or drawn as a progress bar
+/// during a rotation.
 fn files_text(model: &Model, secret_id: &str) -> Text {
     let counts = file_counts(model, secret_id);
-    if counts.sum() > DOTS_MAX {
-        let is_rotating = model.states.in_state(SecretState::Rolling).contains(secret_id);
-        if is_rotating && counts.sum() <= EXAMINED_MAX {
-            let files = files::of_secret(&model.cluster, secret_id);
-            // Equal symbols would look like so many files.
-            if files.iter().all(|file| file.state == files::FileState::Verified || !file.is_in_memory()) {
-                return files::counted(counts, false);
-            }
-            return files::progress(&files, PROGRESS_CELLS);
-        }
+    if counts.sum() <= DOTS_MAX {
+        let dots = files::state_symbols(&files::of_secret(&model.cluster, secret_id), DOTS_MAX);
+        return if dots.width() == 0 { dim(symbol::NOTHING) } else { dots };
+    }
+    let is_rotating = model.states.in_state(SecretState::Rolling).contains(secret_id);
+    if !is_rotating || counts.sum() > EXAMINED_MAX {
         return files::counted(counts, is_rotating);
     }
-    let dots = files::state_symbols(&files::of_secret(&model.cluster, secret_id), DOTS_MAX);
-    if dots.width() == 0 { dim(symbol::NOTHING) } else { dots }
+
+    // A complete progress bar would be mistaken for one symbol per file, so the files are counted instead.
+    let files = files::of_secret(&model.cluster, secret_id);
+    let are_all_verified = files.iter().all(|file| file.state == files::FileState::Verified || !file.is_in_memory());
+    if are_all_verified { files::counted(counts, false) } else { files::progress_symbols(&files, PROGRESS_CELLS) }
 }
 
+/// Builds the table of the list. The table lists no rows, because [`set_rows`] provides them.
 fn table(model: &Model) -> Table<'_> {
-    let cells = |key: &str| {
-        if let Some(group) = group_of(model, key) {
-            let prefix = SafeText::new(shown(&group.prefix)).cut_middle(PREFIX_MAX);
-            let count =
-                if model.size.width >= WIDE { format!(" {}", format::number(group.count)) } else { String::new() };
-            let name = dim(format!("{} ", symbol::INTO)) + plain(prefix) + dim(format!("*{count}"));
-            return Some(cells![name, files::counted(group.files, false)]);
-        }
-        let secret = model.cluster.secrets.get(key)?;
-        let kind = if secret.name.starts_with(CONFIG) { dim(CONFIG) } else { Text::default() };
-        Some(cells![kind + plain(shown(&secret.name)), files_text(model, key).by_number(model.states.files(key).sum())])
-    };
-    Table::new([Column::new("SECRET"), Column::new("FILES")], Vec::new, cells).or_empty("none yet: press n to add")
+    let columns = [Column::new("SECRET"), Column::new("FILES")];
+    Table::new(columns, Vec::new, |key| match find_group(model, key) {
+        Some(group) => Some(group_cells(model, group)),
+        None => Some(secret_cells(model, model.cluster.secrets.get(key)?)),
+    })
+    .with_empty_message("none yet: press n to add")
+}
+
+fn group_cells(model: &Model, group: &SecretGroup) -> Vec<Cell> {
+    let prefix = SafeText::new(shown(&group.prefix)).cut_middle(PREFIX_MAX);
+    let count = if model.size.width >= WIDE { format!(" {}", format::number(group.count)) } else { String::new() };
+    let name = dim(format!("{} ", symbol::INTO)) + plain(prefix) + dim(format!("*{count}"));
+    cells![name, files::counted(group.files, false)]
+}
+
+fn secret_cells(model: &Model, secret: &Secret) -> Vec<Cell> {
+    let kind = if secret.name.starts_with(CONFIG) { dim(CONFIG) } else { Text::default() };
+    let file_count = model.states.files(&secret.id).sum();
+    cells![kind + plain(shown(&secret.name)), files_text(model, &secret.id).by_number(file_count)]
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Describes the lists of the nodes, of one node's files and tasks, and of the nodes that have just joined.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use wardroom_api::v1::{Availability, FileRecord, FileRecordState, Node, NodeState, Reading, Role, Service};
@@ -14,15 +15,15 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::{raft, uptime};
 use crate::rows::lists::services::tasks;
-use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Status, Table, cells};
+use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Status, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, styled, warning};
 
-/// The most symbols for the tasks or the files of one node.
+/// The maximum number of symbols for the tasks or the files of one node.
 const DOTS: usize = 10;
-/// The room that the other columns need beside the time line.
-const BESIDE_TIME_LINE: u16 = 90;
+/// The width that is reserved for all columns other than the time line.
+const OTHER_COLUMNS_WIDTH: u16 = 90;
 
 pub static NODES: Description = Description {
     tabs: &[Tab::new(6, "Nodes", ScreenId::Nodes).noun("node").aliases(&["no"])],
@@ -50,7 +51,7 @@ pub static NODES: Description = Description {
 pub static FILES: Description = Description {
     select: |model, row| {
         let view = &model.cluster;
-        row.secret = view.file_records.get(row.key).and_then(|held| view.secrets.get(&held.secret_id));
+        row.secret = view.file_records.get(row.key).and_then(|file_record| view.secrets.get(&file_record.secret_id));
     },
     open: Destination::secret,
     actions: &[SET_AVAILABILITY, PROMOTE_OR_DEMOTE, actions::BREAK_NODE],
@@ -90,15 +91,21 @@ pub const PROMOTE_OR_DEMOTE: Binding = Binding::change("role", NO_KEY, Operation
     .help("make the node a manager or a worker");
 
 pub fn status_text(model: &Model, node: &Node) -> Text {
-    status(model, node).text()
+    node_status(model, node).text()
 }
 
-pub fn status(model: &Model, node: &Node) -> Status {
+fn node_status(model: &Model, node: &Node) -> Status {
+    if node.has_left() {
+        return Status::new(symbol::NOTHING, Tone::Dim, "has left");
+    }
+    if node.state() == NodeState::Down {
+        return Status::new(symbol::BAD, Tone::Bad, "down");
+    }
+    // The console may lose a manager before the leader marks it as down.
+    if model.cluster.lost_managers.contains_key(&node.id) {
+        return Status::new(symbol::BAD, Tone::Bad, "unreachable");
+    }
     match (node.state(), node.availability()) {
-        _ if node.has_left() => Status::new(symbol::NOTHING, Tone::Dim, "has left"),
-        (NodeState::Down, _) => Status::new(symbol::BAD, Tone::Bad, "down"),
-        // The leader notices later that a manager is down.
-        _ if model.cluster.lost_managers.contains_key(&node.id) => Status::new(symbol::BAD, Tone::Bad, "unreachable"),
         (NodeState::Ready, Availability::Drain) => Status::new(symbol::WAITING, Tone::Warning, "drained"),
         (NodeState::Ready, Availability::Pause) => Status::new(symbol::WAITING, Tone::Warning, "no new tasks"),
         (NodeState::Ready, _) => Status::new(symbol::GOOD, Tone::Good, "ready"),
@@ -106,38 +113,53 @@ pub fn status(model: &Model, node: &Node) -> Status {
     }
 }
 
-/// For a manager that works, its part in Raft. For a node that does not answer, also for how long.
+/// Shows the status of a node. For an unreachable node it adds for how long, and for a ready manager it shows the
+/// state in Raft instead.
 fn state_cell(model: &Model, node: &Node, manager: Option<&Manager<'_>>) -> Text {
-    let status = status(model, node);
-    if let Some(since_ms) = uptime::unreachable_since_ms(model, node).filter(|_| !node.has_left()) {
+    let status = node_status(model, node);
+    if !node.has_left()
+        && let Some(since_ms) = uptime::unreachable_since_ms(model, node)
+    {
         return status.text() + dim(format!(", {}", time::age(model.now_ms, since_ms)));
     }
-    match manager {
-        Some(manager) if status.tone == Tone::Good && manager.leads() => accent(symbol::LEADER) + plain(" leader"),
-        Some(manager) if status.tone == Tone::Good => {
-            let is_well = manager.answers() && !manager.lacks_quorum() && !manager.learns && manager.lag < LAG_NOTED;
-            let words = raft::state_text(model, manager);
-            if is_well {
-                good(symbol::GOOD) + plain(format!(" {}", words.string()))
-            } else {
-                warning(symbol::WAITING) + " ".into() + words
-            }
-        }
-        _ if members::is_changing(node) => status.text() + dim(format!(", {}", members::role_words(node, "becomes"))),
-        _ => status.text(),
+    if let Some(manager) = manager
+        && status.tone == Tone::Good
+    {
+        return raft_state(model, manager);
+    }
+    if members::is_changing(node) {
+        return status.text() + dim(format!(", {}", members::role_words(node, "becomes")));
+    }
+    status.text()
+}
+
+/// Shows a manager's state in Raft, after a symbol for its health.
+fn raft_state(model: &Model, manager: &Manager<'_>) -> Text {
+    if manager.leads() {
+        return accent(symbol::LEADER) + plain(" leader");
+    }
+    let state = raft::state_text(model, manager);
+    let is_healthy = manager.answers() && !manager.lacks_quorum() && !manager.learns && manager.lag < LAG_NOTED;
+    if is_healthy {
+        good(symbol::GOOD) + plain(format!(" {}", state.string()))
+    } else {
+        warning(symbol::WAITING) + " ".into() + state
     }
 }
 
-/// How much of the certificate's validity is left.
+/// Shows how long the node's certificate remains valid. It is a warning in the last tenth of the certificate's
+/// lifetime, because a node normally renews its certificate long before that.
 fn certificate_cell(model: &Model, node: &Node) -> Cell {
-    let Node { certificate_not_before_ms: from_ms, certificate_not_after_ms: until_ms, .. } = *node;
-    let left = time::long_left(model.now_ms, until_ms);
-    // A node renews its certificate long before that.
-    let is_late = until_ms.saturating_sub(model.now_ms) < until_ms.saturating_sub(from_ms) / 10;
-    (if is_late { warning(format!("{} {left}", symbol::WARNING)) } else { dim(left) }).by_time(until_ms)
+    let expires_ms = node.certificate_not_after_ms;
+    let lifetime_ms = expires_ms.saturating_sub(node.certificate_not_before_ms);
+    let is_renewal_overdue = expires_ms.saturating_sub(model.now_ms) < lifetime_ms / 10;
+    let time_left = time::long_left(model.now_ms, expires_ms);
+    let text = if is_renewal_overdue { warning(format!("{} {time_left}", symbol::WARNING)) } else { dim(time_left) };
+    text.by_time(expires_ms)
 }
 
-/// The services with a task on the node: those that another node is known to run too, and the others.
+/// Splits the services that have a task on the node into two lists: those that are known to run on another node too,
+/// and those that are not.
 pub fn services_by_redundancy<'a>(model: &'a Model, node: &Node) -> (Vec<&'a Service>, Vec<&'a Service>) {
     let view = &model.cluster;
     let ids: BTreeSet<&String> = model.activity.active_tasks(view, &node.id).map(|task| &task.service_id).collect();
@@ -148,64 +170,72 @@ pub fn services_by_redundancy<'a>(model: &'a Model, node: &Node) -> (Vec<&'a Ser
     })
 }
 
+/// Draws a symbol for each active task on the node, with a note if some of them have a problem.
 fn tasks_cell(model: &Model, node: &Node) -> Cell {
     if !node.runs_tasks {
         return Text::default().into();
     }
-    let mut groups = [(symbol::WARNING, Tone::Warning), (symbol::UNDER_WAY, Tone::Accent), (symbol::GOOD, Tone::Good)]
-        .map(|(symbol, tone)| Dots { count: 0, symbol, tone });
+    let mut troubled = Dots { count: 0, symbol: symbol::WARNING, tone: Tone::Warning };
+    let mut starting = Dots { count: 0, symbol: symbol::UNDER_WAY, tone: Tone::Accent };
+    let mut healthy = Dots { count: 0, symbol: symbol::GOOD, tone: Tone::Good };
     for task in model.activity.active_tasks(&model.cluster, &node.id) {
-        let tone = tasks::status(model, task).tone;
-        if let Some(group) = groups.iter_mut().find(|group| group.tone == tone) {
-            group.count += 1;
+        match tasks::status(model, task).tone {
+            Tone::Warning => troubled.count += 1,
+            Tone::Accent => starting.count += 1,
+            Tone::Good => healthy.count += 1,
+            _ => {}
         }
     }
-    let count: usize = groups.iter().map(|group| group.count).sum();
-    let [troubled, ..] = &groups;
-    let words = match troubled.count {
-        0 if count == 0 => dim("none"),
-        0 => Text::default(),
-        _ if members::is_down(node) => warning(" unknown"),
-        _ => warning(" unhealthy"),
+
+    let task_count = troubled.count + starting.count + healthy.count;
+    let remark = if task_count == 0 {
+        dim("none")
+    } else if troubled.count == 0 {
+        Text::default()
+    } else if members::is_down(node) {
+        warning(" unknown")
+    } else {
+        warning(" unhealthy")
     };
-    (dots(&groups, DOTS) + words).by_number(count)
+    (dots(&[troubled, starting, healthy], DOTS) + remark).by_number(task_count)
 }
 
-/// A bar in proportion to `most`, the number of files of the node that has the most.
-fn memory_cell(model: &Model, node: &Node, most: usize) -> Cell {
+/// Shows how many files the node has in memory. The bar is scaled to `max_files`, the highest count of any node.
+fn memory_cell(model: &Model, node: &Node, max_files: usize) -> Cell {
     let files = model.states.files_of_node(&node.id);
-    let bar = symbol::ENTRY.repeat((files.sum() * DOTS).div_ceil(most.max(DOTS)));
+    let bar = symbol::ENTRY.repeat((files.sum() * DOTS).div_ceil(max_files.max(DOTS)));
     let count = format!(" {}", format::number(files.sum()));
-    let text = match files.sum() {
-        0 if node.runs_tasks => dim("none"),
-        0 => Text::default(),
-        _ if files.erasure_pending > 0 => {
-            bad(format!("{} {} to erase", symbol::BAD, format::number(files.erasure_pending)))
-        }
-        _ if members::is_node_unreachable(&model.cluster, node) => dim(bar + &count),
-        _ => styled(bar, Tone::FirstTask) + plain(count),
+    let text = if files.sum() == 0 {
+        if node.runs_tasks { dim("none") } else { Text::default() }
+    } else if files.erasure_pending > 0 {
+        bad(format!("{} {} to erase", symbol::BAD, format::number(files.erasure_pending)))
+    } else if members::is_node_unreachable(&model.cluster, node) {
+        dim(bar + &count)
+    } else {
+        styled(bar, Tone::FirstTask) + plain(count)
     };
     text.by_number(files.sum())
 }
 
-/// Managers first, each group sorted by name.
-pub fn table<'a>(model: &'a Model) -> Table<'a> {
+/// Lists the managers, then the workers, then the runners, each sorted by name.
+fn node_rows(model: &Model) -> Vec<Row<'_>> {
+    let mut nodes: Vec<&Node> = model.cluster.nodes.values().collect();
+    nodes.sort_by_key(|node| (node.role, node.runner, Natural(&node.hostname)));
+    let rows = nodes.into_iter().map(|node| {
+        Row::new(&node.id, &node.hostname)
+            .at(node.state_since_ms)
+            .problem(members::is_node_unreachable(&model.cluster, node))
+            .labels(Some(&node.labels))
+    });
+    rows.collect()
+}
+
+pub fn table(model: &Model) -> Table<'_> {
     let view = &model.cluster;
-    let rows = || {
-        let mut nodes: Vec<&Node> = view.nodes.values().collect();
-        nodes.sort_by_key(|node| (node.role, node.runner, Natural(&node.hostname)));
-        let row = |node: &'a Node| {
-            Row::new(&node.id, &node.hostname)
-                .at(node.state_since_ms)
-                .problem(members::is_node_unreachable(view, node))
-                .labels(Some(&node.labels))
-        };
-        nodes.into_iter().map(row).collect()
-    };
     let managers = managers(view);
-    let most_files = view.nodes.keys().map(|id| model.states.files_of_node(id).sum()).max().unwrap_or(0);
+    let max_files = view.nodes.keys().map(|id| model.states.files_of_node(id).sum()).max().unwrap_or(0);
     let terms = history::leader_terms(view);
-    let width = usize::from(model.size.width.saturating_sub(BESIDE_TIME_LINE).clamp(16, 80));
+    let time_line_width = usize::from(model.size.width.saturating_sub(OTHER_COLUMNS_WIDTH).clamp(16, 80));
     let (columns, cells) = Columns::<Node>::new()
         .with(Column::new("NODE"), |node| plain(&node.hostname))
         .with(Column::new("ROLE"), |node| plain(members::role_words(node, "becomes")))
@@ -213,10 +243,10 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
             state_cell(model, node, managers.iter().find(|manager| manager.node.id == node.id))
         })
         .with(Column::new("LAST HOUR").optional(3).time_line(), move |node| {
-            uptime::time_line(model, node, &terms, width).by_age(node.state_since_ms)
+            uptime::time_line(model, node, &terms, time_line_width).by_age(node.state_since_ms)
         })
         .with(Column::new("TASKS").optional(2), |node| tasks_cell(model, node))
-        .with(Column::new("IN MEMORY").optional(1), move |node| memory_cell(model, node, most_files))
+        .with(Column::new("IN MEMORY").optional(1), move |node| memory_cell(model, node, max_files))
         .with(Column::new("CERTIFICATE").optional(4).requires(|cluster| cluster.reports_certificate_expiry), |node| {
             certificate_cell(model, node)
         })
@@ -225,110 +255,113 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
             if node.labels.is_empty() { Text::default() } else { dim(format::labels(&node.labels)) }
         })
         .split();
-    let cells = move |id: &str| view.nodes.get(id).map(&cells);
-    let group = |id: &str| Some(group_of(view.nodes.get(id)?).to_owned());
-    Table::new(columns, rows, cells).grouped(group).with_tree("ROLE", group)
+    Table::new(columns, || node_rows(model), move |id| view.nodes.get(id).map(&cells))
+        .grouped(|id| role_heading(model, id))
+        .with_tree("ROLE", |id| role_heading(model, id))
 }
 
-fn group_of(node: &Node) -> &'static str {
-    match node.role() {
-        Role::Manager => "Managers",
-        _ if node.runner => "Runners",
-        _ => "Workers",
-    }
+/// Returns the heading of the group in which the node is listed.
+fn role_heading(model: &Model, node_id: &str) -> Option<String> {
+    let node = model.cluster.nodes.get(node_id)?;
+    let heading = if node.role() == Role::Manager {
+        "Managers"
+    } else if node.runner {
+        "Runners"
+    } else {
+        "Workers"
+    };
+    Some(heading.to_owned())
 }
 
 /// Whether the worker has confirmed that the file is erased.
-fn is_gone(file_record: &FileRecord) -> bool {
-    file_record.state() == FileRecordState::Erased && !file_record.erasure_pending
+fn is_erased(file: &FileRecord) -> bool {
+    file.state() == FileRecordState::Erased && !file.erasure_pending
 }
 
-/// Files that must be erased first, then the others by task and secret. Erased files come last.
+/// Builds the table of the files on a node, grouped by task.
 pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
     let view = &model.cluster;
-    let prefix = format!("{node_id}/");
-    let rows = move || {
-        let of_node = view.file_records.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
-        let mut found: Vec<(&String, &FileRecord)> = of_node.collect();
-        found.sort_by_key(|(_, it)| {
-            (
-                is_gone(it),
-                !it.erasure_pending,
-                Natural(&it.task_name),
-                Natural(&it.secret_name),
-                std::cmp::Reverse(it.version),
-            )
-        });
-        let row = |(key, file_record): (&'a String, &'a FileRecord)| {
-            Row::new(key, &file_record.secret_name)
-                .at(file_record.since_ms)
-                .problem(file_record.erasure_pending || file_record.state() == FileRecordState::Failed)
-                .old(is_gone(file_record))
-        };
-        found.into_iter().map(row).collect()
-    };
-    let cells = |key: &str| Some(file_cells(model, view.file_records.get(key)?));
-    let task = |key: &str| Some(format::with_hostnames(view, &view.file_records.get(key)?.task_name));
-    Table::new(
-        vec![
-            Column::new("SECRET"),
-            Column::new("VERSION"),
-            Column::new("TASK"),
-            Column::new("STATE"),
-            Column::new("READ").optional(1).requires(|cluster| cluster.tracks_reads),
-            Column::new("FILE").optional(2),
-        ],
-        rows,
-        cells,
-    )
-    .grouped(task)
-    .with_tree("TASK", task)
-    .or_empty("no secrets in memory")
-    .folded(Fold { noun: "erased file", is_past: true })
+    let (columns, cells) = Columns::<FileRecord>::new()
+        .with(Column::new("SECRET"), |file| plain(&file.secret_name))
+        .with(Column::new("VERSION"), |file| plain(format!("v{}", file.version)).by_number(file.version))
+        .with(Column::new("TASK"), |file| plain(format::with_hostnames(view, &file.task_name)))
+        .with(Column::new("STATE"), |file| file_state(model, file))
+        .with(Column::new("READ").optional(1).requires(|cluster| cluster.tracks_reads), |file| read_cell(model, file))
+        .with(Column::new("FILE").optional(2), |file| dim(&file.target))
+        .split();
+    let key_prefix = format!("{node_id}/");
+    Table::new(columns, move || file_rows(model, &key_prefix), move |key| view.file_records.get(key).map(&cells))
+        .grouped(|key| task_of_file(model, key))
+        .with_tree("TASK", |key| task_of_file(model, key))
+        .with_empty_message("no secrets in memory")
+        .folded(Fold { noun: "erased file", is_past: true })
 }
 
-fn file_cells(model: &Model, held: &FileRecord) -> Vec<Cell> {
+/// Lists the file records whose keys begin with the prefix. Files that must be erased come first and erased files last.
+/// Otherwise they are sorted by task and secret.
+fn file_rows<'a>(model: &'a Model, key_prefix: &str) -> Vec<Row<'a>> {
+    let from_prefix = model.cluster.file_records.range(key_prefix.to_owned()..);
+    let mut files: Vec<(&String, &FileRecord)> =
+        from_prefix.take_while(|(key, _)| key.starts_with(key_prefix)).collect();
+    files.sort_by_key(|(_, file)| {
+        let name = (Natural(&file.task_name), Natural(&file.secret_name));
+        (is_erased(file), !file.erasure_pending, name, Reverse(file.version))
+    });
+    let rows = files.into_iter().map(|(key, file)| {
+        Row::new(key, &file.secret_name)
+            .at(file.since_ms)
+            .problem(file.erasure_pending || file.state() == FileRecordState::Failed)
+            .foldable(is_erased(file))
+    });
+    rows.collect()
+}
+
+/// Returns the name of the task that has the file with this row key.
+fn task_of_file(model: &Model, key: &str) -> Option<String> {
+    let file = model.cluster.file_records.get(key)?;
+    Some(format::with_hostnames(&model.cluster, &file.task_name))
+}
+
+fn file_state(model: &Model, file: &FileRecord) -> Text {
+    if file.erasure_pending {
+        return bad(format!("{} to be erased", symbol::BAD));
+    }
     let view = &model.cluster;
-    let since = time::clock_or_day(model.now_ms, held.since_ms);
-    let bytes = match held.state() {
-        _ if held.erasure_pending => bad(format!("{} to be erased", symbol::BAD)),
-        FileRecordState::Failed => bad(format!("{} {}", symbol::BAD, held.message)),
+    let since = time::clock_or_day(model.now_ms, file.since_ms);
+    match file.state() {
+        FileRecordState::Failed => bad(format!("{} {}", symbol::BAD, file.message)),
         FileRecordState::Erased => dim(format!("{} erased {since}", symbol::NOTHING)),
-        _ if secrets::is_proof(held) => good(symbol::GOOD) + plain(format!(" {} {since}", secrets::verified(view))),
+        _ if secrets::is_proof(file) => good(symbol::GOOD) + plain(format!(" {} {since}", secrets::verified(view))),
         _ => warning(symbol::WAITING) + plain(format!(" {}", secrets::not_verified(view))),
-    };
-    cells![
-        plain(&held.secret_name),
-        plain(format!("v{}", held.version)).by_number(held.version),
-        plain(format::with_hostnames(view, &held.task_name)),
-        bytes,
-        match held.reading() {
-            Reading::Read => plain(time::clock_or_day(model.now_ms, held.read_at_ms)).by_time(held.read_at_ms),
-            Reading::Watched => dim("not yet").into(),
-            Reading::Unknown => dim("-").into(),
-        },
-        dim(&held.target),
-    ]
+    }
 }
 
-/// The nodes that have joined since the screen was opened.
-pub fn joined_table<'a>(model: &'a Model) -> Table<'a> {
-    let since_ms = model.history.here().opened_ms;
-    let joined = model.cluster.nodes.values().filter(|node| node.created_at_ms >= since_ms && !node.runner);
-    let row = |node: &&'a Node| Row::new(&node.id, &node.hostname).at(node.created_at_ms);
-    let cells = |node: &&Node| {
-        let joined = format!(
-            "joined at {} as a {}",
-            time::clock(node.created_at_ms),
-            members::role_words(node, "and is becoming a")
-        );
-        vec![plain(&node.hostname), status_text(model, node), plain(joined)]
-    };
-    Table::of(vec![Column::untitled(); 3], joined.collect(), row, cells)
-        .or_empty("waiting: each machine appears here as soon as it has joined")
+/// Shows whether and when the task's program has read the file.
+fn read_cell(model: &Model, file: &FileRecord) -> Cell {
+    match file.reading() {
+        Reading::Read => plain(time::clock_or_day(model.now_ms, file.read_at_ms)).by_time(file.read_at_ms),
+        Reading::Watched => dim("not yet").into(),
+        Reading::Unknown => dim("-").into(),
+    }
 }
 
-/// What a new machine runs to join. wardroom's command then asks for the token.
+/// Builds the table of the nodes that have joined since the screen was opened.
+pub fn joined_table(model: &Model) -> Table<'_> {
+    let opened_ms = model.history.here().opened_ms;
+    let new_nodes = model.cluster.nodes.values().filter(|node| node.created_at_ms >= opened_ms && !node.runner);
+    let (columns, cells) = Columns::<&Node>::new()
+        .with(Column::untitled(), |node| plain(&node.hostname))
+        .with(Column::untitled(), |node| status_text(model, node))
+        .with(Column::untitled(), |node| {
+            let role = members::role_words(node, "and is becoming a");
+            plain(format!("joined at {} as a {role}", time::clock(node.created_at_ms)))
+        })
+        .split();
+    Table::of(columns, new_nodes.collect(), |node| Row::new(&node.id, &node.hostname).at(node.created_at_ms), cells)
+        .with_empty_message("waiting: each machine appears here as soon as it has joined")
+}
+
+/// Returns the command with which a new machine joins the cluster. wardroom's own command prompts for the token.
 pub fn join_command(model: &Model) -> Option<String> {
     let address = &model.cluster.nodes.get(model.attached.as_ref()?)?.address;
     Some(if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm {

@@ -1,6 +1,6 @@
 //! Describes the list of what needs attention, below the map.
 
-use wardroom_view::attention::{Attention, Severity};
+use wardroom_view::attention::Severity;
 
 use crate::input::char_key;
 use crate::model::Model;
@@ -14,9 +14,9 @@ use crate::widgets::{Column, Text, bad, dim, plain, warning};
 
 pub static ATTENTION: Description = Description {
     follows_records: true,
-    // The map counts the latest changes, and says whether the whole chain is intact.
+    // The map counts the latest changes, and says whether the hash chain of all audit records is intact.
     needs_older_records: true,
-    select: |model, row| row.set_finding(&model.cluster, model.problems.iter().find(|it| it.name == row.key)),
+    select: |model, row| row.set_finding(&model.cluster, model.problems.iter().find(|finding| finding.name == row.key)),
     details: checks::finding_details,
     open: Destination::finding,
     actions: &[
@@ -44,18 +44,23 @@ pub const LESSONS: Binding = Binding::new("lessons", &[char_key('L')], Action::S
 pub const ALL_CHECKS: Binding =
     Binding::new("checks", NO_KEY, Action::Checks).menu("all checks").help("include passed and muted checks");
 
-/// The fix of the worst finding. It is one key away while the focus is on the secrets.
+/// Returns the fix command of the most severe finding. The fix key opens it while the secrets beside the map have the
+/// focus.
 pub fn first_fix(model: &Model) -> Option<String> {
     let finding = model.problems.first()?;
     if finding.is_sum() || finding.command.is_empty() { None } else { Some(finding.command.clone()) }
 }
 
-pub fn attention_table<'a>(model: &'a Model) -> Table<'a> {
-    let row = |item: &&'a Attention| Row::new(&item.name, item.text()).problem(true);
-    let cells = |item: &&Attention| vec![mark(item.severity) + " ".into() + plain(item.text())];
-    Table::of(vec![Column::untitled()], model.problems.iter().collect(), row, cells)
+pub fn attention_table(model: &Model) -> Table<'_> {
+    Table::of(
+        vec![Column::untitled()],
+        model.problems.iter().collect(),
+        |finding| Row::new(&finding.name, finding.text()).problem(true),
+        |finding| vec![mark(finding.severity) + " ".into() + plain(finding.text())],
+    )
 }
 
+// RENAME: severity_symbol
 pub fn mark(severity: Severity) -> Text {
     match severity {
         Severity::Failure => bad(symbol::BAD),

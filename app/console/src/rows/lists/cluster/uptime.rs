@@ -16,110 +16,139 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
 use crate::widgets::{Text, accent, bad, dim, good, line, warning};
 
+/// The character with which the time line is filled while the node is drained.
 const DRAINED: char = '░';
 
+/// Collects from the recent audit records when each node's state and availability changed.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let start_ms = recent_period(model).start;
-    let recent = model.records().rev().take_while(|record| record.at_ms >= start_ms);
-    for record in recent.filter(|record| record.outcome == "ok") {
-        let (changes, was_so) = match record.action.as_str() {
+    let recent_records = model.records().rev().take_while(|record| record.at_ms >= start_ms);
+    for record in recent_records.filter(|record| record.outcome == "ok") {
+        match record.action.as_str() {
             "node.state" => {
-                (&mut screen_cache.outages, matches!(record.event(), Some(Event::NodeState { from: "down", .. })))
+                let was_down = matches!(record.event(), Some(Event::NodeState { from: "down", .. }));
+                let change = NodeChange { at_ms: record.at_ms, was_so: was_down };
+                screen_cache.outages.entry(record.object.clone()).or_default().push(change);
             }
             "node.availability" => {
-                (&mut screen_cache.drains, transitions(&record.detail).any(|(from, _)| from == "drain"))
+                let was_drained = transitions(&record.detail).any(|(from, _)| from == "drain");
+                let change = NodeChange { at_ms: record.at_ms, was_so: was_drained };
+                screen_cache.drains.entry(record.object.clone()).or_default().push(change);
             }
-            _ => continue,
-        };
-        changes.entry(record.object.clone()).or_default().push(NodeChange { at_ms: record.at_ms, was_so });
+            _ => {}
+        }
     }
 }
 
+/// Explains the symbols of the time line. The legend is empty on a narrow screen.
 pub fn legend(model: &Model) -> Text {
     if model.size.width < WIDE {
         return Text::default();
     }
-    let items = [
+    let entries = [
         (good(symbol::FULL.to_string()), "up"),
         (accent(format!("{}{}", symbol::LEADER, symbol::FULL)), "leader"),
         (bad(symbol::BROKEN_RULE.to_string()), "down"),
         (warning(DRAINED.to_string()), "drained"),
         (line(symbol::EMPTY.to_string()), "not recorded"),
     ];
-    let items = items.into_iter().map(|(symbol, word)| symbol + dim(format!(" {word}")));
-    items.reduce(|all, item| all + "   ".into() + item).unwrap_or_default()
+    let texts = entries.into_iter().map(|(symbol, label)| symbol + dim(format!(" {label}")));
+    texts.reduce(|legend, entry| legend + "   ".into() + entry).unwrap_or_default()
 }
 
-/// What is drawn later covers the rest, so that a short outage keeps its cell.
+/// Draws the last hour of a node. Each stage covers the earlier ones. Outages are drawn last, so that even a short one
+/// stays visible.
 pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize) -> Text {
-    let view = &model.cluster;
     let period = recent_period(model);
-    let life = period.start.max(node.created_at_ms)..period.end;
-    let mut track = Track::new(period.clone(), width);
-    track.fill(life.clone(), symbol::EMPTY, Tone::Line);
-    let known_ms = known_since_ms(model, node).max(life.start);
+    let lifetime = period.start.max(node.created_at_ms)..period.end;
+    let recorded_period = complete_records_since_ms(model).max(lifetime.start)..lifetime.end;
+    let mut track = Track::new(period, width);
+
+    track.fill(lifetime.clone(), symbol::EMPTY, Tone::Line);
     if matches!(node.state(), NodeState::Ready | NodeState::Down) {
-        track.fill(known_ms..life.end, symbol::FULL, Tone::Good);
+        let start_ms = state_known_since_ms(model, node).max(lifetime.start);
+        track.fill(start_ms..lifetime.end, symbol::FULL, Tone::Good);
     }
-    let drains = model.screen_cache.drains.get(&node.hostname).map_or(&[][..], Vec::as_slice);
-    let on_record = chain_start_ms(model).max(life.start)..life.end;
-    for times in periods(node.availability() == Availability::Drain, drains, on_record.clone()) {
-        track.fill(times, DRAINED, Tone::Warning);
+
+    let drains = model.screen_cache.drains.get(&node.hostname).map(Vec::as_slice).unwrap_or_default();
+    let is_drained = node.availability() == Availability::Drain;
+    for drain in periods_in_state(is_drained, drains, recorded_period.clone()) {
+        track.fill(drain, DRAINED, Tone::Warning);
     }
+
     for term in terms.iter().filter(|term| term.leader == node.id) {
-        let until_ms = term.until_ms.unwrap_or(life.end);
-        if until_ms >= life.start {
+        let until_ms = term.until_ms.unwrap_or(lifetime.end);
+        if until_ms >= lifetime.start {
             track.fill(term.from_ms..until_ms, symbol::FULL, Tone::Accent);
-            track.mark(term.from_ms.max(life.start), symbol::LEADER, Tone::Accent);
+            track.mark(term.from_ms.max(lifetime.start), symbol::LEADER, Tone::Accent);
         }
     }
-    let outages = model.screen_cache.outages.get(&node.hostname).map_or(&[][..], Vec::as_slice);
-    for times in periods(false, outages, on_record) {
-        track.fill(times, symbol::BROKEN_RULE, Tone::Bad);
-    }
-    if let Some(since_ms) = unreachable_since_ms(model, node) {
-        track.fill(since_ms..life.end, symbol::BROKEN_RULE, Tone::Bad);
-    } else if members::is_node_unreachable(view, node) {
-        track.fill(life.end..life.end, symbol::BROKEN_RULE, Tone::Bad);
-    }
+
+    draw_outages(&mut track, model, node, recorded_period);
     track.text()
 }
 
-/// Since when a node does not answer, if that is known.
+/// Draws the node's past outages within `recorded_period`, which ends now, and its current outage if it has one.
+fn draw_outages(track: &mut Track, model: &Model, node: &Node, recorded_period: Range<i64>) {
+    let end_ms = recorded_period.end;
+    let changes = model.screen_cache.outages.get(&node.hostname).map(Vec::as_slice).unwrap_or_default();
+    for outage in periods_in_state(false, changes, recorded_period) {
+        track.fill(outage, symbol::BROKEN_RULE, Tone::Bad);
+    }
+    if let Some(since_ms) = unreachable_since_ms(model, node) {
+        track.fill(since_ms..end_ms, symbol::BROKEN_RULE, Tone::Bad);
+    } else if members::is_node_unreachable(&model.cluster, node) {
+        // The start of this outage is unknown, so it fills only the last cell.
+        track.fill(end_ms..end_ms, symbol::BROKEN_RULE, Tone::Bad);
+    }
+}
+
+/// If the node is unreachable, returns since when. For a manager that is not marked as down yet, that is the time of
+/// its last status.
 pub fn unreachable_since_ms(model: &Model, node: &Node) -> Option<i64> {
     if members::is_down(node) {
         return Some(node.state_since_ms);
     }
-    model.cluster.lost_managers.get(&node.id)?;
-    Some(model.cluster.managers.get(&node.id)?.at_ms).filter(|at_ms| *at_ms > 0)
+    if !model.cluster.lost_managers.contains_key(&node.id) {
+        return None;
+    }
+    let last_status_ms = model.cluster.managers.get(&node.id)?.at_ms;
+    if last_status_ms > 0 { Some(last_status_ms) } else { None }
 }
 
-/// Only a node that runs tasks sends heartbeats, so no outage of another manager is on record.
-fn known_since_ms(model: &Model, node: &Node) -> i64 {
+/// Returns since when it is known whether the node was up. Only nodes that run tasks send heartbeats, so nothing is
+/// known about the past of other managers.
+fn state_known_since_ms(model: &Model, node: &Node) -> i64 {
     if !node.runs_tasks {
         return model.now_ms;
     }
-    node.state_since_ms.min(chain_start_ms(model))
+    node.state_since_ms.min(complete_records_since_ms(model))
 }
 
-/// Since when the console has every audit record.
-fn chain_start_ms(model: &Model) -> i64 {
-    let with_gaps = if let OlderRecords::Read(read) = &model.older_records { read.earlier } else { 0 };
-    model.records().nth(with_gaps).map_or(model.now_ms, |record| record.at_ms)
+/// Returns the time from which the console has every audit record, without gaps.
+fn complete_records_since_ms(model: &Model) -> i64 {
+    let records_with_gaps = if let OlderRecords::Read(read) = &model.older_records { read.earlier } else { 0 };
+    match model.records().nth(records_with_gaps) {
+        Some(record) => record.at_ms,
+        None => model.now_ms,
+    }
 }
 
-/// The times within `known` at which a condition held. `changes` are newest first.
-fn periods(holds_now: bool, changes: &[NodeChange], known: Range<i64>) -> Vec<Range<i64>> {
+/// Returns the parts of `period` during which a node was in some state, such as drained. It works backwards from the
+/// current state through `changes`, which must be sorted newest first.
+fn periods_in_state(is_in_state_now: bool, changes: &[NodeChange], period: Range<i64>) -> Vec<Range<i64>> {
     let mut periods = Vec::new();
-    let (mut holds, mut until_ms) = (holds_now, known.end);
-    for change in changes.iter().take_while(|change| change.at_ms >= known.start) {
-        if holds {
+    let mut is_in_state = is_in_state_now;
+    let mut until_ms = period.end;
+    for change in changes.iter().take_while(|change| change.at_ms >= period.start) {
+        if is_in_state {
             periods.push(change.at_ms..until_ms);
         }
-        (holds, until_ms) = (change.was_so, change.at_ms);
+        is_in_state = change.was_so;
+        until_ms = change.at_ms;
     }
-    if holds {
-        periods.push(known.start..until_ms);
+    if is_in_state {
+        periods.push(period.start..until_ms);
     }
     periods
 }

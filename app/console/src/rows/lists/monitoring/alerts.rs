@@ -22,8 +22,8 @@ pub static ALERTS: Description = Description {
     follows_records: true,
     remarks: Some(remarks),
     select: |model, row| {
-        row.receiver = receiver(model, row.key);
-        row.forwarder = forwarder(model, row.key);
+        row.receiver = find_receiver(model, row.key);
+        row.forwarder = find_forwarder(model, row.key);
         row.name = row.receiver.map(|receiver| receiver.name.as_str());
     },
     details,
@@ -49,26 +49,29 @@ pub static ALERTS: Description = Description {
     ..Description::new(table)
 };
 
-const MUTES_SHOWN: usize = 3;
+/// The maximum number of mutes that are listed below the table.
+const MAX_MUTES: usize = 3;
 
-/// No receiver has a slash in its name.
+/// The prefix of a forwarder's row key. It cannot collide with a receiver, whose name never contains a slash.
 const FORWARDER: &str = "forwarder/";
 
-fn receiver<'a>(model: &'a Model, key: &str) -> Option<&'a Receiver> {
+fn find_receiver<'a>(model: &'a Model, key: &str) -> Option<&'a Receiver> {
     model.cluster.monitoring.as_ref()?.receivers.iter().find(|receiver| receiver.name == key)
 }
 
-fn forwarder<'a>(model: &'a Model, key: &str) -> Option<&'a Forwarder> {
+fn find_forwarder<'a>(model: &'a Model, key: &str) -> Option<&'a Forwarder> {
     let name = key.strip_prefix(FORWARDER)?;
     model.cluster.monitoring.as_ref()?.forwarders.iter().find(|forwarder| forwarder.name == name)
 }
 
+/// Whether the leader has a finding that this forwarder has stopped.
 fn has_stopped(model: &Model, forwarder: &Forwarder) -> bool {
-    let name = Check::AuditForwarding.about(&forwarder.name).text;
-    model.cluster.monitoring.iter().flat_map(|it| &it.findings).any(|finding| finding.name == name)
+    let Some(monitoring) = &model.cluster.monitoring else { return false };
+    let finding_name = Check::AuditForwarding.about(&forwarder.name).text;
+    monitoring.findings.iter().any(|finding| finding.name == finding_name)
 }
 
-fn state(is_failing: bool, text: &str) -> Text {
+fn state_text(is_failing: bool, text: &str) -> Text {
     if is_failing {
         warning(format!("{} {text}", symbol::WARNING))
     } else {
@@ -76,27 +79,7 @@ fn state(is_failing: bool, text: &str) -> Text {
     }
 }
 
-fn table<'a>(model: &'a Model) -> Table<'a> {
-    let rows = || {
-        let Some(monitoring) = &model.cluster.monitoring else { return Vec::new() };
-        let receiver = |it: &'a Receiver| Row::new(&it.name, &it.name).problem(!it.error.is_empty());
-        let forwarder =
-            |it: &'a Forwarder| Row::new(format!("{FORWARDER}{}", it.name), &it.name).problem(has_stopped(model, it));
-        let mut rows: Vec<Row<'a>> = monitoring.receivers.iter().map(receiver).collect();
-        rows.sort_by(|a, b| natural_order(&a.name, &b.name));
-        rows.extend(monitoring.forwarders.iter().map(forwarder));
-        rows
-    };
-    let cells = |key: &str| {
-        if let Some(it) = forwarder(model, key) {
-            let state = state(has_stopped(model, it), &alerts::progress(&model.cluster, it));
-            return Some(cells![plain(&it.name), plain("audit forward"), dim("-"), state, dim("-")]);
-        }
-        let it = receiver(model, key)?;
-        let state = state(!it.error.is_empty(), &(STATE.text)(it, &model.now_ms));
-        let shared = |column| Cell::of(column, it, &model.now_ms);
-        Some(cells![shared(&NAME), shared(&KIND), shared(&TO), state, shared(&HEARTBEAT)])
-    };
+fn table(model: &Model) -> Table<'_> {
     let columns = [
         Column::new("RECEIVER"),
         Column::new(KIND.heading),
@@ -104,56 +87,98 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
         Column::new(STATE.heading),
         Column::new(HEARTBEAT.heading).optional(2),
     ];
-    Table::new(columns, rows, cells).or_empty("no receivers yet: press n to add one")
+    Table::new(columns, || rows(model), |key| row_cells(model, key))
+        .with_empty_message("no receivers yet: press n to add one")
 }
 
-/// The settings of alerts, and what is muted.
+/// Lists the receivers by name, followed by the forwarders.
+fn rows(model: &Model) -> Vec<Row<'_>> {
+    let Some(monitoring) = &model.cluster.monitoring else { return Vec::new() };
+    let mut rows = Vec::new();
+    for receiver in &monitoring.receivers {
+        rows.push(Row::new(&receiver.name, &receiver.name).problem(!receiver.error.is_empty()));
+    }
+    rows.sort_by(|a, b| natural_order(&a.name, &b.name));
+
+    for forwarder in &monitoring.forwarders {
+        let key = format!("{FORWARDER}{}", forwarder.name);
+        rows.push(Row::new(key, &forwarder.name).problem(has_stopped(model, forwarder)));
+    }
+    rows
+}
+
+fn row_cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
+    if let Some(forwarder) = find_forwarder(model, key) {
+        let state = state_text(has_stopped(model, forwarder), &alerts::progress(&model.cluster, forwarder));
+        return Some(cells![plain(&forwarder.name), plain("audit forward"), dim("-"), state, dim("-")]);
+    }
+    let receiver = find_receiver(model, key)?;
+    let now_ms = &model.now_ms;
+    Some(cells![
+        Cell::from_column(&NAME, receiver, now_ms),
+        Cell::from_column(&KIND, receiver, now_ms),
+        Cell::from_column(&TO, receiver, now_ms),
+        state_text(!receiver.error.is_empty(), &(STATE.text)(receiver, now_ms)),
+        Cell::from_column(&HEARTBEAT, receiver, now_ms),
+    ])
+}
+
+/// Returns the lines below the table, which show the alert settings and the active mutes.
 fn remarks(model: &Model, width: usize) -> Vec<Text> {
-    let Some(known) = &model.cluster.monitoring else {
+    let Some(monitoring) = &model.cluster.monitoring else {
         return vec![warning("alerts are unavailable until all managers are upgraded")];
     };
-    let mut lines =
-        vec![format!("An alert is sent once a finding has persisted for {}.", duration::short(known.delay_ms))];
-    if !known.hours.is_empty() {
-        lines.push(format!("Activity outside {} is reported as a finding.", known.hours));
+    let delay = duration::short(monitoring.delay_ms);
+    let mut lines = vec![format!("An alert is sent once a finding has persisted for {delay}.")];
+    if !monitoring.hours.is_empty() {
+        lines.push(format!("Activity outside {} is reported as a finding.", monitoring.hours));
     }
-    if !known.networks.is_empty() {
-        lines.push(format!("Activity from outside {} is reported as a finding.", known.networks.join(", ")));
+    if !monitoring.networks.is_empty() {
+        lines.push(format!("Activity from outside {} is reported as a finding.", monitoring.networks.join(", ")));
     }
     if !model.read_only() {
         lines.push("Press . (dot) to set the alert delay and operators' usual hours and networks.".to_owned());
     }
-    for mute in known.mutes.iter().filter(|mute| mute.until_ms > model.now_ms).take(MUTES_SHOWN) {
+    for mute in monitoring.mutes.iter().filter(|mute| mute.until_ms > model.now_ms).take(MAX_MUTES) {
         lines.push(format!("Muted: {}, {}", mute.name, alerts::mute(&model.cluster, mute)));
     }
     lines.iter().flat_map(|line| wrap(line, width)).map(dim).collect()
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    if let Some(forwarder) = row.forwarder {
-        let facts = vec![
-            ("state", plain(alerts::progress(&model.cluster, forwarder))),
-            ("last sent", plain(format!("record {}", format::number(forwarder.sequence)))),
-            ("reported", when(model, forwarder.at_ms)),
-            (
-                "to do",
-                plain("if `wardroom audit forward` has stopped, restart it; if you no longer need it, remove it here"),
-            ),
-        ];
-        return Some(Details::new(&forwarder.name, facts));
+    match row.forwarder {
+        Some(forwarder) => Some(forwarder_details(model, forwarder)),
+        None => Some(receiver_details(model, row.receiver?)),
     }
-    let receiver = row.receiver?;
-    let count = |messages: u64| if messages == 0 { String::new() } else { format::count(messages, "message") };
-    let facts = vec![
+}
+
+fn forwarder_details(model: &Model, forwarder: &Forwarder) -> Details {
+    let advice = "if `wardroom audit forward` has stopped, restart it; if you no longer need it, remove it here";
+    let properties = vec![
+        ("state", plain(alerts::progress(&model.cluster, forwarder))),
+        ("last sent", plain(format!("record {}", format::number(forwarder.sequence)))),
+        ("reported", when(model, forwarder.at_ms)),
+        ("to do", plain(advice)),
+    ];
+    Details::new(&forwarder.name, properties)
+}
+
+fn receiver_details(model: &Model, receiver: &Receiver) -> Details {
+    let properties = vec![
         ("error", warning(&receiver.error)),
         ("failing since", when(model, receiver.failing_since_ms)),
-        ("waiting", plain(count(receiver.waiting.into()))),
-        ("dropped", warning(count(receiver.dropped))),
+        ("waiting", plain(message_count(receiver.waiting.into()))),
+        ("dropped", warning(message_count(receiver.dropped))),
         ("last delivered", plain(&receiver.delivered)),
         ("delivered at", when(model, receiver.delivered_at_ms)),
         ("destination", plain(format!("{} {}", receiver.kind().word(), receiver.target))),
         ("heartbeat", plain(alerts::heartbeat(receiver))),
         ("signed", plain(if receiver.signs { "yes, as specified by Standard Webhooks" } else { "" })),
     ];
-    Some(Details::new(&receiver.name, facts))
+    Details::new(&receiver.name, properties)
+}
+
+/// Formats a number of messages. The result is empty for 0, so that the details omit the property.
+fn message_count(count: u64) -> String {
+    if count == 0 { String::new() } else { format::count(count, "message") }
 }

@@ -12,7 +12,7 @@ use crate::model::screen_cache::{AuditStep, ScreenCache};
 use crate::model::size::WIDE;
 use crate::model::{AuditView, Fields, Filter, List, ListId, Model, ScreenId, Tab, group_key};
 use crate::rows::binding::{Action, Binding};
-use crate::rows::details::{Details, Facts, labelled, when};
+use crate::rows::details::{Details, Properties, labelled, when};
 use crate::rows::{Description, Row, Selection, Table};
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, strong, warning};
@@ -50,19 +50,22 @@ pub static AUDIT: Description = Description {
     ..Description::new(table)
 };
 
-/// So many records of one actor and action are a burst, if none is later than `BURST_GAP_MS` after the one before.
+/// A burst is a run of at least `BURST_MIN` records with the same actor, action and outcome, each at most
+/// `BURST_GAP_MS` after the previous one.
 const BURST_MIN: usize = 4;
 const BURST_GAP_MS: i64 = 60_000;
-/// The most records that the details of a burst or of a change list.
+/// The maximum number of records that the details of a burst or of a change list.
 const RECORDS_LISTED: usize = 20;
 
+/// Builds the index of the audit records in the screen cache.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     screen_cache.audit = index::AuditIndex::of(model.records());
 }
 
+/// Counts the records of the current view for each bar of the audit chart.
 fn gather_counts(model: &Model, screen_cache: &mut ScreenCache) {
-    let first_ms = model.records().next().map_or(0, |oldest| oldest.at_ms);
-    screen_cache.audit_step = AuditStep::for_history(model.now_ms.saturating_sub(first_ms));
+    let oldest_ms = model.records().next().map(|oldest| oldest.at_ms).unwrap_or_default();
+    screen_cache.audit_step = AuditStep::for_history(model.now_ms.saturating_sub(oldest_ms));
     for record in model.records().filter(|record| is_in_view(model, record)) {
         let count = screen_cache.audit_counts.entry(screen_cache.audit_step.start_of(record.at_ms)).or_default();
         count.records += 1;
@@ -70,26 +73,30 @@ fn gather_counts(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
+/// Whether the current view of the audit log includes the record.
 fn is_in_view(model: &Model, record: &AuditRecord) -> bool {
+    if model.problems_only {
+        return record.outcome != "ok";
+    }
     match model.screen() {
-        _ if model.problems_only => record.outcome != "ok",
         ScreenId::Audit(AuditView::People) => !index::is_routine(record),
         ScreenId::Audit(AuditView::Refused) => record.is_refusal(),
         _ => true,
     }
 }
 
-pub fn row(record: &AuditRecord) -> Row<'_> {
+pub fn record_row(record: &AuditRecord) -> Row<'_> {
     Row::new(record.sequence.to_string(), &record.object).at(record.at_ms).problem(record.outcome != "ok")
 }
 
-/// The record as a sentence, with the name of its object.
+/// Describes what was done, without the actor, such as `rotated db_password to v8`.
 pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
     let sentence = history::sentence(&model.cluster, record);
     plain(sentence.verb) + " ".into() + strong(sentence.object) + plain(sentence.rest.replace("->", symbol::TO))
 }
 
-/// When a record was made, and who did what.
+/// Describes a record in one line: when it happened, and who did what.
+// RENAME: record_line
 pub fn line(model: &Model, record: &AuditRecord) -> Text {
     let who = history::who(&model.cluster, &record.actor);
     dim(format!("{:<8}", time::clock_or_day(model.now_ms, record.at_ms)))
@@ -97,10 +104,13 @@ pub fn line(model: &Model, record: &AuditRecord) -> Text {
         + sentence(model, record)
 }
 
-/// The text after `/`: the terms that `audit ls --filter` has too, and words to search for.
+/// The parsed filter of the audit list. It consists of the terms that `audit ls --filter` accepts, and of other words
+/// to search for.
 pub struct Search {
     terms: Terms,
     words: Filter,
+    /// The error of the last term that has an invalid value.
+    // RENAME: error
     pub mistake: Option<TermError>,
 }
 
@@ -119,140 +129,180 @@ impl Search {
         Self { terms, words: Filter::new(&words.join(" ")), mistake }
     }
 
-    fn finds(&self, model: &Model, record: &AuditRecord) -> bool {
+    fn matches(&self, model: &Model, record: &AuditRecord) -> bool {
         let view = &model.cluster;
-        let has_words = || {
-            let mut fields = Fields::default();
-            fields.add("who", history::who(view, &record.actor));
-            fields.add("what", &history::sentence(view, record).text());
-            let others = [("action", &record.action), ("outcome", &record.outcome), ("from", &record.from)];
-            for (name, text) in others {
-                fields.add(name, text);
-            }
-            fields.add("record", &record.sequence.to_string());
-            self.words.passes(|name, word| fields.has(name, word))
-        };
-        self.terms.takes(record, |id| Some(view.nodes.get(id)?.hostname.as_str()))
-            && (self.words.is_empty() || has_words())
+        if !self.terms.takes(record, |id| Some(view.nodes.get(id)?.hostname.as_str())) {
+            return false;
+        }
+        if self.words.is_empty() {
+            return true;
+        }
+        let fields = searchable_fields(model, record);
+        self.words.passes(|name, word| fields.has(name, word))
     }
 }
 
-/// Sets the rows of the screen's records that pass the filter, but no more than `most`.
-fn set_rows(model: &Model, _: ListId, list: &mut List, most: usize) {
-    let search = Search::new(list.filter.text(), model.now_ms);
-    let listed = || model.records().rev().filter(|record| is_in_view(model, record));
-    let most = if list.filter.is_empty() { usize::MAX } else { most };
-    let found: Vec<&AuditRecord> = listed().filter(|record| search.finds(model, record)).take(most).collect();
-    list.has_more = found.len() == most;
-    list.folds.clear();
-    // Whoever searches, or asks for everything, wants to see each record.
-    let keys = if list.filter.is_empty() && *model.screen() != ScreenId::Audit(AuditView::Everything) {
-        fold_bursts(list, &found)
-    } else {
-        found.iter().map(|record| record.sequence.to_string()).collect()
-    };
-    list.set_keys(keys, listed().count());
+fn searchable_fields(model: &Model, record: &AuditRecord) -> Fields {
+    let view = &model.cluster;
+    let mut fields = Fields::default();
+    fields.add("who", history::who(view, &record.actor));
+    fields.add("what", &history::sentence(view, record).text());
+    fields.add("action", &record.action);
+    fields.add("outcome", &record.outcome);
+    fields.add("from", &record.from);
+    fields.add("record", &record.sequence.to_string());
+    fields
 }
 
-/// Returns the keys of the rows. A burst has the key of its oldest record, which stays while the burst grows.
+/// Lists the records of the current view, newest first. With a filter, it lists at most `max_rows` matches.
+fn set_rows(model: &Model, _: ListId, list: &mut List, max_rows: usize) {
+    let search = Search::new(list.filter.text(), model.now_ms);
+    let max_rows = if list.filter.is_empty() { usize::MAX } else { max_rows };
+    let records: Vec<&AuditRecord> =
+        records_in_view(model).filter(|record| search.matches(model, record)).take(max_rows).collect();
+    list.has_more = records.len() == max_rows;
+
+    // A user who searches, or asks for everything, wants to see each record.
+    let folds_bursts = list.filter.is_empty() && *model.screen() != ScreenId::Audit(AuditView::Everything);
+    list.folds.clear();
+    let keys = if folds_bursts {
+        fold_bursts(list, &records)
+    } else {
+        records.iter().map(|record| record.sequence.to_string()).collect()
+    };
+    list.set_keys(keys, records_in_view(model).count());
+}
+
+/// Returns the records of the current view, newest first.
+fn records_in_view(model: &Model) -> impl Iterator<Item = &AuditRecord> {
+    model.records().rev().filter(|record| is_in_view(model, record))
+}
+
+/// Returns the row keys for the records, with one row for each burst. A burst never spans two days.
 fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
     let mut keys = Vec::new();
     for day in newest_first.chunk_by(|a, b| time::midnight(a.at_ms) == time::midnight(b.at_ms)) {
-        let (automatic, others): (Vec<_>, Vec<_>) = day.iter().copied().partition(|it| is_automatic_rotation(it));
+        let (automatic, others): (Vec<_>, Vec<_>) =
+            day.iter().copied().partition(|record| is_automatic_rotation(record));
         let mut runs: Vec<&[&AuditRecord]> = others.chunk_by(|newer, older| continues_burst(older, newer)).collect();
-        // All automatic rotations of a day are one row, at the place of the newest.
+        // All automatic rotations of a day form one run, at the position of the newest of them.
         if let Some(newest) = automatic.first() {
-            runs.insert(runs.partition_point(|run| run[0].sequence > newest.sequence), &automatic);
+            let position = runs.partition_point(|run| run[0].sequence > newest.sequence);
+            runs.insert(position, &automatic);
         }
-        for similar in runs {
-            push_run(list, &mut keys, similar);
+        for run in runs {
+            push_run(list, &mut keys, run);
         }
     }
     keys
 }
 
-fn push_run(list: &mut List, keys: &mut Vec<String>, similar: &[&AuditRecord]) {
-    if let [_, .., oldest] = similar
-        && (similar.len() >= BURST_MIN || is_automatic_rotation(oldest))
+/// Appends the row keys for a run of similar records. A burst, or two or more automatic rotations, get a fold row, and
+/// their records are listed only while that fold is open.
+fn push_run(list: &mut List, keys: &mut Vec<String>, run: &[&AuditRecord]) {
+    if let [_, .., oldest] = run
+        && (run.len() >= BURST_MIN || is_automatic_rotation(oldest))
     {
+        // The key comes from the oldest record, so that it stays the same while the burst grows.
         let key = group_key(&oldest.sequence.to_string());
         let is_open = list.open_folds.contains(&key);
-        list.folds.insert(key.clone(), similar.iter().map(|record| record.sequence).collect());
+        list.folds.insert(key.clone(), run.iter().map(|record| record.sequence).collect());
         keys.push(key);
         if !is_open {
             return;
         }
     }
-    keys.extend(similar.iter().map(|record| record.sequence.to_string()));
+    keys.extend(run.iter().map(|record| record.sequence.to_string()));
 }
 
-/// Whether the managers have rotated a secret by its schedule, or after a change in its source.
+/// Whether the record is of a rotation that the managers started, by a schedule or after a change in the source.
 pub fn is_automatic_rotation(record: &AuditRecord) -> bool {
     record.actor == "system" && record.action == "secret.rotate" && record.outcome == "ok"
 }
 
 fn continues_burst(older: &AuditRecord, newer: &AuditRecord) -> bool {
-    (&older.actor, &older.action, &older.outcome) == (&newer.actor, &newer.action, &newer.outcome)
-        && newer.at_ms.saturating_sub(older.at_ms) <= BURST_GAP_MS
+    let is_similar = older.actor == newer.actor && older.action == newer.action && older.outcome == newer.outcome;
+    is_similar && newer.at_ms.saturating_sub(older.at_ms) <= BURST_GAP_MS
 }
 
-/// The records that a row stands for, if it is a burst. Newest first.
-fn burst<'a>(model: &'a Model, key: &str) -> Option<&'a [u64]> {
+/// If the row with this key is a burst, returns the sequence numbers of its records, newest first.
+fn burst_sequences<'a>(model: &'a Model, key: &str) -> Option<&'a [u64]> {
     Some(model.list(ListId::Audit)?.folds.get(key)?)
 }
 
-fn mark(record: &AuditRecord) -> Text {
-    match record.outcome.as_str() {
-        "ok" => good(symbol::GOOD),
-        _ if record.is_refusal() => warning(symbol::WARNING),
-        _ => bad(symbol::BAD),
+fn outcome_symbol(record: &AuditRecord) -> Text {
+    if record.outcome == "ok" {
+        good(symbol::GOOD)
+    } else if record.is_refusal() {
+        warning(symbol::WARNING)
+    } else {
+        bad(symbol::BAD)
     }
 }
 
-/// Its rows are set by [`set_rows`].
+/// Builds the table of the audit list. The table lists no rows, because [`set_rows`] provides them.
 pub fn table(model: &Model) -> Table<'_> {
-    let folds = *model.screen() == ScreenId::Audit(AuditView::People);
-    let is_narrow = model.size.width < WIDE;
-    let cells = move |key: &str| {
-        let record = match burst(model, key) {
-            Some([newest, ..]) => model.record(*newest)?,
-            _ => model.record_of(key)?,
-        };
-        let time = dim(time::clock(record.at_ms));
-        let who = plain(history::who(&model.cluster, &record.actor));
-        let what = mark(record) + " ".into() + sentence(model, record);
-        if let Some(records) = burst(model, key) {
-            let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_folds.contains(key));
-            let more = match records.len() - 1 {
-                count if is_automatic_rotation(record) => format::count(count, "earlier rotation"),
-                count => format!("{} more", format::number(count)),
-            };
-            let more = accent(format!(" and {more}"));
-            let hint = match (is_narrow, is_open) {
-                (true, _) => "enter",
-                (false, true) => "enter hides them",
-                (false, false) => "enter shows them",
-            };
-            return Some(vec![time, who, what + more, dim(hint)]);
-        }
-        let effects = model.screen_cache.audit.effects.get(&record.sequence).filter(|_| folds);
-        // The details have the port too.
-        let from = record.from.parse::<SocketAddr>().map_or_else(|_| record.from.clone(), |it| it.ip().to_string());
-        let from = if matches!(from.as_str(), "" | "local") { String::new() } else { format!("from {from}") };
-        let beside = match effects {
-            Some(effects) if is_narrow => format::count(effects.records.len(), "receipt"),
-            Some(effects) => effects.text(),
-            None if is_narrow => String::new(),
-            None => from,
-        };
-        Some(vec![time, who, what, dim(beside)])
-    };
     let columns = [Column::untitled(), Column::untitled(), Column::untitled(), Column::untitled().optional(1)];
-    let empty =
-        if *model.screen() == ScreenId::Audit(AuditView::Refused) { "no call was refused" } else { "no audit records" };
-    Table::new(columns, Vec::new, cells)
+    let shows_refusals = *model.screen() == ScreenId::Audit(AuditView::Refused);
+    Table::new(columns, Vec::new, |key| row_cells(model, key))
         .grouped(|key| Some(time::day_name(model.now_ms, model.record_of(key)?.at_ms)))
-        .or_empty(empty)
+        .with_empty_message(if shows_refusals { "no call was refused" } else { "no audit records" })
+}
+
+/// Builds the cells of a row: the time, the actor, what was done, and a note. A burst shows its newest record.
+fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
+    let burst = burst_sequences(model, key);
+    let record = match burst {
+        Some([newest, ..]) => model.record(*newest)?,
+        _ => model.record_of(key)?,
+    };
+    let time = dim(time::clock(record.at_ms));
+    let who = plain(history::who(&model.cluster, &record.actor));
+    let what = outcome_symbol(record) + " ".into() + sentence(model, record);
+    let Some(sequences) = burst else { return Some(vec![time, who, what, dim(record_note(model, record))]) };
+
+    let other_count = sequences.len() - 1;
+    let others = if is_automatic_rotation(record) {
+        format::count(other_count, "earlier rotation")
+    } else {
+        format!("{} more", format::number(other_count))
+    };
+    Some(vec![time, who, what + accent(format!(" and {others}")), dim(burst_hint(model, key))])
+}
+
+/// Tells the user how to open or close the burst with this key.
+fn burst_hint(model: &Model, key: &str) -> &'static str {
+    let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_folds.contains(key));
+    if model.size.width < WIDE {
+        "enter"
+    } else if is_open {
+        "enter hides them"
+    } else {
+        "enter shows them"
+    }
+}
+
+/// Returns the text of a record's last column. The view of changes hides receipts, so it sums up those that the record
+/// has caused. Otherwise the note is the address of a remote caller, if the screen is wide enough.
+fn record_note(model: &Model, record: &AuditRecord) -> String {
+    let is_narrow = model.size.width < WIDE;
+    if *model.screen() == ScreenId::Audit(AuditView::People)
+        && let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence)
+    {
+        return if is_narrow { format::count(effects.records.len(), "receipt") } else { effects.text() };
+    }
+    if is_narrow || !is_remote(record) {
+        return String::new();
+    }
+    // Only the details show the port.
+    match record.from.parse::<SocketAddr>() {
+        Ok(address) => format!("from {}", address.ip()),
+        Err(_) => format!("from {}", record.from),
+    }
+}
+
+fn is_remote(record: &AuditRecord) -> bool {
+    !matches!(record.from.as_str(), "" | "local")
 }
 
 pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
@@ -262,42 +312,44 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let record = row.record?;
     let who = history::who(&model.cluster, &record.actor);
-    if let Some(records) = burst(model, row.key) {
-        let title = format!("{} by {who}", format::count(records.len(), "similar record"));
-        return Some(Details::new(title, labelled("", record_lines(model, records))));
+    if let Some(sequences) = burst_sequences(model, row.key) {
+        let title = format!("{} by {who}", format::count(sequences.len(), "similar record"));
+        return Some(Details::new(title, labelled("", record_lines(model, sequences))));
     }
     let sentence = history::sentence(&model.cluster, record);
     let title = format!("{who} {} {}", sentence.verb, sentence.object);
-    Some(Details::new(title, facts(model, record)).with_technical(technical_facts(model, record)))
+    Some(Details::new(title, record_properties(model, record)).with_technical(technical_properties(model, record)))
 }
 
-/// Whether the record has the hash of the one before it. `None` if that is not stored here.
+/// Whether the record contains the hash of the previous record. Returns `None` if the console does not have that one.
 fn is_chained(model: &Model, record: &AuditRecord) -> Option<bool> {
-    Some(model.record(record.sequence.checked_sub(1)?)?.hash == record.previous)
+    let previous = model.record(record.sequence.checked_sub(1)?)?;
+    Some(previous.hash == record.previous)
 }
 
-fn facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
-    let named = |text: &str| plain(format::with_hostnames(&model.cluster, text));
-    let from =
-        if matches!(record.from.as_str(), "" | "local") { String::new() } else { format!(" from {}", record.from) };
-    let mut facts = vec![("when", when(model, record.at_ms)), ("who", named(&format!("{}{from}", record.actor)))];
+fn record_properties(model: &Model, record: &AuditRecord) -> Properties<'static> {
+    let view = &model.cluster;
+    let from = if is_remote(record) { format!(" from {}", record.from) } else { String::new() };
+    let who = format::with_hostnames(view, &format!("{}{from}", record.actor));
+    let mut properties = vec![("when", when(model, record.at_ms)), ("who", plain(who))];
     if record.outcome != "ok" {
-        facts.push(("outcome", warning(&record.outcome)));
+        properties.push(("outcome", warning(&record.outcome)));
     }
     for (before, after) in wardroom_api::audit::transitions(&record.detail) {
-        facts.extend([("before", named(before)), ("after", named(after))]);
+        properties.push(("before", plain(format::with_hostnames(view, before))));
+        properties.push(("after", plain(format::with_hostnames(view, after))));
     }
-    facts.push(("detail", named(&record.detail)));
+    properties.push(("detail", plain(format::with_hostnames(view, &record.detail))));
     if is_chained(model, record) == Some(false) {
-        facts.push(("chain", bad("does NOT match the previous record")));
+        properties.push(("chain", bad("does NOT match the previous record")));
     }
     if let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence) {
-        facts.extend(labelled("then", record_lines(model, &effects.records)));
+        properties.extend(labelled("then", record_lines(model, &effects.records)));
     }
-    facts
+    properties
 }
 
-fn technical_facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
+fn technical_properties(model: &Model, record: &AuditRecord) -> Properties<'static> {
     let object = format::with_hostnames(&model.cluster, &record.object);
     let chain = match is_chained(model, record) {
         Some(true) => good("matches the previous record"),
@@ -314,7 +366,7 @@ fn technical_facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
     ]
 }
 
-/// A line for each of the first records.
+/// Returns a line for each of the first `RECORDS_LISTED` records, and one that counts the others.
 fn record_lines(model: &Model, sequences: &[u64]) -> Vec<Text> {
     let records = sequences.iter().take(RECORDS_LISTED).filter_map(|sequence| model.record(*sequence));
     let mut lines: Vec<Text> = records.map(|record| line(model, record)).collect();

@@ -22,7 +22,7 @@ pub static BACKUPS: Description = Description {
     needs_older_records: true,
     remarks: Some(remarks),
     select: |model, row| {
-        row.backup = of_key(model, row.key);
+        row.backup = find_backup(model, row.key);
         row.name = row.backup.map(|backup| backup.file.as_str());
     },
     details: |model, row| Some(details(model, row.backup?)),
@@ -47,52 +47,64 @@ pub static BACKUPS: Description = Description {
     ..Description::new(table)
 };
 
-/// A scheduled backup and an admin's may be of the same state.
-fn key(backup: &BackupRecord) -> String {
+/// The key includes the time, because two backups can be of the same Raft index.
+fn row_key(backup: &BackupRecord) -> String {
     format!("{}/{}", backup.index, backup.at_ms)
 }
 
-/// Newest first.
+/// Returns the recorded backups, newest first.
+// RENAME: newest_first
 pub fn all(model: &Model) -> impl Iterator<Item = &BackupRecord> {
-    model.cluster.monitoring.iter().flat_map(|monitoring| monitoring.backups.iter().rev())
+    let backups: &[BackupRecord] = match &model.cluster.monitoring {
+        Some(monitoring) => &monitoring.backups,
+        None => &[],
+    };
+    backups.iter().rev()
 }
 
-fn of_key<'a>(model: &'a Model, wanted: &str) -> Option<&'a BackupRecord> {
-    all(model).find(|backup| key(backup) == wanted)
+fn find_backup<'a>(model: &'a Model, key: &str) -> Option<&'a BackupRecord> {
+    all(model).find(|backup| row_key(backup) == key)
 }
 
-fn by(model: &Model, backup: &BackupRecord) -> String {
+fn creator(model: &Model, backup: &BackupRecord) -> String {
     if backup.scheduled { "the schedule".to_owned() } else { history::who(&model.cluster, &backup.by).to_owned() }
 }
 
-fn verified(model: &Model, backup: &BackupRecord) -> Text {
+fn verified_text(model: &Model, backup: &BackupRecord) -> Text {
     match backup.verified_at_ms {
         0 => dim("not yet"),
         at_ms => good(symbol::GOOD) + plain(format!(" {}", time::clock_or_day(model.now_ms, at_ms))),
     }
 }
 
-/// The revoked values that whoever has the backup and its key can still read.
-fn revoked(model: &Model, backup: &BackupRecord, list: fn(&[String]) -> String) -> Text {
+/// Lists the revoked values that the backup still contains. Anyone who has the backup and its key can read them.
+fn revoked_values_text(model: &Model, backup: &BackupRecord, format_names: fn(&[String]) -> String) -> Text {
     if !model.has_all_records() {
         return dim("unknown");
     }
-    let mut seen = BTreeSet::new();
-    let contained =
-        model.screen_cache.revoked.iter().filter(|it| it.stored.contains(&backup.index) && seen.insert(&it.name));
-    let names: Vec<String> = contained.map(|value| value.name.clone()).collect();
-    if names.is_empty() { dim("none") } else { warning(format!("{} {}", symbol::WARNING, list(&names))) }
+    let mut seen_names = BTreeSet::new();
+    let mut names = Vec::new();
+    for value in &model.screen_cache.revoked {
+        if value.stored.contains(&backup.index) && seen_names.insert(&value.name) {
+            names.push(value.name.clone());
+        }
+    }
+    if names.is_empty() { dim("none") } else { warning(format!("{} {}", symbol::WARNING, format_names(&names))) }
 }
 
-fn first_and_count(names: &[String]) -> String {
+/// Lists up to two names. Of more names, it shows the first and counts the others.
+fn abbreviate_names(names: &[String]) -> String {
     match names {
         [first, others @ ..] if others.len() > 1 => format!("{first} and {} more", format::number(others.len())),
         _ => copies::list(names),
     }
 }
 
+fn rows(model: &Model) -> Vec<Row<'_>> {
+    all(model).map(|backup| Row::new(row_key(backup), &backup.file).at(backup.at_ms)).collect()
+}
+
 fn table(model: &Model) -> Table<'_> {
-    let rows = || all(model).map(|backup| Row::new(key(backup), &backup.file).at(backup.at_ms)).collect();
     let (columns, cells) = Columns::<BackupRecord>::new()
         .with(Column::new("CREATED"), |backup| plain(time::day_and_minute(backup.at_ms)).by_time(backup.at_ms))
         .with(Column::new("FILE").optional(1), |backup| {
@@ -102,25 +114,29 @@ fn table(model: &Model) -> Table<'_> {
         .with(Column::new("SIZE").right_aligned().optional(4), |backup| {
             plain(format::size(backup.bytes)).by_number(backup.bytes)
         })
-        .with(Column::new("BY").optional(3), |backup| plain(by(model, backup)))
-        .with(Column::new("VERIFIED"), |backup| verified(model, backup).by_time(backup.verified_at_ms))
-        .with(Column::new("REVOKED VALUES"), |backup| revoked(model, backup, first_and_count))
+        .with(Column::new("BY").optional(3), |backup| plain(creator(model, backup)))
+        .with(Column::new("VERIFIED"), |backup| verified_text(model, backup).by_time(backup.verified_at_ms))
+        .with(Column::new("REVOKED VALUES"), |backup| revoked_values_text(model, backup, abbreviate_names))
         .split();
-    Table::new(columns, rows, move |key| of_key(model, key).map(&cells))
-        .or_empty("without a backup, a lost cluster cannot be restored: press n to create one")
+    Table::new(columns, || rows(model), move |key| find_backup(model, key).map(&cells))
+        .with_empty_message("without a backup, a lost cluster cannot be restored: press n to create one")
 }
 
-/// The schedule.
+/// Returns the lines below the table: the backup schedule, the next backup and the last failure.
 fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let schedule = model.cluster.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
     let mut remarks: Vec<Text> = vec![match schedule {
         Some(schedule) => accent(symbol::RENEWED) + plain(format!(" {}", backups::schedule(schedule))),
         None => hint("no backups are scheduled: press e to set a schedule"),
     }];
-    if let Some(due) = due::of_backups(&model.cluster).filter(|due| due.at_ms > model.now_ms) {
+    if let Some(due) = due::of_backups(&model.cluster)
+        && due.at_ms > model.now_ms
+    {
         remarks.push(dim(format!("  the next backup is due {}", time::relative(model.now_ms, due.at_ms))));
     }
-    if let Some(schedule) = schedule.filter(|schedule| !schedule.error.is_empty()) {
+    if let Some(schedule) = schedule
+        && !schedule.error.is_empty()
+    {
         let text = format!("{} the last backup failed: {}", symbol::WARNING, schedule.error);
         remarks.extend(wrap(&text, width).into_iter().map(warning));
     }
@@ -128,13 +144,13 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
 }
 
 fn details(model: &Model, backup: &BackupRecord) -> Details {
-    let unverified = if backup.verified_at_ms == 0 { "; press v to verify it with its passphrase or key" } else { "" };
-    let facts = vec![
+    let verify_hint = if backup.verified_at_ms == 0 { "; press v to verify it with its passphrase or key" } else { "" };
+    let properties = vec![
         ("file", plain(backups::place(backup)) + dim(format!(", {}", format::size(backup.bytes)))),
-        ("created", when(model, backup.at_ms) + plain(format!(", by {}", by(model, backup)))),
-        ("revoked values", revoked(model, backup, |names| names.join(", "))),
-        ("verified", verified(model, backup) + dim(unverified)),
+        ("created", when(model, backup.at_ms) + plain(format!(", by {}", creator(model, backup)))),
+        ("revoked values", revoked_values_text(model, backup, |names| names.join(", "))),
+        ("verified", verified_text(model, backup) + dim(verify_hint)),
         ("restore", dim("$ ") + plain("wardroom backup restore FILE") + dim(", on a machine without a cluster")),
     ];
-    Details::new(format!("Backup from {}", time::day_and_minute(backup.at_ms)), facts)
+    Details::new(format!("Backup from {}", time::day_and_minute(backup.at_ms)), properties)
 }

@@ -5,17 +5,17 @@ use wardroom_view::attention::{Attention, Checked, checklist, findings};
 
 use crate::model::screen_cache::ScreenCache;
 use crate::model::{Model, ScreenId, Tab};
-use crate::rows::details::{Details, Facts, fix_command, when};
+use crate::rows::details::{Details, Properties, fix_command, when};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::overview::mark;
 use crate::rows::{Description, Destination, Fold, Row, Selection, Table};
 use crate::theme::symbol;
-use crate::widgets::{Column, dim, good, plain};
+use crate::widgets::{Column, Text, dim, good, plain};
 
 pub static CHECKS: Description = Description {
     tabs: &[Tab::new(1, "Health", ScreenId::Checks).aliases(&["checks", "check"])],
     gather,
-    select: |model, row| row.set_finding(&model.cluster, of_key(model, row.key).and_then(Checked::finding)),
+    select: |model, row| row.set_finding(&model.cluster, find_line(model, row.key).and_then(Checked::finding)),
     details: |model, row| details(model, row.key),
     open: Destination::finding,
     actions: &[actions::OPEN, actions::FIX, actions::MUTE],
@@ -25,70 +25,83 @@ pub static CHECKS: Description = Description {
 /// The width of the first column, `! warning`, with the gap after it.
 const SEVERITY_WIDTH: u16 = 12;
 
+/// Fills the checklist in the screen cache: active findings first, then muted findings, then passed checks.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     screen_cache.checklist = checklist(&model.cluster, findings(&model.cluster, &model.states, model.now_ms));
-    screen_cache.checklist.sort_by_key(|line| (line.finding().is_none(), !needs_attention(line)));
+    screen_cache.checklist.sort_by_key(|line| (has_passed(line), !needs_attention(line)));
+}
+
+fn has_passed(line: &Checked) -> bool {
+    line.finding().is_none()
 }
 
 fn needs_attention(line: &Checked) -> bool {
     matches!(line, Checked::Found(finding) if finding.mute.is_none())
 }
 
-pub fn name(line: &Checked) -> &str {
+/// Returns the name of the check or finding, which is also the key of its row.
+fn line_name(line: &Checked) -> &str {
     match line {
         Checked::Met(check) => check.name(),
         Checked::Found(finding) => &finding.name,
     }
 }
 
-pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Checked> {
-    model.screen_cache.checklist.iter().find(|line| name(line) == key)
+/// Finds the line of the checklist that has this row key.
+pub fn find_line<'a>(model: &'a Model, key: &str) -> Option<&'a Checked> {
+    model.screen_cache.checklist.iter().find(|line| line_name(line) == key)
 }
 
-pub fn table<'a>(model: &'a Model) -> Table<'a> {
-    let rows = || {
-        let row = |line: &'a Checked| {
-            Row::new(name(line), name(line)).problem(needs_attention(line)).old(line.finding().is_none())
-        };
-        model.screen_cache.checklist.iter().map(row).collect()
-    };
-    let cells = |key: &str| {
-        Some(match of_key(model, key)? {
-            Checked::Met(check) => vec![good(symbol::GOOD) + dim(" passed"), plain(check.goal())],
-            Checked::Found(finding) if finding.mute.is_some() => {
-                vec![dim(format!("{} muted", symbol::NOTHING)), dim(&finding.what)]
-            }
-            Checked::Found(finding) => {
-                vec![mark(finding.severity) + plain(format!(" {}", finding.severity.word())), plain(finding.text())]
-            }
-        })
-    };
-    Table::new([Column::untitled(), Column::untitled()], rows, cells)
-        .wrapping_after(SEVERITY_WIDTH)
-        .folded(Fold { noun: "passed check", is_past: false })
+pub fn table(model: &Model) -> Table<'_> {
+    Table::new(
+        [Column::untitled(), Column::untitled()],
+        || model.screen_cache.checklist.iter().map(line_row).collect(),
+        |key| find_line(model, key).map(line_cells),
+    )
+    .wrapping_after(SEVERITY_WIDTH)
+    .folded(Fold { noun: "passed check", is_past: false })
+}
+
+fn line_row(line: &Checked) -> Row<'_> {
+    Row::new(line_name(line), line_name(line)).problem(needs_attention(line)).foldable(has_passed(line))
+}
+
+fn line_cells(line: &Checked) -> Vec<Text> {
+    match line {
+        Checked::Met(check) => vec![good(symbol::GOOD) + dim(" passed"), plain(check.goal())],
+        Checked::Found(finding) if finding.mute.is_some() => {
+            vec![dim(format!("{} muted", symbol::NOTHING)), dim(&finding.what)]
+        }
+        Checked::Found(finding) => {
+            vec![mark(finding.severity) + plain(format!(" {}", finding.severity.word())), plain(finding.text())]
+        }
+    }
 }
 
 pub fn details(model: &Model, key: &str) -> Option<Details> {
-    Some(match of_key(model, key)? {
+    let details = match find_line(model, key)? {
         Checked::Met(check) => Details::new("Passed", vec![("check", plain(check.goal()))])
             .with_technical(vec![("name", dim(check.name()))]),
-        // The list has the whole sentence already.
-        Checked::Found(finding) => Details::new("What to do", fix_and_state(model, finding))
-            .with_technical([cause(finding), identity(finding)].concat()),
-    })
+        // The row already shows the cause, so only the details page repeats it.
+        Checked::Found(finding) => Details::new("What to do", fix_properties(model, finding))
+            .with_technical([cause_properties(finding), name_properties(finding)].concat()),
+    };
+    Some(details)
 }
 
+/// Returns the details of the selected finding, for lists whose rows do not show its whole cause.
 pub fn finding_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let finding = row.finding?;
-    let facts = [cause(finding), fix_and_state(model, finding)].concat();
-    Some(Details::new("Why this needs attention", facts).with_technical(identity(finding)))
+    let properties = [cause_properties(finding), fix_properties(model, finding)].concat();
+    Some(Details::new("Why this needs attention", properties).with_technical(name_properties(finding)))
 }
 
-fn cause(finding: &Attention) -> Facts<'static> {
+fn cause_properties(finding: &Attention) -> Properties<'static> {
     vec![("what", plain(&finding.what)), ("why", plain(&finding.why))]
 }
 
-fn fix_and_state(model: &Model, finding: &Attention) -> Facts<'static> {
+/// Returns the fix of a finding, its start time and its mute.
+fn fix_properties(model: &Model, finding: &Attention) -> Properties<'static> {
     let mute = finding.mute.as_ref().map(|mute| alerts::mute(&model.cluster, mute));
     vec![
         ("next step", fix_command(&finding.command)),
@@ -97,6 +110,6 @@ fn fix_and_state(model: &Model, finding: &Attention) -> Facts<'static> {
     ]
 }
 
-fn identity(finding: &Attention) -> Facts<'static> {
+fn name_properties(finding: &Attention) -> Properties<'static> {
     vec![("name", dim(format!("{}, {}", finding.name, finding.severity.word())))]
 }

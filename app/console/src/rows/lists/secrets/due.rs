@@ -1,4 +1,5 @@
-//! Describes the list of what is due, each as a bar on one time line.
+//! Describes the list of the values, certificates, tokens and backups that are due, each as a bar on a shared time
+//! line.
 
 use wardroom_api::v1::Secret;
 use wardroom_view::attention::About;
@@ -12,7 +13,7 @@ use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, fix_command};
 use crate::rows::lists::actions;
-use crate::rows::{Description, Destination, Row, Selection, Table, cells};
+use crate::rows::{Columns, Description, Destination, Row, Selection, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, dim, line, plain, styled};
 
@@ -45,20 +46,21 @@ pub static DUE: Description = Description {
 const WEEK_MS: i64 = 7 * DAY;
 /// The time line shows a quarter of a year.
 const WEEKS: usize = 13;
-/// The room that a date on the axis needs, with the gap after it.
+/// The width of a date on the axis, including the gap after it.
 const DATE_WIDTH: usize = 8;
-/// The room that is left for the other columns.
+/// The width that is reserved for the other columns.
 const TEXT_WIDTH: usize = 78;
 
+/// Whether somebody has to renew the item soon. It is false for items that are renewed automatically.
 pub fn is_soon(model: &Model, at_ms: i64, renewal: Renewal) -> bool {
     renewal == Renewal::ByPerson && at_ms.saturating_sub(model.now_ms) < SOON_MS
 }
 
-fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Due> {
+fn find_due<'a>(model: &'a Model, key: &str) -> Option<&'a Due> {
     model.screen_cache.calendar.items.iter().find(|due| due.key == key)
 }
 
-/// The scale that all bars share. It starts now.
+/// The scale that all bars share. It starts at the current time, and is measured in character cells.
 #[derive(Clone, Copy)]
 struct TimeLine {
     now_ms: i64,
@@ -67,26 +69,26 @@ struct TimeLine {
 
 impl TimeLine {
     fn of(model: &Model) -> Self {
-        let room = usize::from(model.size.width).saturating_sub(TEXT_WIDTH);
-        Self { now_ms: model.now_ms, cells_per_week: (room / WEEKS).clamp(2, 10) }
+        let available_width = usize::from(model.size.width).saturating_sub(TEXT_WIDTH);
+        Self { now_ms: model.now_ms, cells_per_week: (available_width / WEEKS).clamp(2, 10) }
     }
 
     fn width(self) -> usize {
         WEEKS * self.cells_per_week
     }
 
-    /// The weeks between two dates of the axis.
+    /// Returns the number of weeks between two dates on the axis.
     fn weeks_per_date(self) -> usize {
         DATE_WIDTH.div_ceil(self.cells_per_week)
     }
 
-    /// The cell of a time, which may be after the last one. What is overdue is in the first.
-    fn cell(self, at_ms: i64) -> usize {
+    /// Returns the index of the cell for a time. It is 0 for a past time, and may be beyond the end of the time line.
+    fn cell_index(self, at_ms: i64) -> usize {
         let hours = usize::try_from(at_ms.saturating_sub(self.now_ms) / (DAY / 24)).unwrap_or(0);
         hours.saturating_mul(self.cells_per_week) / (7 * 24)
     }
 
-    /// `today   12 Jan  26 Jan`.
+    /// Returns the heading of the time line, such as `today   12 Jan  26 Jan`.
     fn axis(self) -> String {
         let mut axis = "today".to_owned();
         for (week, weeks_ahead) in (0..WEEKS).zip(0..).step_by(self.weeks_per_date()).skip(1) {
@@ -99,30 +101,36 @@ impl TimeLine {
         axis
     }
 
-    /// A bar from now to the date, then a dot below each later date of the axis.
+    /// Draws a bar from now to the due date, and then a dot below each later date of the axis. If the due date is
+    /// beyond the time line, the bar ends in an arrow.
     fn bar(self, due: &Due, tone: Tone) -> Text {
-        let last = self.width() - 1;
-        let cell = self.cell(due.at_ms);
-        let length = cell.min(last);
-        let end = match (due.renewal, tone) {
-            _ if cell > last => symbol::RIGHT,
-            (Renewal::Automatic { .. }, _) => symbol::RENEWED,
-            (Renewal::ByPerson, Tone::Bad) => symbol::BAD,
-            (Renewal::ByPerson, Tone::Warning) => symbol::WARNING,
-            (Renewal::ByPerson, _) => symbol::GOOD,
-        };
+        let last_cell = self.width() - 1;
+        let due_cell = self.cell_index(due.at_ms);
+        let length = due_cell.min(last_cell);
         let bar = match due.renewal {
             Renewal::ByPerson => styled(symbol::FULL.to_string().repeat(length), tone),
             Renewal::Automatic { .. } => line(symbol::EMPTY.to_string().repeat(length)),
         };
-        let step = self.weeks_per_date() * self.cells_per_week;
-        let grid: String =
-            (length + 1..=last).map(|cell| if cell % step == 0 { symbol::NOTHING } else { " " }).collect();
-        bar + styled(end, tone) + line(grid)
+        let tip = if due_cell > last_cell { symbol::RIGHT } else { due_symbol(due.renewal, tone) };
+
+        let cells_per_date = self.weeks_per_date() * self.cells_per_week;
+        let grid: String = (length + 1..=last_cell)
+            .map(|cell| if cell % cells_per_date == 0 { symbol::NOTHING } else { " " })
+            .collect();
+        bar + styled(tip, tone) + line(grid)
     }
 }
 
-fn tone(model: &Model, due: &Due) -> Tone {
+fn due_symbol(renewal: Renewal, tone: Tone) -> &'static str {
+    match (renewal, tone) {
+        (Renewal::Automatic { .. }, _) => symbol::RENEWED,
+        (Renewal::ByPerson, Tone::Bad) => symbol::BAD,
+        (Renewal::ByPerson, Tone::Warning) => symbol::WARNING,
+        (Renewal::ByPerson, _) => symbol::GOOD,
+    }
+}
+
+fn urgency_tone(model: &Model, due: &Due) -> Tone {
     match due.renewal {
         Renewal::Automatic { .. } => Tone::Dim,
         Renewal::ByPerson if due.at_ms <= model.now_ms => Tone::Bad,
@@ -131,46 +139,44 @@ fn tone(model: &Model, due: &Due) -> Tone {
     }
 }
 
-pub fn table<'a>(model: &'a Model) -> Table<'a> {
+pub fn table(model: &Model) -> Table<'_> {
     let time_line = TimeLine::of(model);
-    // Cut to a few letters, it would say nothing. The details have it.
-    let has_what = model.size.width >= WIDE;
-    let rows = || {
-        let row = |due: &'a Due| Row::new(&due.key, &due.name).problem(is_soon(model, due.at_ms, due.renewal));
-        model.screen_cache.calendar.items.iter().map(row).collect()
-    };
-    let cells = move |key: &str| {
-        let due = of_key(model, key)?;
-        let tone = tone(model, due);
-        let text_tone = if tone == Tone::Good { Tone::Plain } else { tone };
-        let mut cells = cells![
-            plain(&due.name),
-            time_line.bar(due, tone).by_time(due.at_ms),
-            styled(time::relative(model.now_ms, due.at_ms), text_tone).by_time(due.at_ms),
-        ];
-        if has_what {
-            cells.push(dim(short_what(due)).into());
-        }
-        Some(cells)
-    };
-    let heading = |key: &str| {
-        let heading = match of_key(model, key)?.renewal {
-            Renewal::ByPerson => "Renewed manually",
-            Renewal::Automatic { .. } => "Renewed automatically",
-        };
-        Some(heading.to_owned())
-    };
-    let mut columns = vec![Column::new("NAME"), Column::new(time_line.axis()), Column::new("WHEN")];
-    columns.extend(has_what.then(|| Column::new("WHAT").optional(1)));
-    Table::new(columns, rows, cells).grouped(heading).or_empty("nothing has an expiry date")
+    // A narrow screen would cut the description to a few useless letters. The details still show it.
+    let shows_description = model.size.width >= WIDE;
+    let (columns, cells) = Columns::<Due>::new()
+        .with(Column::new("NAME"), |due| plain(&due.name))
+        .with(Column::new(time_line.axis()), move |due| time_line.bar(due, urgency_tone(model, due)).by_time(due.at_ms))
+        .with(Column::new("WHEN"), |due| time_left_text(model, due).by_time(due.at_ms))
+        .with_if(shows_description, Column::new("WHAT").optional(1), |due| dim(due.short_what.unwrap_or(&due.what)))
+        .split();
+    Table::new(columns, || rows(model), move |key| find_due(model, key).map(&cells))
+        .grouped(|key| Some(group_heading(find_due(model, key)?).to_owned()))
+        .with_empty_message("nothing has an expiry date")
 }
 
-/// The time line and the heading already say when a certificate is renewed.
-fn short_what(due: &Due) -> &str {
-    due.short_what.unwrap_or(&due.what)
+fn rows(model: &Model) -> Vec<Row<'_>> {
+    let items = model.screen_cache.calendar.items.iter();
+    items.map(|due| Row::new(&due.key, &due.name).problem(is_soon(model, due.at_ms, due.renewal))).collect()
 }
 
-/// Says which secrets the list leaves out.
+/// Says how long it is until the due date. Unlike the bar, the text is not green if there is plenty of time.
+fn time_left_text(model: &Model, due: &Due) -> Text {
+    let tone = match urgency_tone(model, due) {
+        Tone::Good => Tone::Plain,
+        tone => tone,
+    };
+    styled(time::relative(model.now_ms, due.at_ms), tone)
+}
+
+fn group_heading(due: &Due) -> &'static str {
+    match due.renewal {
+        Renewal::ByPerson => "Renewed manually",
+        Renewal::Automatic { .. } => "Renewed automatically",
+    }
+}
+
+/// Says how many secrets the list omits, because they are due later or have no date.
+// RENAME: omitted_note
 pub fn left_out(model: &Model) -> Text {
     let Calendar { later, undated, .. } = model.screen_cache.calendar;
     let mut parts = Vec::new();
@@ -184,11 +190,13 @@ pub fn left_out(model: &Model) -> Text {
 }
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
-    row.due = of_key(model, row.key);
+    row.due = find_due(model, row.key);
     if let Some(Due { about: About::Secret(id), .. }) = row.due {
         row.secret = model.cluster.secrets.get(id);
     }
-    row.operator = row.key.strip_prefix("operator/").and_then(|id| model.cluster.operators.get(id));
+    if let Some(id) = row.key.strip_prefix("operator/") {
+        row.operator = model.cluster.operators.get(id);
+    }
 }
 
 fn open(_: &Model, row: &Selection<'_>) -> Option<Destination> {
@@ -202,12 +210,13 @@ fn details(model: &Model, due: &Due, secret: Option<&Secret>) -> Details {
     let when = format!("{} UTC, {}", time::date(due.at_ms), time::relative(model.now_ms, due.at_ms));
     let readers = if let About::Secret(id) = &due.about { model.states.readers(id) } else { String::new() };
     let version = secret.and_then(Secret::current_version);
+    let certificate_names = version.map(|version| version.certificate_names.join(", ")).unwrap_or_default();
     let renewal = if due.command.is_empty() { plain("nothing to do") } else { fix_command(&due.command) };
-    let facts = vec![
+    let properties = vec![
         ("when", plain(when)),
         (if due.renewal == Renewal::ByPerson { "fix" } else { "renew now" }, renewal),
         ("used by", plain(readers)),
-        ("valid for", plain(version.map(|version| version.certificate_names.join(", ")).unwrap_or_default())),
+        ("valid for", plain(certificate_names)),
     ];
-    Details::new(format!("{}: {}", due.name, due.what), facts)
+    Details::new(format!("{}: {}", due.name, due.what), properties)
 }

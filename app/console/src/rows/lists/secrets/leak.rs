@@ -1,9 +1,9 @@
-//! Describes the lists of a leak: who had the value, and the steps that close it.
+//! Describes the two lists of the Leak screen: who had the leaked value, and the steps that close the leak.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use wardroom_api::v1::AuditRecord;
+use wardroom_api::v1::{AuditRecord, Secret};
 use wardroom_commands::advice::quoted;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use wardroom_view::access::history::Reader;
@@ -17,7 +17,7 @@ use crate::model::{ListId, Model, ScreenId};
 use crate::operations::{OperationId, Page};
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, fix_command};
-use crate::rows::{Cell, Description, Row, Selection, Table, cells};
+use crate::rows::{Cell, Columns, Description, Row, Selection, Table, cells};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
@@ -42,11 +42,11 @@ pub static HOLDERS: Description = Description {
     ..Description::new(holders_table)
 };
 
-/// The key of the step that deletes the backups.
+/// The row key of the step that deletes the backups.
 const BACKUPS: &str = "backups";
-/// A longer name of a holder is long on any screen.
+/// A holder's name above this length counts as long, however wide the screen is.
 const LONG_NAME: usize = 30;
-/// The places of two columns in the list of holders.
+/// The indexes of two columns in the list of holders.
 const TIME_LINE_COLUMN: usize = 1;
 const WHERE_COLUMN: usize = 3;
 
@@ -61,150 +61,237 @@ const ACTIONS: &[Binding] = &[
         .help("write the report to a Markdown file"),
 ];
 
+/// Traces the leaked value through the audit records, and stores its exposure in the screen cache. After a revocation,
+/// it also stores how that has disrupted services.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
-    let ScreenId::Leak { secret, version, .. } = model.screen() else { return };
+    let ScreenId::Leak { secret: name, version, .. } = model.screen() else { return };
     let view = &model.cluster;
-    screen_cache.leaked_id = view.secret_named(secret).map(|secret| secret.id.clone());
+    screen_cache.leaked_id = view.secret_named(name).map(|secret| secret.id.clone());
     // With only some of the records, holders would be missing.
-    if model.has_all_records() && has_secret(model, secret) {
+    if model.has_all_records() && has_secret(model, name) {
         let records: Vec<&AuditRecord> = model.records().collect();
-        let leaked = Leaked::find(view, secret, *version, &records);
+        let leaked = Leaked::find(view, name, *version, &records);
         screen_cache.exposure = leaked.map(|leaked| Exposure::of(view, &leaked, &records, model.now_ms));
     }
-    if let Some(exposure) = screen_cache.exposure.as_ref().filter(|exposure| follows_revocation(model, Some(exposure)))
-    {
-        screen_cache.disruptions.extend(missing_value(model, secret));
-        screen_cache.disruptions.extend(failed_services(model, exposure));
+
+    let Some(exposure) = &screen_cache.exposure else { return };
+    if !has_revoked_credential(exposure) && !was_opened_by_revocation(model) {
+        return;
+    }
+    if let Some(step) = new_value_step(model, name) {
+        screen_cache.disruptions.push(step);
+    }
+    if let Some(step) = failed_services_step(model, exposure) {
+        screen_cache.disruptions.push(step);
     }
 }
 
-/// Whether the secret is read already, if it exists.
+/// Whether the console has loaded the secret with this name, or has loaded all secrets and knows that it is missing.
+// RENAME: is_secret_loaded
 pub fn has_secret(model: &Model, name: &str) -> bool {
     model.cluster.left_out.all == 0 || model.cluster.secret_named(name).is_some()
 }
 
+/// Returns the leaked secret, unless it was removed.
+fn leaked_secret(model: &Model) -> Option<&Secret> {
+    model.cluster.secrets.get(model.screen_cache.leaked_id.as_ref()?)
+}
+
 /// Somebody or something that had the value, or could read it.
 enum Exposed<'a> {
+    /// A service or runner that received the value.
     Holder(&'a Holder),
-    /// Its files are erased, but its programs have read the value and still run.
+    /// A holder whose files are erased, but whose programs have read the value and are still running.
     Running(&'a Holder),
+    /// An operator who had access to the value.
     Reader(&'a Reader),
+    /// All backups that contain the value.
     Backups(&'a Exposure),
 }
 
-/// From the creation of the value, or the first delivery on record, until now.
+/// Returns the period that the time lines cover. It starts with the creation of the value or its first recorded
+/// delivery, whichever is earlier, and ends now.
+// RENAME: exposure_period
 pub fn period(model: &Model) -> Range<i64> {
-    let exposure = model.screen_cache.exposure.iter();
-    let starts = exposure.flat_map(|it| it.holders.iter().map(|holder| holder.from_ms).chain([it.created_at_ms]));
-    let start = starts.filter(|at_ms| *at_ms > 0).min().unwrap_or(model.now_ms);
+    let start = model.screen_cache.exposure.as_ref().and_then(earliest_time_ms).unwrap_or(model.now_ms);
     start..model.now_ms.max(start + 1)
 }
 
+fn earliest_time_ms(exposure: &Exposure) -> Option<i64> {
+    let delivery_times = exposure.holders.iter().map(|holder| holder.from_ms);
+    delivery_times.chain([exposure.created_at_ms]).filter(|at_ms| *at_ms > 0).min()
+}
+
 pub fn holders_table(model: &Model) -> Table<'_> {
-    let mut all = Vec::new();
-    if let Some(exposure) = &model.screen_cache.exposure {
-        let restarts: BTreeSet<&String> = exposure.steps.iter().flat_map(|step| &step.restarts).collect();
-        for holder in &exposure.holders {
-            let runs = holder.is_erased() && restarts.contains(&holder.name);
-            all.push(if runs { Exposed::Running(holder) } else { Exposed::Holder(holder) });
-        }
-        all.extend(exposure.readers.iter().map(Exposed::Reader));
-        if !exposure.backups.is_empty() {
-            all.push(Exposed::Backups(exposure));
-        }
+    let exposed = model.screen_cache.exposure.as_ref().map(list_exposed).unwrap_or_default();
+    let layout = HoldersLayout::of(model);
+    let columns = layout.keep_visible(vec![
+        Column::new(WHO.heading),
+        Column::new("TIMELINE").optional(1).time_line(),
+        Column::new("STATE"),
+        Column::new(WHERE.heading).optional(2),
+        Column::new(WHEN.heading).right_aligned().optional(3),
+    ]);
+    let period = period(model);
+    Table::of(columns, exposed, exposed_row, move |exposed| {
+        let track = Track::new(period.clone(), layout.time_line_width());
+        layout.keep_visible(exposed_cells(exposed, track))
+    })
+    .with_empty_message("no delivery was recorded")
+}
+
+/// Lists the holders of the value, then the operators who could read it, then the backups.
+fn list_exposed(exposure: &Exposure) -> Vec<Exposed<'_>> {
+    let services_to_restart: BTreeSet<&String> = exposure.steps.iter().flat_map(|step| &step.restarts).collect();
+    let mut exposed = Vec::new();
+    for holder in &exposure.holders {
+        let needs_restart = holder.is_erased() && services_to_restart.contains(&holder.name);
+        exposed.push(if needs_restart { Exposed::Running(holder) } else { Exposed::Holder(holder) });
     }
-    let row = |exposed: &Exposed<'_>| match exposed {
+    exposed.extend(exposure.readers.iter().map(Exposed::Reader));
+    if !exposure.backups.is_empty() {
+        exposed.push(Exposed::Backups(exposure));
+    }
+    exposed
+}
+
+fn exposed_row<'a>(exposed: &Exposed<'_>) -> Row<'a> {
+    match exposed {
         Exposed::Holder(holder) => Row::new(holder.who(), holder.name.clone()).problem(!holder.is_erased()),
         Exposed::Running(holder) => Row::new(holder.who(), holder.name.clone()).problem(true),
         Exposed::Reader(reader) => {
             Row::new(format!("reader/{}/{}", reader.name, reader.time.from_ms), reader.name.clone())
         }
         Exposed::Backups(_) => Row::new("backups", "backups"),
-    };
-    let period = period(model);
-    // Long names and the state matter more than the time line.
-    let mut holders = model.screen_cache.exposure.iter().flat_map(|exposure| &exposure.holders);
-    let has_long_name = holders.any(|holder| holder.who().len() > usize::from(model.size.width / 4).min(LONG_NAME));
-    let width = usize::from(model.size.width / if has_long_name { 6 } else { 3 });
-    let columns = vec![
-        Column::new(WHO.heading),
-        Column::new("TIMELINE").optional(1).time_line(),
-        Column::new("STATE"),
-        Column::new(WHERE.heading).optional(2),
-        Column::new(WHEN.heading).right_aligned().optional(3),
-    ];
-    let is_narrow = model.size.width < WIDE;
-    let is_wide = model.size.width >= WIDEST;
-    let is_shown = move |column: usize| match column {
-        TIME_LINE_COLUMN => !(has_long_name && is_narrow),
-        WHERE_COLUMN.. => !has_long_name || is_wide,
-        _ => true,
-    };
-    let columns = only_shown(columns, is_shown);
-    let cells =
-        move |exposed: &Exposed<'_>| only_shown(exposed_cells(exposed, Track::new(period.clone(), width)), is_shown);
-    Table::of(columns, all, row, cells).or_empty("no delivery was recorded")
-}
-
-fn only_shown<T>(row: Vec<T>, is_shown: impl Fn(usize) -> bool) -> Vec<T> {
-    row.into_iter().enumerate().filter(|(column, _)| is_shown(*column)).map(|(_, cell)| cell).collect()
-}
-
-fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
-    match exposed {
-        Exposed::Holder(holder) => {
-            let (mark, tone) = if holder.is_erased() && holder.is_in_swarm() {
-                (accent(symbol::UNVERIFIED), Tone::Dim)
-            } else if holder.is_erased() {
-                (good(symbol::GOOD), Tone::Good)
-            } else {
-                (warning(symbol::WAITING), Tone::Warning)
-            };
-            track.span(holder.from_ms, holder.until_ms(), tone);
-            let shared = |column| Cell::of(column, *holder, &());
-            let track = track.text().by_time(holder.from_ms);
-            // The state names the machines that still have it.
-            let machines = Some(shared(&WHERE)).filter(|cell| !holder.state().ends_with(&cell.text.string()));
-            let machines = machines.unwrap_or_else(|| Text::default().into());
-            vec![shared(&WHO), track, shared(&NOW).after(mark), machines, shared(&WHEN)]
-        }
-        Exposed::Running(holder) => {
-            track.span(holder.from_ms, None, Tone::Warning);
-            let state = warning(symbol::WARNING) + plain(" needs a restart");
-            let track = track.text().by_time(holder.from_ms);
-            cells![Cell::of(&WHO, *holder, &()), track, state, Cell::of(&WHERE, *holder, &()), Text::default()]
-        }
-        Exposed::Reader(reader) => {
-            track.fill(reader.time.from_ms..reader.time.until_ms, symbol::BROKEN_RULE, Tone::Dim);
-            let until = reader.time.end_ms().map(|at_ms| format!("until {}", time::day_and_minute(at_ms)));
-            let track = track.text().by_time(reader.time.from_ms);
-            let state = dim(format!("{} could read it", symbol::NOTHING));
-            cells![plain(&reader.name), track, state, Text::default(), dim(until.unwrap_or_default())]
-        }
-        Exposed::Backups(exposure) => {
-            for backup in &exposure.backups {
-                track.mark(backup.at_ms, symbol::ENTRY, Tone::Warning);
-            }
-            let who = plain(format::count(exposure.backups.len(), "backup"));
-            let state = warning(symbol::ENTRY) + plain(" contains the value");
-            cells![who, track.text(), state, Text::default(), Text::default()]
-        }
     }
 }
 
-/// A step that closes the leak, or something else that is left to the operator.
+/// Decides which columns the list of holders has. Names and states matter most, so if a name is long, the time line
+/// gets narrower and other columns are omitted.
+#[derive(Clone, Copy)]
+struct HoldersLayout {
+    screen_width: u16,
+    has_long_name: bool,
+}
+
+impl HoldersLayout {
+    fn of(model: &Model) -> Self {
+        let max_length = usize::from(model.size.width / 4).min(LONG_NAME);
+        let has_long_name = match &model.screen_cache.exposure {
+            Some(exposure) => exposure.holders.iter().any(|holder| holder.who().len() > max_length),
+            None => false,
+        };
+        Self { screen_width: model.size.width, has_long_name }
+    }
+
+    fn time_line_width(self) -> usize {
+        let divisor = if self.has_long_name { 6 } else { 3 };
+        usize::from(self.screen_width / divisor)
+    }
+
+    fn is_visible(self, column: usize) -> bool {
+        match column {
+            TIME_LINE_COLUMN => !self.has_long_name || self.screen_width >= WIDE,
+            WHERE_COLUMN.. => !self.has_long_name || self.screen_width >= WIDEST,
+            _ => true,
+        }
+    }
+
+    /// Takes one item for each column, and keeps those of the visible columns.
+    fn keep_visible<T>(self, items: Vec<T>) -> Vec<T> {
+        items.into_iter().enumerate().filter(|(column, _)| self.is_visible(*column)).map(|(_, item)| item).collect()
+    }
+}
+
+/// Builds the cells of a row in the list of holders. `track` is an empty time line to draw on.
+fn exposed_cells(exposed: &Exposed<'_>, track: Track) -> Vec<Cell> {
+    match exposed {
+        Exposed::Holder(holder) => holder_cells(holder, track),
+        Exposed::Running(holder) => running_holder_cells(holder, track),
+        Exposed::Reader(reader) => reader_cells(reader, track),
+        Exposed::Backups(exposure) => backups_cells(exposure, track),
+    }
+}
+
+fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
+    let (state_symbol, tone) = if holder.is_erased() && holder.is_in_swarm() {
+        (accent(symbol::UNVERIFIED), Tone::Dim)
+    } else if holder.is_erased() {
+        (good(symbol::GOOD), Tone::Good)
+    } else {
+        (warning(symbol::WAITING), Tone::Warning)
+    };
+    track.span(holder.from_ms, holder.until_ms(), tone);
+
+    // The state names the machines that still have the value. If those are all machines, they are not repeated.
+    let mut machines = Cell::from_column(&WHERE, holder, &());
+    if holder.state().ends_with(&machines.text.string()) {
+        machines = Text::default().into();
+    }
+    vec![
+        Cell::from_column(&WHO, holder, &()),
+        track.text().by_time(holder.from_ms),
+        Cell::from_column(&NOW, holder, &()).with_symbol(state_symbol),
+        machines,
+        Cell::from_column(&WHEN, holder, &()),
+    ]
+}
+
+fn running_holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
+    track.span(holder.from_ms, None, Tone::Warning);
+    cells![
+        Cell::from_column(&WHO, holder, &()),
+        track.text().by_time(holder.from_ms),
+        warning(symbol::WARNING) + plain(" needs a restart"),
+        Cell::from_column(&WHERE, holder, &()),
+        Text::default(),
+    ]
+}
+
+fn reader_cells(reader: &Reader, mut track: Track) -> Vec<Cell> {
+    track.fill(reader.time.from_ms..reader.time.until_ms, symbol::BROKEN_RULE, Tone::Dim);
+    let until = reader.time.end_ms().map(|at_ms| format!("until {}", time::day_and_minute(at_ms)));
+    cells![
+        plain(&reader.name),
+        track.text().by_time(reader.time.from_ms),
+        dim(format!("{} could read it", symbol::NOTHING)),
+        Text::default(),
+        dim(until.unwrap_or_default()),
+    ]
+}
+
+fn backups_cells(exposure: &Exposure, mut track: Track) -> Vec<Cell> {
+    for backup in &exposure.backups {
+        track.mark(backup.at_ms, symbol::ENTRY, Tone::Warning);
+    }
+    let count = plain(format::count(exposure.backups.len(), "backup"));
+    let state = warning(symbol::ENTRY) + plain(" contains the value");
+    cells![count, track.text(), state, Text::default(), Text::default()]
+}
+
+/// A row in the list of steps. It is either a step that closes the leak, or a further task for the operator, such as
+/// deleting backups.
 pub struct StepRow<'a> {
     key: &'static str,
     pub title: String,
     pub text: String,
     pub step: Option<&'a Step>,
-    /// What is left to the operator, for a row without a step.
+    /// The further task, if the row is not a step.
     pub remainder: Option<Remainder>,
+}
+
+impl<'a> From<&'a Step> for StepRow<'a> {
+    fn from(step: &'a Step) -> Self {
+        let title = step.goal.title(step.is_done).to_owned();
+        let text = step.summary.as_ref().unwrap_or(&step.proof).clone();
+        Self { key: step.goal.text(), title, text, step: Some(step), remainder: None }
+    }
 }
 
 impl From<Remainder> for StepRow<'_> {
     fn from(remainder: Remainder) -> Self {
-        let (title, text) = (remainder.title.clone(), remainder.summary.clone());
+        let title = remainder.title.clone();
+        let text = remainder.summary.clone();
         Self { key: remainder.key, title, text, step: None, remainder: Some(remainder) }
     }
 }
@@ -214,54 +301,62 @@ impl StepRow<'_> {
         self.step.is_some_and(|step| step.is_done)
     }
 
-    fn mark(&self) -> Text {
-        match self.step {
-            Some(step) if step.is_done => good(symbol::GOOD),
-            Some(step) if step.has_failed => bad(symbol::BAD),
-            // Nothing but the operator ends these.
-            None => warning(symbol::WARNING),
-            Some(step) if !step.command.is_empty() => warning(symbol::WARNING),
-            Some(_) => dim(symbol::WAITING),
+    /// Returns the symbol for the row's state. A warning means that the operator has to act, and the waiting symbol
+    /// that the step completes without a command of its own.
+    fn symbol(&self) -> Text {
+        let Some(step) = self.step else { return warning(symbol::WARNING) };
+        if step.is_done {
+            good(symbol::GOOD)
+        } else if step.has_failed {
+            bad(symbol::BAD)
+        } else if step.command.is_empty() {
+            dim(symbol::WAITING)
+        } else {
+            warning(symbol::WARNING)
         }
     }
 }
 
-/// Whether the screen shows what a revocation has left, which has the steps in its own order.
+/// Whether the screen shows the result of a revocation, rather than a leak that nobody has responded to yet.
+// RENAME: shows_revocation_result
 pub fn is_result(model: &Model) -> bool {
-    follows_revocation(model, model.screen_cache.exposure.as_ref())
+    model.screen_cache.exposure.as_ref().is_some_and(has_revoked_credential) || was_opened_by_revocation(model)
 }
 
-fn follows_revocation(model: &Model, exposure: Option<&Exposure>) -> bool {
-    let has_revoked = exposure.iter().flat_map(|it| &it.credentials).any(|it| it.revoked);
-    has_revoked || matches!(model.screen(), ScreenId::Leak { is_result: true, .. })
+fn has_revoked_credential(exposure: &Exposure) -> bool {
+    exposure.credentials.iter().any(|credential| credential.revoked)
 }
 
+fn was_opened_by_revocation(model: &Model) -> bool {
+    matches!(model.screen(), ScreenId::Leak { is_result: true, .. })
+}
+
+/// Builds the list of steps, including the further tasks for the operator.
 pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     let Some(exposure) = &model.screen_cache.exposure else { return Vec::new() };
     let mut steps: Vec<&Step> = exposure.steps.iter().collect();
     if is_result(model) {
+        // After a revocation, replacing and delivering the value are listed only while they are open.
         steps.retain(|step| !step.is_done || !matches!(step.goal, Goal::Replaced | Goal::Delivered));
         // Without a current version, there is nothing to deliver.
-        let secret = model.screen_cache.leaked_id.as_ref().and_then(|id| model.cluster.secrets.get(id));
-        if secret.is_none_or(|secret| secret.current == 0) {
+        if leaked_secret(model).is_none_or(|secret| secret.current == 0) {
             steps.retain(|step| step.goal != Goal::Delivered);
         }
         steps.sort_by_key(|step| step.goal);
     }
-    let mut rows = Vec::new();
-    for step in steps {
-        let title = step.goal.title(step.is_done).to_owned();
-        let text = step.summary.as_ref().unwrap_or(&step.proof).clone();
-        rows.push(StepRow { key: step.goal.text(), title, text, step: Some(step), remainder: None });
-    }
-    // They come first, because restarting a program without a value would only stop it.
+    let mut rows: Vec<StepRow<'_>> = steps.into_iter().map(StepRow::from).collect();
+
+    // Disruptions come before the first open step, because restarting a program without a value would only stop it.
     let first_open = rows.iter().position(|row| !row.is_done()).unwrap_or(rows.len());
     rows.splice(first_open..first_open, model.screen_cache.disruptions.iter().cloned().map(StepRow::from));
-    rows.extend(backups_left(model, exposure).map(StepRow::from));
+    if let Some(step) = delete_backups_step(model, exposure) {
+        rows.push(step.into());
+    }
     rows
 }
 
-fn backups_left(model: &Model, exposure: &Exposure) -> Option<Remainder> {
+/// Returns the task of deleting the backups that still contain the value, if there are any.
+fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<Remainder> {
     let backups = exposure.backups_left();
     if backups.is_empty() {
         return None;
@@ -276,40 +371,40 @@ fn backups_left(model: &Model, exposure: &Exposure) -> Option<Remainder> {
     })
 }
 
-/// The services that keep their grants after the current version was revoked.
-fn missing_value(model: &Model, name: &str) -> Option<Remainder> {
+/// Returns the task of setting a new value, if the secret has no current version but is still granted to services.
+fn new_value_step(model: &Model, name: &str) -> Option<Remainder> {
     let secret = model.cluster.secret_named(name)?;
-    let services = model.cluster.services_granted(&secret.id).count();
-    if secret.current > 0 || services == 0 {
+    let service_count = model.cluster.services_granted(&secret.id).count();
+    if secret.current > 0 || service_count == 0 {
         return None;
     }
     Some(Remainder {
         key: "value",
         title: "Set a new value".to_owned(),
-        summary: format!("new tasks of {} wait for one", format::count(services, "service")),
+        summary: format!("new tasks of {} wait for one", format::count(service_count, "service")),
         reason: "The grants stay, and no task can start without its file. Do this before any restart.".to_owned(),
         command: format!("wardroom secret rotate {}", quoted(name)),
     })
 }
 
-/// The services that had the value and do not run as they should now.
-fn failed_services(model: &Model, exposure: &Exposure) -> Option<Remainder> {
+/// Returns the task of checking the services that had the value and are now failing, if there are any.
+fn failed_services_step(model: &Model, exposure: &Exposure) -> Option<Remainder> {
     let view = &model.cluster;
-    let mut failed = Vec::new();
+    let mut failures = Vec::new();
     for holder in exposure.holders.iter().filter(|holder| !holder.is_runner) {
         let Some(service) = view.service_named(&holder.name) else { continue };
         if let Some(failure) = service_status::of_service(view, service, model.now_ms).failure() {
-            failed.push((holder.name.clone(), failure.reason.clone()));
+            failures.push((holder.name.clone(), failure.reason.clone()));
         }
     }
-    let (first, reason) = failed.first()?;
-    let names: Vec<String> = failed.iter().map(|(name, _)| name.clone()).collect();
+    let (first_name, reason) = failures.first()?;
+    let names: Vec<String> = failures.iter().map(|(name, _)| name.clone()).collect();
     Some(Remainder {
         key: "services",
         title: format!("Check {}", format::count(names.len(), "service")),
         summary: format!("failing now: {}", copies::list(&names)),
-        reason: format!("{first} had the value, and is failing: {reason}"),
-        command: format!("wardroom service logs {}", quoted(first)),
+        reason: format!("{first_name} had the value, and is failing: {reason}"),
+        command: format!("wardroom service logs {}", quoted(first_name)),
     })
 }
 
@@ -318,78 +413,98 @@ pub fn selected_step(model: &Model) -> Option<StepRow<'_>> {
     step_rows(model).into_iter().find(|row| row.key == key)
 }
 
+/// Returns the key of the first step that is not done, or of the first step if all are done.
 fn first_open_step(model: &Model) -> Option<String> {
     let rows = step_rows(model);
-    rows.iter().find(|row| !row.is_done()).or(rows.first()).map(|row| row.key.to_owned())
+    let index = rows.iter().position(|row| !row.is_done()).unwrap_or(0);
+    Some(rows.get(index)?.key.to_owned())
 }
 
-pub fn steps_table<'a>(model: &'a Model) -> Table<'a> {
-    let row = |row: &StepRow<'a>| Row::new(row.key, row.title.clone()).problem(!row.is_done());
-    let cells = |row: &StepRow<'_>| {
-        let text = if row.is_done() { dim(&row.text) } else { plain(&row.text) };
-        vec![row.mark() + plain(format!(" {} ", row.title)), text]
-    };
-    Table::of(vec![Column::untitled(); 2], step_rows(model), row, cells)
+pub fn steps_table(model: &Model) -> Table<'_> {
+    let (columns, cells) = Columns::<StepRow<'_>>::new()
+        .with(Column::untitled(), |step| step.symbol() + plain(format!(" {} ", step.title)))
+        .with(Column::untitled(), |step| if step.is_done() { dim(&step.text) } else { plain(&step.text) })
+        .split();
+    Table::of(columns, step_rows(model), |step| Row::new(step.key, step.title.clone()).problem(!step.is_done()), cells)
 }
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
-    row.secret = model.screen_cache.leaked_id.as_ref().and_then(|id| model.cluster.secrets.get(id));
+    row.secret = leaked_secret(model);
     if let ScreenId::Leak { version, .. } = model.screen() {
         row.version = Some(*version);
     }
 }
 
-/// The command of the selected step, or else that of the next one.
+/// Returns the command of the selected step. If that has none, returns the command of the next step to take.
 fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
-    let row = selected_step(model);
-    if let Some(remainder) = row.as_ref().and_then(|row| row.remainder.as_ref()) {
-        return Some(remainder.command.clone());
-    }
-    match row.and_then(|row| row.step) {
-        Some(step) if !step.command.is_empty() => Some(step.command.clone()),
-        _ => Some(model.screen_cache.exposure.as_ref()?.next_command()?.to_owned()),
+    match selected_step(model) {
+        Some(StepRow { remainder: Some(remainder), .. }) => Some(remainder.command),
+        Some(StepRow { step: Some(step), .. }) if !step.command.is_empty() => Some(step.command.clone()),
+        _ => model.screen_cache.exposure.as_ref()?.next_command().map(str::to_owned),
     }
 }
 
-/// The page that restarts all services of the selected step, if it has several.
+/// Returns the selected step, but only while the list of steps has the focus.
+fn focused_step(model: &Model) -> Option<&Step> {
+    if model.focused() != ListId::LeakSteps {
+        return None;
+    }
+    selected_step(model)?.step
+}
+
+/// Returns the page that restarts all services of the selected step, if the step has more than one.
 pub fn restart_page(model: &Model) -> Option<Page> {
-    let step = selected_step(model).filter(|_| model.focused() == ListId::LeakSteps)?.step?;
-    let line = |service: &String| ["service", "update", "--force", service].map(str::to_owned).to_vec();
-    if step.restarts.len() > 1 { Some(Page::of_lines(step.restarts.iter().map(line).collect())) } else { None }
+    let services = &focused_step(model)?.restarts;
+    if services.len() <= 1 {
+        return None;
+    }
+    let command_lines = services.iter().map(|service| ["service", "update", "--force", service].map(str::to_owned));
+    Some(Page::of_lines(command_lines.map(Vec::from).collect()))
 }
 
-/// The statement with which an admin can do the selected step.
+/// Returns the SQL statement with which a database admin can do the selected step manually.
+// RENAME: sql_statement
 pub fn statement(model: &Model) -> Option<String> {
-    let step = selected_step(model).filter(|_| model.focused() == ListId::LeakSteps)?.step?;
+    let step = focused_step(model)?;
     if step.sql.is_empty() { None } else { Some(step.sql.clone()) }
 }
 
 fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
     let row = selected_step(model)?;
-    let text = row.step.map_or(&row.text, |step| &step.proof);
-    let mut facts = vec![(if row.is_done() { "done" } else { "open" }, plain(text))];
-    match row.step {
-        Some(step) if step.sql.is_empty() => facts.push(("fix", fix_command(&step.command))),
-        Some(step) => facts.extend([("fix", fix_command(&step.command)), ("by hand", plain(&step.sql))]),
-        None if row.key != BACKUPS => facts.extend(row.remainder.map(|it| ("fix", fix_command(&it.command)))),
-        None => {
-            let backups = model.screen_cache.exposure.as_ref()?.backups_left();
-            facts.extend(backups.iter().map(|backup| ("backup", plain(backup.text()))));
+    let state = if row.is_done() { "done" } else { "open" };
+    let explanation = match row.step {
+        Some(step) => &step.proof,
+        None => &row.text,
+    };
+
+    let mut properties = vec![(state, plain(explanation))];
+    if let Some(step) = row.step {
+        properties.push(("fix", fix_command(&step.command)));
+        if !step.sql.is_empty() {
+            properties.push(("by hand", plain(&step.sql)));
         }
+    } else if row.key == BACKUPS {
+        let backups = model.screen_cache.exposure.as_ref()?.backups_left();
+        properties.extend(backups.iter().map(|backup| ("backup", plain(backup.text()))));
+    } else if let Some(remainder) = &row.remainder {
+        properties.push(("fix", fix_command(&remainder.command)));
     }
-    Some(Details::new(row.title, facts))
+    Some(Details::new(row.title, properties))
 }
 
 fn holder_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let holder = model.screen_cache.exposure.as_ref()?.holders.iter().find(|holder| holder.who() == row.key)?;
-    let all = |names: &BTreeSet<String>| {
-        plain(format::with_hostnames(&model.cluster, &names.iter().cloned().collect::<Vec<_>>().join(", ")))
-    };
-    let facts = vec![
+    let properties = vec![
         ("when", plain(holder.period())),
         ("now", plain(holder.state())),
-        ("machines", all(&holder.hostnames)),
-        ("tasks", all(&holder.tasks)),
+        ("machines", name_list(model, &holder.hostnames)),
+        ("tasks", name_list(model, &holder.tasks)),
     ];
-    Some(Details::new(holder.who(), facts))
+    Some(Details::new(holder.who(), properties))
+}
+
+/// Joins the names with commas, and replaces node ids in them with hostnames.
+fn name_list(model: &Model, names: &BTreeSet<String>) -> Text {
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    plain(format::with_hostnames(&model.cluster, &names.join(", ")))
 }

@@ -1,4 +1,4 @@
-//! Folds a long list of secrets by the beginnings of their names. An open fold that is still long is folded again, by
+//! Folds a long list of secrets by the prefixes of their names. If an open fold is still long, it is folded again by
 //! the next word.
 
 use std::collections::BTreeMap;
@@ -15,18 +15,18 @@ use crate::rows::Cell;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, dim, plain, styled};
 
-/// So many secrets are listed one by one.
+/// Up to this many secrets are listed without folds.
 const LISTED_MAX: usize = 60;
-/// Fewer secrets with one prefix are not worth a fold.
+/// The minimum number of secrets in a fold.
 const FOLDED_MIN: usize = 4;
-/// Names that leave more rows than this have too little in common.
+/// If folding leaves more rows than this, the names have too little in common, and the list stays flat.
 const ROWS_MAX: usize = 2_000;
-/// A longer prefix is not repeated in its fold.
+/// The names in a fold repeat its prefix only up to this length. A longer prefix is replaced by an ellipsis.
 const REPEATED_MAX: usize = 18;
 const INDENT: &str = "  ";
 
-/// What a fold's row says about its secrets is the first of these states that one of them has.
-const MOST_TELLING_FIRST: [SecretState; 8] = [
+/// The row of a fold shows the first of these states that one of its secrets is in.
+const STATES_BY_IMPORTANCE: [SecretState; 8] = [
     SecretState::Erasing,
     SecretState::Failed,
     SecretState::Stale,
@@ -37,157 +37,188 @@ const MOST_TELLING_FIRST: [SecretState; 8] = [
     SecretState::Revoked,
 ];
 
-/// Sets the rows of the list. Returns false if it has to stay flat.
-pub fn set_rows(model: &Model, list: &mut List) -> bool {
+/// Sets the rows of the list with folds. Returns false, and sets nothing, if the list should stay flat.
+pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     if model.cluster.secret_count().saturating_sub(model.secrets.config_count()) <= LISTED_MAX {
         return false;
     }
-    let Some(parts) = split(model.secrets.entries(), 0..model.secrets.all.len()) else { return false };
+    let Some(parts) = split_by_prefix(model.secrets.entries(), 0..model.secrets.all.len()) else { return false };
+
     let selected = list.selected.as_ref().and_then(|id| model.cluster.secrets.get(id));
     let selected_name = selected.map(|secret| secret.name.to_lowercase()).unwrap_or_default();
-    let mut rows = Rows { model, list, selected_name, keys: Vec::new() };
-    rows.add(parts, 0);
-    let keys = rows.keys;
+    let mut builder = RowBuilder { model, list, selected_name, keys: Vec::new() };
+    builder.add_parts(parts, 0);
+    let keys = builder.keys;
     list.set_keys(keys, model.secrets.all.len() - model.secrets.config_count());
     true
 }
 
-/// Neighbours in the order of the names: those with a prefix in lower case, or a single secret.
+/// One row of a folded list. Indexes refer to all secrets, sorted by name.
 enum Part<'a> {
+    /// The secrets in this range, whose names all begin with this lower-case prefix.
     Fold(&'a str, Range<usize>),
     Secret(usize),
 }
 
-/// Splits the secrets by the first word in which their names differ. Leaves out the configs.
-fn split(entries: &[Entry], range: Range<usize>) -> Option<Vec<Part<'_>>> {
-    let common = common_length(&entries[range.clone()]);
+/// Groups the secrets in the range by the first word in which their names differ, and omits configs. Returns `None` if
+/// that results in more than `ROWS_MAX` rows.
+fn split_by_prefix(entries: &[Entry], range: Range<usize>) -> Option<Vec<Part<'_>>> {
+    let common_length = common_prefix_length(&entries[range.clone()]);
     let mut parts = Vec::new();
-    let mut at = range.start;
-    while at < range.end {
-        if entries[at].is_config {
-            at += 1;
+    let mut start = range.start;
+    while start < range.end {
+        if entries[start].is_config {
+            start += 1;
             continue;
         }
-        let prefix = next_word(entries[at].name(), common);
+        let prefix = prefix_with_next_word(entries[start].name(), common_length);
         let count = match prefix {
-            Some(prefix) => entries[at..range.end].iter().take_while(|entry| entry.begins_with(prefix)).count(),
+            Some(prefix) => entries[start..range.end].iter().take_while(|entry| entry.begins_with(prefix)).count(),
             None => 1,
         };
+        let run = start..start + count;
         match prefix {
-            Some(prefix) if count >= FOLDED_MIN => parts.push(Part::Fold(prefix, at..at + count)),
-            _ => parts.extend((at..at + count).map(Part::Secret)),
+            Some(prefix) if count >= FOLDED_MIN => parts.push(Part::Fold(prefix, run)),
+            _ => parts.extend(run.map(Part::Secret)),
         }
         if parts.len() > ROWS_MAX {
             return None;
         }
-        at += count;
+        start += count;
     }
     Some(parts)
 }
 
-/// What the first and the last name have in common, all have.
-fn common_length(entries: &[Entry]) -> usize {
-    format::common_start(entries.first().into_iter().chain(entries.last()).map(Entry::name))
+/// Returns the length of the prefix that all names share. The entries are sorted, so comparing the first name with the
+/// last one is enough.
+fn common_prefix_length(entries: &[Entry]) -> usize {
+    let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return 0 };
+    format::common_start([first.name(), last.name()])
 }
 
-/// The name up to and including its first separator after `common` bytes.
-fn next_word(name: &str, common: usize) -> Option<&str> {
-    let length = name.get(common..)?.find(|character: char| character.is_ascii_punctuation())?;
-    Some(&name[..=common + length])
+/// Returns the name up to and including the first separator after its first `common_length` bytes.
+fn prefix_with_next_word(name: &str, common_length: usize) -> Option<&str> {
+    let word_length = name.get(common_length..)?.find(|character: char| character.is_ascii_punctuation())?;
+    Some(&name[..=common_length + word_length])
 }
 
-struct Rows<'a> {
+/// Collects the row keys of a folded list, and registers its folds in the list.
+struct RowBuilder<'a> {
     model: &'a Model,
     list: &'a mut List,
-    /// In lower case. Its folds are opened, so that the selection is never hidden.
+    /// The name of the selected secret, in lower case. The folds around it are opened, so that it is never hidden.
     selected_name: String,
     keys: Vec<String>,
 }
 
-impl Rows<'_> {
-    fn add(&mut self, parts: Vec<Part<'_>>, depth: usize) {
+impl RowBuilder<'_> {
+    /// Adds a row for each part. `depth` is the number of folds around them.
+    fn add_parts(&mut self, parts: Vec<Part<'_>>, depth: usize) {
         for part in parts {
             match part {
-                Part::Secret(at) => self.keys.push(self.model.secrets.all[at].clone()),
+                Part::Secret(index) => self.keys.push(self.model.secrets.all[index].clone()),
                 Part::Fold(prefix, range) => self.add_fold(prefix, range, depth),
             }
         }
     }
 
+    /// Adds the row of a fold and, if the fold is open, the rows inside it.
     fn add_fold(&mut self, prefix: &str, range: Range<usize>, depth: usize) {
         let secrets = &self.model.secrets;
+        let ids = &secrets.all[range.clone()];
         let key = group_key(prefix);
-        // Names with `a1_` and `a01_` are mixed in natural order, so a prefix can come again.
+        // Natural order mixes names with `a1_` and `a01_`, so a prefix can occur twice. Only the first run is folded.
         if self.list.prefixes.contains_key(&key) {
-            return self.keys.extend_from_slice(&secrets.all[range]);
+            self.keys.extend_from_slice(ids);
+            return;
         }
+
         if self.selected_name.starts_with(prefix) {
             self.list.open_folds.insert(key.clone());
         }
         let is_open = self.list.open_folds.contains(&key);
-        let mut fold = Prefix { depth, is_open, ..summary(self.model, prefix, range.clone()) };
+        let mut fold = Prefix { depth, is_open, ..summarize_fold(self.model, prefix, range.clone()) };
         if !self.list.marked.is_empty() {
-            fold.marked =
-                secrets.all[range.clone()].iter().filter(|id| self.list.marked.contains(*id)).cloned().collect();
+            fold.marked = ids.iter().filter(|id| self.list.marked.contains(*id)).cloned().collect();
         }
         self.list.prefixes.insert(key.clone(), fold);
         self.keys.push(key);
         if !is_open {
             return;
         }
-        match split(secrets.entries(), range.clone()) {
-            Some(parts) if range.len() > LISTED_MAX => self.add(parts, depth + 1),
-            _ => self.keys.extend_from_slice(&secrets.all[range]),
+
+        match split_by_prefix(secrets.entries(), range) {
+            Some(parts) if ids.len() > LISTED_MAX => self.add_parts(parts, depth + 1),
+            _ => self.keys.extend_from_slice(ids),
         }
     }
 }
 
-fn summary(model: &Model, prefix: &str, range: Range<usize>) -> Prefix {
+/// Sums up the states, files and due dates of the secrets in a fold.
+fn summarize_fold(model: &Model, prefix: &str, range: Range<usize>) -> Prefix {
     let entries = &model.secrets.entries()[range.clone()];
-    let first = model.cluster.secrets.get(&model.secrets.all[range.start]);
-    let length = common_length(entries).max(prefix.len());
-    let text = first.and_then(|first| first.name.get(..length)).unwrap_or(prefix).to_owned();
+    // The row shows all that the names have in common, spelled as in the first name.
+    let length = common_prefix_length(entries).max(prefix.len());
+    let first_secret = model.cluster.secrets.get(&model.secrets.all[range.start]);
+    let text = first_secret.and_then(|secret| secret.name.get(..length)).unwrap_or(prefix).to_owned();
+
     let mut fold = Prefix { text, count: entries.len(), ..Prefix::default() };
     for entry in entries {
         fold.states[entry.state as usize] += 1;
         fold.files = fold.files.with(entry.files);
-        fold.due = fold.due.into_iter().chain(entry.due).min_by_key(|(at_ms, _)| *at_ms);
+        if let Some((due_ms, _)) = entry.due
+            && fold.due.is_none_or(|(earliest_ms, _)| due_ms < earliest_ms)
+        {
+            fold.due = entry.due;
+        }
     }
     fold
 }
 
+/// Returns the folds in the list of secrets, by row key.
 fn folds(model: &Model) -> Option<&BTreeMap<String, Prefix>> {
     Some(&model.list(ListId::Secrets)?.prefixes)
 }
 
-pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Prefix> {
+pub fn find_fold<'a>(model: &'a Model, key: &str) -> Option<&'a Prefix> {
     folds(model)?.get(key)
 }
 
+/// Returns the selected row in the list of secrets if it is a fold.
+// RENAME: selected_fold
 pub fn selected(model: &Model) -> Option<&Prefix> {
-    of_key(model, model.selected(ListId::Secrets)?)
+    find_fold(model, model.selected(ListId::Secrets)?)
 }
 
-/// The innermost open fold that the name is in, with its key.
+/// Returns the innermost open fold that contains the name, with its row key.
+// RENAME: enclosing_fold
 pub fn around<'a>(model: &'a Model, name: &str) -> Option<(&'a String, &'a Prefix)> {
-    open_folds(model, name).next()
+    find_open_fold(model, name, usize::MAX)
 }
 
-/// All of them, the innermost first.
-fn open_folds<'a>(model: &'a Model, name: &str) -> impl Iterator<Item = (&'a String, &'a Prefix)> + use<'a> {
+/// Returns the innermost open fold that contains the name and has a depth below `depth_limit`, with its row key.
+fn find_open_fold<'a>(model: &'a Model, name: &str, depth_limit: usize) -> Option<(&'a String, &'a Prefix)> {
+    let list = model.list(ListId::Secrets)?;
     let name = name.to_lowercase();
-    let open = model.list(ListId::Secrets).into_iter().flat_map(|list| list.open_folds.iter().rev());
-    let around = open.filter(move |key| group_name(key).is_some_and(|prefix| name.starts_with(prefix)));
-    around.filter_map(|key| folds(model)?.get_key_value(key))
+    // The keys are sorted, so in reverse order a longer prefix comes before the shorter prefixes of the same name.
+    list.open_folds
+        .iter()
+        .rev()
+        .filter(|key| group_name(key).is_some_and(|prefix| name.starts_with(prefix)))
+        .filter_map(|key| list.prefixes.get_key_value(key))
+        .find(|(_, fold)| fold.depth < depth_limit)
 }
 
-/// The ids of the secrets in the fold with this key.
+/// Returns the ids of the secrets in the fold with this row key, or none if the row is not a fold.
+// RENAME: secret_ids_in_fold
 pub fn members<'a>(model: &'a Model, key: &'a str) -> impl Iterator<Item = &'a String> {
-    group_name(key).into_iter().flat_map(|prefix| model.secrets.beginning_with(prefix))
+    let prefix = group_name(key);
+    prefix.into_iter().flat_map(|prefix| model.secrets.beginning_with(prefix))
 }
 
-/// A name begins below that of the folds beside it.
-pub fn indent_of_secret(model: &Model, fold: Option<&Prefix>) -> Text {
+/// Returns the indentation of a secret's name inside `fold`, or at the top level. It is one level deeper than that of
+/// the folds beside it, so that the name lines up with their names after their arrows.
+pub fn secret_indent(model: &Model, fold: Option<&Prefix>) -> Text {
     match fold {
         Some(fold) => indent(fold.depth + 2),
         None if folds(model).is_some_and(|folds| !folds.is_empty()) => indent(1),
@@ -195,17 +226,19 @@ pub fn indent_of_secret(model: &Model, fold: Option<&Prefix>) -> Text {
     }
 }
 
-/// What stands for the fold's prefix in a name, and the rest of the name.
+/// Splits a name into the fold's prefix and the rest. A long prefix is replaced by an ellipsis.
 pub fn split_name<'a>(name: &'a str, fold: &Prefix) -> (String, &'a str) {
-    let (prefix, rest) = name.split_at_checked(fold.text.len()).unwrap_or(("", name));
-    (if prefix.len() > REPEATED_MAX { symbol::MORE.to_string() } else { prefix.to_owned() }, rest)
+    let (prefix, suffix) = name.split_at_checked(fold.text.len()).unwrap_or(("", name));
+    let short_prefix = if prefix.len() > REPEATED_MAX { symbol::MORE.to_string() } else { prefix.to_owned() };
+    (short_prefix, suffix)
 }
 
 fn indent(depth: usize) -> Text {
     INDENT.repeat(depth).into()
 }
 
-/// `244 secrets`, or `244+ secrets` while more may come.
+/// Returns the size of the fold, such as `244 secrets`, or `244+ secrets` while secrets are still being loaded.
+// RENAME: count_text
 pub fn count(model: &Model, fold: &Prefix) -> String {
     format!("{}{} secrets", format::number(fold.count), if is_loading(model) { "+" } else { "" })
 }
@@ -214,28 +247,27 @@ fn is_loading(model: &Model) -> bool {
     model.cluster.left_out.all > 0
 }
 
-/// How many of the secrets are in each state. Nothing is known while secrets are loaded.
+/// Says how many of the fold's secrets are in each state, the most important state first. Returns nothing while
+/// secrets are still being loaded, because the counts would be wrong.
+// RENAME: state_counts
 pub fn states(model: &Model, fold: &Prefix) -> Vec<Text> {
+    if is_loading(model) {
+        return Vec::new();
+    }
     let mut texts = Vec::new();
-    for state in MOST_TELLING_FIRST {
+    for state in STATES_BY_IMPORTANCE {
         let count = fold.states[state as usize];
-        if count > 0 && !is_loading(model) {
+        if count > 0 {
             texts.push(status_of(state).counted(count));
         }
     }
     texts
 }
 
-pub fn cell(model: &Model, fold: &Prefix, column: SecretColumn) -> Cell {
+/// Builds one cell of a fold's row.
+pub fn fold_cell(model: &Model, fold: &Prefix, column: SecretColumn) -> Cell {
     match column {
-        SecretColumn::Name => {
-            let arrow = dim(format!("{} ", if fold.is_open { symbol::DOWN } else { symbol::RIGHT }));
-            let (start, rest) = match open_folds(model, &fold.text).find(|(_, outer)| outer.depth < fold.depth) {
-                Some((_, outer)) => split_name(&fold.text, outer),
-                None => (String::new(), fold.text.as_str()),
-            };
-            (indent(fold.depth) + arrow + styled(start + rest, Tone::FirstTask) + dim("*")).into()
-        }
+        SecretColumn::Name => fold_name(model, fold).into(),
         SecretColumn::Version => plain(count(model, fold)).into(),
         _ if is_loading(model) => Text::default().into(),
         SecretColumn::State => states(model, fold).into_iter().next().unwrap_or_default().into(),
@@ -243,4 +275,14 @@ pub fn cell(model: &Model, fold: &Prefix, column: SecretColumn) -> Cell {
         SecretColumn::InMemory => files_cell(fold.files),
         _ => Text::default().into(),
     }
+}
+
+/// Shows a fold's prefix as a pattern such as `prod.*`, after an arrow that shows whether the fold is open.
+fn fold_name(model: &Model, fold: &Prefix) -> Text {
+    let arrow = dim(format!("{} ", if fold.is_open { symbol::DOWN } else { symbol::RIGHT }));
+    let (outer_prefix, suffix) = match find_open_fold(model, &fold.text, fold.depth) {
+        Some((_, outer_fold)) => split_name(&fold.text, outer_fold),
+        None => (String::new(), fold.text.as_str()),
+    };
+    indent(fold.depth) + arrow + styled(outer_prefix + suffix, Tone::FirstTask) + dim("*")
 }

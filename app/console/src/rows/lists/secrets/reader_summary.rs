@@ -1,4 +1,4 @@
-//! Sums up the tasks that have one file of a secret, for screens that have no room for a row per task.
+//! Sums up the tasks that have the same file of a secret, for screens that have no space for a row per task.
 
 use std::collections::BTreeSet;
 
@@ -13,80 +13,91 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Text, bad, dim, plain, warning};
 
-/// Beyond these numbers, the tasks and the workers of a service are counted.
+/// The maximum number of symbols for the tasks of a service.
 const DOTS: usize = 6;
+/// The maximum number of workers that are listed by name. More are only counted.
 const WORKERS_NAMED: usize = 3;
-/// The most that [`cells`] returns.
-pub const CELLS: usize = 4;
+/// The maximum number of cells that [`cells`] returns.
+pub const MAX_CELLS: usize = 4;
 
 /// Whether the programs of some tasks have read any version of a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
-    /// With the time of the latest read.
+    /// A program has read it. The value is the time of the latest read.
     Last(i64),
+    /// All files are watched, and no program has read one.
     None,
     Unknown,
 }
 
 impl Reads {
     pub fn of(view: &ClusterView, tasks: &[&Task], secret_id: &str) -> Self {
-        let file_records = tasks.iter().flat_map(|task| secrets::file_records_of(view, task));
-        let file_records: Vec<_> = file_records.filter(|file_record| file_record.secret_id == secret_id).collect();
-        let reads = file_records.iter().filter(|file_record| file_record.reading() == Reading::Read);
-        match reads.map(|file_record| file_record.read_at_ms).max() {
-            Some(at_ms) => Self::Last(at_ms),
-            None if !file_records.is_empty() && file_records.iter().all(|it| it.reading() == Reading::Watched) => {
-                Self::None
-            }
-            None => Self::Unknown,
+        let all_files = tasks.iter().flat_map(|task| secrets::file_records_of(view, task));
+        let files: Vec<_> = all_files.filter(|file| file.secret_id == secret_id).collect();
+        let read_times = files.iter().filter(|file| file.reading() == Reading::Read).map(|file| file.read_at_ms);
+        if let Some(at_ms) = read_times.max() {
+            return Self::Last(at_ms);
         }
+        let are_all_watched = !files.is_empty() && files.iter().all(|file| file.reading() == Reading::Watched);
+        if are_all_watched { Self::None } else { Self::Unknown }
     }
 }
 
-/// Whether that version is gone. A revoked secret has no current version, for which 0 stands.
-pub fn is_revoked(secret: &Secret, version: u32) -> bool {
-    if version == 0 {
+/// Whether this version of the secret is revoked or destroyed. The number 0 means that there is no current version,
+/// which counts as revoked if the secret has ever had one.
+pub fn is_revoked(secret: &Secret, number: u32) -> bool {
+    if number == 0 {
         return !secret.versions.is_empty();
     }
-    let mut states = secret.versions.iter().filter(|known| known.number == version).map(Version::state);
-    matches!(states.next(), Some(VersionState::Revoked | VersionState::Destroyed))
+    let state = secret.versions.iter().find(|version| version.number == number).map(Version::state);
+    matches!(state, Some(VersionState::Revoked | VersionState::Destroyed))
 }
 
-/// The tasks, their version, their workers and their last read. Cells that do not apply are left out at the end.
-pub fn cells(model: &Model, secret: &Secret, file: &[Reader<'_>]) -> Vec<Text> {
+/// Sums up the readers of one file in up to four cells: the tasks, their version, their workers and their last read.
+/// Trailing cells that do not apply are omitted.
+pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text> {
     let view = &model.cluster;
-    let grant = file[0].grant;
-    let users: Vec<_> = file.iter().filter_map(|reader| reader.in_swarm).collect();
-    if let Some(oldest) = users.iter().min_by_key(|user| user.file_record.version) {
-        let names: BTreeSet<&String> = users.iter().map(|user| &user.service.name).collect();
-        let [_, place, has] = readers::swarm_cells(model, oldest);
-        return vec![plain(format::count(names.len(), "service")), has, place];
+    let grant = readers[0].grant;
+    let swarm_users: Vec<_> = readers.iter().filter_map(|reader| reader.in_swarm).collect();
+    if let Some(oldest) = swarm_users.iter().min_by_key(|user| user.file_record.version) {
+        let service_names: BTreeSet<&String> = swarm_users.iter().map(|user| &user.service.name).collect();
+        let [_, location, version] = readers::swarm_cells(model, oldest);
+        return vec![plain(format::count(service_names.len(), "service")), version, location];
     }
-    let tasks: Vec<&Task> = file.iter().filter_map(|reader| reader.task).collect();
+    let tasks: Vec<&Task> = readers.iter().filter_map(|reader| reader.task).collect();
     if tasks.is_empty() {
         return vec![dim("no running task")];
     }
+
     let version = grants::version(secret, grant);
-    let verified = grants::verified(view, &tasks, grant, version);
-    let has = match version {
-        _ if is_revoked(secret, version) => bad(format!("{} revoked", symbol::BAD)),
-        0 => warning("no value"),
-        _ if verified == tasks.len() => plain(format!("v{version}")),
-        _ => warning(format!("v{version} in {} of {}", format::number(verified), format::number(tasks.len()))),
-    };
+    let verified_count = grants::verified(view, &tasks, grant, version);
     let groups = [
-        Dots { count: verified, symbol: symbol::GOOD, tone: Tone::Good },
-        Dots { count: tasks.len() - verified, symbol: symbol::UNDER_WAY, tone: Tone::Accent },
+        Dots { count: verified_count, symbol: symbol::GOOD, tone: Tone::Good },
+        Dots { count: tasks.len() - verified_count, symbol: symbol::UNDER_WAY, tone: Tone::Accent },
     ];
-    let read = match Reads::of(view, &tasks, &secret.id) {
-        Reads::Last(at_ms) => plain(format!("{} ago", time::age(model.now_ms, at_ms))),
-        Reads::None => warning("not read"),
-        Reads::Unknown => dim("-"),
-    };
-    vec![dots(&groups, DOTS), has, workers(model, &tasks), read]
+    vec![
+        dots(&groups, DOTS),
+        version_text(secret, version, verified_count, tasks.len()),
+        workers_text(model, &tasks),
+        last_read_text(model, secret, &tasks),
+    ]
 }
 
-fn workers(model: &Model, tasks: &[&Task]) -> Text {
+/// Shows the version that the tasks should have. If not all of them have verified it, the text says how many have.
+fn version_text(secret: &Secret, version: u32, verified_count: usize, task_count: usize) -> Text {
+    if is_revoked(secret, version) {
+        bad(format!("{} revoked", symbol::BAD))
+    } else if version == 0 {
+        warning("no value")
+    } else if verified_count == task_count {
+        plain(format!("v{version}"))
+    } else {
+        warning(format!("v{version} in {} of {}", format::number(verified_count), format::number(task_count)))
+    }
+}
+
+/// Lists the workers of the tasks, or counts them if there are many.
+fn workers_text(model: &Model, tasks: &[&Task]) -> Text {
     let ids: BTreeSet<&str> = tasks.iter().map(|task| task.node_id.as_str()).filter(|id| !id.is_empty()).collect();
     if ids.len() > WORKERS_NAMED {
         return plain(format::count(ids.len(), "worker"));
@@ -94,4 +105,12 @@ fn workers(model: &Model, tasks: &[&Task]) -> Text {
     let mut names: Vec<&str> = ids.into_iter().map(|id| model.cluster.hostname(id)).collect();
     names.sort_by_key(|name| Natural(*name));
     plain(names.join(", "))
+}
+
+fn last_read_text(model: &Model, secret: &Secret, tasks: &[&Task]) -> Text {
+    match Reads::of(&model.cluster, tasks, &secret.id) {
+        Reads::Last(at_ms) => plain(format!("{} ago", time::age(model.now_ms, at_ms))),
+        Reads::None => warning("not read"),
+        Reads::Unknown => dim("-"),
+    }
 }

@@ -1,7 +1,7 @@
 //! Describes the list of services and tasks that read a secret, with file, worker and state.
 
 use wardroom_api::audit::DOCKER_SWARM;
-use wardroom_api::v1::{FileRecordState, Grant, Reading, Secret, Service, Task};
+use wardroom_api::v1::{FileRecordState, Grant, Reading, Secret, SecretFile, Service, Task};
 use wardroom_view::copies::swarm::{self, SwarmUser};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets, time};
@@ -21,11 +21,11 @@ use crate::theme::symbol;
 use crate::widgets::names;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
 
-/// If a service has a longer name, the tasks are shown without the names of their services.
+/// If the name of some service is longer than this, task names do not repeat the names of their services.
 const REPEATED_MAX: usize = 14;
-/// A longer name of a service is shortened to a quarter of the screen.
+/// The name of a service is shortened to a quarter of the screen, but not below this width.
 const NAME_MIN: usize = 20;
-/// With more files than this, each has one row for all its tasks.
+/// With more files than this, the list has one row for each file instead of one for each task.
 const FILES_WITH_TASKS: usize = 6;
 
 pub static READERS: Description = Description {
@@ -49,7 +49,8 @@ pub static READERS: Description = Description {
     ..Description::new(|model| table(model, model.screen().object_id()))
 };
 
-/// One file in one task or in a service of a synced Docker Swarm, or a file of a service without tasks.
+/// One reader of a secret's file: a task, or a service in a synced Docker Swarm. If both `task` and `in_swarm` are
+/// `None`, it stands for a service that has the grant but no active task.
 #[derive(Clone, Copy)]
 pub struct Reader<'a> {
     pub service: &'a Service,
@@ -59,92 +60,107 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Returns the row key, `SERVICE_ID/TASK_ID/FILE`. For a service in a Docker Swarm, its name and version follow.
     fn key(&self) -> String {
-        let task = self.task.map_or("", |task| &task.id);
-        let user =
-            self.in_swarm.map(|it| format!("/{}/{}", it.service.name, it.file_record.version)).unwrap_or_default();
-        format!("{}/{task}/{}{user}", self.service.id, self.grant.target)
+        let task_id = self.task.map(|task| task.id.as_str()).unwrap_or_default();
+        let swarm_suffix = match self.in_swarm {
+            Some(user) => format!("/{}/{}", user.service.name, user.file_record.version),
+            None => String::new(),
+        };
+        format!("{}/{task_id}/{}{swarm_suffix}", self.service.id, self.grant.target)
     }
 
+    /// Whether both readers belong to the same file of the same service.
     pub fn has_same_file(&self, other: &Self) -> bool {
-        (&self.service.id, &self.grant.target) == (&other.service.id, &other.grant.target)
+        self.service.id == other.service.id && self.grant.target == other.grant.target
+    }
+
+    /// Finds the task's file for this reader's grant.
+    fn file_in<'t>(&self, task: &'t Task) -> Option<&'t SecretFile> {
+        task.files.iter().find(|file| file.target == self.grant.target)
     }
 }
 
-/// Returns the readers, sorted by service, file and task.
+fn reader_row<'a>(reader: &Reader<'a>) -> Row<'a> {
+    Row::new(reader.key(), format::service_name(reader.service))
+}
+
+/// Returns the readers of the secret, sorted by service, file and task.
+// RENAME: find_readers
 pub fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
     let view = &model.cluster;
-    let mut found = Vec::new();
-    let services =
-        view.services.values().filter(|service| service.spec.as_ref().is_some_and(|it| it.grants_secret(secret_id)));
-    let mut services: Vec<&Service> = services.collect();
+    let mut services: Vec<&Service> = view
+        .services
+        .values()
+        .filter(|service| service.spec.as_ref().is_some_and(|spec| spec.grants_secret(secret_id)))
+        .collect();
     services.sort_by_key(|service| Natural(format::service_name(service)));
+
+    let mut readers = Vec::new();
     for service in services {
         let mut tasks: Vec<&Task> = view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).collect();
         tasks.sort_by_key(|task| (task.slot, &task.name));
-        let grants = service.spec.iter().flat_map(|spec| &spec.grants);
-        for grant in grants.filter(|grant| grant.secret_id == secret_id) {
-            let reader = |task| Reader { service, grant, task, in_swarm: None };
-            found.extend(tasks.iter().map(|task| reader(Some(*task))));
-            found.extend(tasks.is_empty().then(|| reader(None)));
+        for grant in service::grants_of(service).iter().filter(|grant| grant.secret_id == secret_id) {
+            let without_task = Reader { service, grant, task: None, in_swarm: None };
+            if tasks.is_empty() {
+                readers.push(without_task);
+            }
+            readers.extend(tasks.iter().map(|task| Reader { task: Some(task), ..without_task }));
             if swarm::syncs(service) {
                 let mut users = swarm::users_of(view, secret_id, format::service_name(service));
                 users.sort_by_key(|user| (Natural(&user.service.name), user.file_record.version));
-                found.extend(users.into_iter().map(|user| Reader { in_swarm: Some(user), ..reader(None) }));
+                readers.extend(users.into_iter().map(|user| Reader { in_swarm: Some(user), ..without_task }));
             }
         }
     }
-    found
+    readers
 }
 
-fn heading(all: &[Reader<'_>]) -> &'static str {
-    service::files_heading(all.iter().map(|it| it.grant))
+fn files_heading(readers: &[Reader<'_>]) -> &'static str {
+    service::files_heading(readers.iter().map(|reader| reader.grant))
 }
 
-fn file_width(all: &[Reader<'_>]) -> usize {
-    let widest = all.iter().map(|it| it.grant.target.chars().count()).max().unwrap_or(0);
-    widest.max(heading(all).len())
-}
-
+/// Builds the table of a secret's readers. It has a row for each task, unless there are too many files for that.
 pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
-    let found = readers(model, secret_id);
-    if let Some(secret) = model.cluster.secrets.get(secret_id)
-        && found.chunk_by(Reader::has_same_file).count() > FILES_WITH_TASKS
+    let readers = readers(model, secret_id);
+    let secret = model.cluster.secrets.get(secret_id);
+    if let Some(secret) = secret
+        && readers.chunk_by(Reader::has_same_file).count() > FILES_WITH_TASKS
     {
-        return summary_table(model, secret, &found);
+        return summary_table(model, secret, &readers);
     }
+
+    let empty_message = if secret.is_some_and(|secret| secret.current > 0) {
+        "no service may read this secret: press a to grant access"
+    } else {
+        "this secret has no value: press r to set one"
+    };
+    tree_table(model, &readers).with_empty_message(empty_message)
+}
+
+/// Builds a table with one row for each reader, in which the tasks branch off their file.
+fn tree_table<'a>(model: &'a Model, readers: &[Reader<'a>]) -> Table<'a> {
+    let layout = TreeLayout::of(readers);
     // The file and the task share a column, in which a branch connects them.
-    let file = format!("{:<1$}TASK", heading(&found), file_width(&found) + 4);
+    let file_and_task = format!("{:<1$}TASK", files_heading(readers), layout.file_width + 4);
     let columns = vec![
         Column::new("SERVICE"),
-        Column::new(file),
+        Column::new(file_and_task),
         Column::new("WORKER").optional(1),
         Column::new("HAS"),
         Column::new("READ").optional(2).requires(|cluster| cluster.tracks_reads),
         Column::new("ON ROTATION").optional(3),
     ];
-    let width = file_width(&found);
-    let is_brief = found.iter().any(|reader| format::service_name(reader.service).len() > REPEATED_MAX);
-    let mut placed = Vec::new();
-    for of_service in found.chunk_by(|a, b| a.service.id == b.service.id) {
-        for (file, group) in of_service.chunk_by(Reader::has_same_file).enumerate() {
-            for (at, reader) in group.iter().enumerate() {
-                placed.push((*reader, Place { is_first_of_service: file == 0 && at == 0, at, of: group.len() }));
-            }
-        }
-    }
-    let row = |(reader, _): &(Reader<'a>, Place)| Row::new(reader.key(), format::service_name(reader.service));
-    let cells = move |(reader, place): &(Reader<'_>, Place)| reader_cells(model, reader, *place, width, is_brief);
-    let has_value = model.cluster.secrets.get(secret_id).is_some_and(|secret| secret.current > 0);
-    let empty = if has_value {
-        "no service may read this secret: press a to grant access"
-    } else {
-        "this secret has no value: press r to set one"
-    };
-    Table::of(columns, placed, row, cells).or_empty(empty)
+    Table::of(
+        columns,
+        with_positions(readers),
+        |(reader, _)| reader_row(reader),
+        move |(reader, position)| reader_cells(model, reader, *position, layout),
+    )
 }
 
-fn summary_table<'a>(model: &'a Model, secret: &'a Secret, all: &[Reader<'a>]) -> Table<'a> {
+/// Builds a table with one row for each file, which sums up the readers of that file.
+fn summary_table<'a>(model: &'a Model, secret: &'a Secret, readers: &[Reader<'a>]) -> Table<'a> {
     let mut columns = vec![
         Column::new("SERVICE"),
         Column::new("TASKS"),
@@ -153,151 +169,192 @@ fn summary_table<'a>(model: &'a Model, secret: &'a Secret, all: &[Reader<'a>]) -
         Column::new("LAST READ").optional(1).requires(|cluster| cluster.tracks_reads),
         Column::new("ON ROTATION").optional(2),
     ];
-    let has_other_names = all.iter().any(|reader| reader.grant.target != secret.name);
-    if has_other_names {
-        columns.push(Column::new(heading(all)).optional(4));
+    // File names are worth a column only if some differ from the name of the secret.
+    let shows_files = readers.iter().any(|reader| reader.grant.target != secret.name);
+    if shows_files {
+        columns.push(Column::new(files_heading(readers)).optional(4));
     }
-    let files: Vec<Vec<Reader<'a>>> = all.chunk_by(Reader::has_same_file).map(<[_]>::to_vec).collect();
-    let row = |file: &Vec<Reader<'a>>| {
-        let whole = Reader { task: None, in_swarm: None, ..file[0] };
-        Row::new(whole.key(), format::service_name(whole.service))
-    };
-    let cells = move |file: &Vec<Reader<'_>>| {
-        let Reader { service, grant, .. } = file[0];
-        let name = names::shortened(format::service_name(service), usize::from(model.size.width) * 2 / 5);
-        let mut cells = vec![strong(name)];
-        cells.extend(reader_summary::cells(model, secret, file));
-        cells.resize(1 + reader_summary::CELLS, Text::default());
-        cells.push(dim(service::on_rotation(service, grant)));
-        if has_other_names {
-            cells.push(plain(&grant.target));
-        }
-        cells
-    };
-    Table::of(columns, files, row, cells)
+    let readers_by_file: Vec<Vec<Reader<'a>>> = readers.chunk_by(Reader::has_same_file).map(<[_]>::to_vec).collect();
+    Table::of(
+        columns,
+        readers_by_file,
+        |readers| reader_row(&Reader { task: None, in_swarm: None, ..readers[0] }),
+        move |readers| summary_cells(model, secret, readers, shows_files),
+    )
 }
 
-/// Where a reader is in the tree.
+/// Builds the row that sums up the readers of one file.
+fn summary_cells(model: &Model, secret: &Secret, readers: &[Reader<'_>], shows_file: bool) -> Vec<Text> {
+    let Reader { service, grant, .. } = readers[0];
+    let name = names::shortened(format::service_name(service), usize::from(model.size.width) * 2 / 5);
+    let mut cells = vec![strong(name)];
+    cells.extend(reader_summary::cells(model, secret, readers));
+    cells.resize(1 + reader_summary::MAX_CELLS, Text::default());
+    cells.push(dim(service::on_rotation(service, grant)));
+    if shows_file {
+        cells.push(plain(&grant.target));
+    }
+    cells
+}
+
+/// The measurements that all rows of the tree share.
 #[derive(Clone, Copy)]
-struct Place {
-    is_first_of_service: bool,
-    /// Its index among the readers of the same file, and their number.
-    at: usize,
-    of: usize,
+struct TreeLayout {
+    /// The width of the longest file name, or of their heading.
+    file_width: usize,
+    /// Whether some service has a long name, so that other texts have to be shorter.
+    is_brief: bool,
 }
 
-fn reader_cells(model: &Model, reader: &Reader<'_>, place: Place, file_width: usize, is_brief: bool) -> Vec<Cell> {
-    let at = place.at;
-    let name = format::service_name(reader.service);
+impl TreeLayout {
+    fn of(readers: &[Reader<'_>]) -> Self {
+        let longest_file = readers.iter().map(|reader| reader.grant.target.chars().count()).max().unwrap_or(0);
+        Self {
+            file_width: longest_file.max(files_heading(readers).len()),
+            is_brief: readers.iter().any(|reader| format::service_name(reader.service).len() > REPEATED_MAX),
+        }
+    }
+}
+
+/// The position of a reader in the tree.
+#[derive(Clone, Copy)]
+struct TreePosition {
+    is_first_of_service: bool,
+    /// The index among the readers of the same file.
+    index: usize,
+    is_last_of_file: bool,
+}
+
+fn with_positions<'a>(readers: &[Reader<'a>]) -> Vec<(Reader<'a>, TreePosition)> {
+    let mut positioned = Vec::new();
+    for service_readers in readers.chunk_by(|a, b| a.service.id == b.service.id) {
+        for (file_index, file_readers) in service_readers.chunk_by(Reader::has_same_file).enumerate() {
+            for (index, reader) in file_readers.iter().enumerate() {
+                let is_first_of_service = file_index == 0 && index == 0;
+                let is_last_of_file = index + 1 == file_readers.len();
+                positioned.push((*reader, TreePosition { is_first_of_service, index, is_last_of_file }));
+            }
+        }
+    }
+    positioned
+}
+
+/// Builds a reader's row in the tree. What several rows have in common is shown only in the first of them.
+fn reader_cells(model: &Model, reader: &Reader<'_>, position: TreePosition, layout: TreeLayout) -> Vec<Cell> {
+    let service_name = format::service_name(reader.service);
     let grant = reader.grant;
-    let file = match at {
+    // The first row of a file shows its name, and the second row its permissions.
+    let file = match position.index {
         0 => plain(&grant.target),
         1 => dim(permissions(grant)),
         _ => Text::default(),
     };
-    let (down, across) = (symbol::BRANCH_DOWN, symbol::RULE);
-    let missing = file_width.saturating_sub(file.width());
-    let rule = |count: usize| std::iter::repeat_n(across, count).collect::<String>();
-    let branch = match (at, place.of) {
-        (0, 1) => line(format!(" {} ", rule(missing + 2))),
-        (0, _) => line(format!(" {}{down}{across} ", rule(missing))),
-        (at, all) => {
-            let end = if at + 1 == all { symbol::LAST_BRANCH } else { symbol::BRANCH };
-            Text::from(" ".repeat(missing + 1)) + line(end)
-        }
-    };
+    let branch = tree_branch(position, layout.file_width.saturating_sub(file.width()));
+
     if let Some(user) = &reader.in_swarm {
-        let [name, place, has] = swarm_cells(model, user);
-        return cells![Text::default(), file + branch + name, place, has + " ".into() + caveat(&model.cluster, user)];
+        let [name, location, version] = swarm_cells(model, user);
+        let state = version + " ".into() + caveat(&model.cluster, user);
+        return cells![Text::default(), file + branch + name, location, state];
     }
-    let Some(task) = reader.task else { return cells![strong(name), file + dim("   no running task")] };
+    let Some(task) = reader.task else { return cells![strong(service_name), file + dim("   no running task")] };
+
     let mut delivery = Delivery::of(model, reader, task);
-    // Beside long names, the sign has to say it alone.
-    if is_brief && model.size.width < WIDEST {
+    // Beside long names, there is space only for the symbol of the delivery.
+    if layout.is_brief && model.size.width < WIDEST {
         delivery.verification = Text::default();
     }
-    let name = names::shortened(name, usize::from(model.size.width / 4).max(NAME_MIN));
+    let service_name = names::shortened(service_name, usize::from(model.size.width / 4).max(NAME_MIN));
     cells![
-        if place.is_first_of_service { strong(name) } else { Text::default() },
-        file + branch + task_name(model, task, is_brief),
+        if position.is_first_of_service { strong(service_name) } else { Text::default() },
+        file + branch + task_name(model, task, layout.is_brief),
         worker(model, task),
         delivery.state + delivery.verification,
         read(model, reader, task),
-        if at == 0 { dim(service::on_rotation(reader.service, grant)) } else { Text::default() },
+        if position.index == 0 { dim(service::on_rotation(reader.service, grant)) } else { Text::default() },
     ]
 }
 
-/// A brief name is the slot, or the worker of a global service's task.
+/// Draws the line from a file to one of its readers. `padding` is the unused width after the text in the file column.
+fn tree_branch(position: TreePosition, padding: usize) -> Text {
+    if position.index > 0 {
+        let corner = if position.is_last_of_file { symbol::LAST_BRANCH } else { symbol::BRANCH };
+        Text::from(" ".repeat(padding + 1)) + line(corner)
+    } else if position.is_last_of_file {
+        line(format!(" {} ", horizontal_rule(padding + 2)))
+    } else {
+        line(format!(" {}{}{} ", horizontal_rule(padding), symbol::BRANCH_DOWN, symbol::RULE))
+    }
+}
+
+fn horizontal_rule(width: usize) -> String {
+    std::iter::repeat_n(symbol::RULE, width).collect()
+}
+
+/// Shows the name of a task. A brief name omits the service, which leaves the slot, or the worker of a global service.
 fn task_name(model: &Model, task: &Task, is_brief: bool) -> Text {
     let name = format::with_hostnames(&model.cluster, &task.name);
     match name.split_once('.') {
-        Some((_, end)) if is_brief => plain(end),
+        Some((_service, slot)) if is_brief => plain(slot),
         _ => plain(name),
     }
 }
 
-/// The name, the place and the version of a Swarm's service.
+/// Returns the name, the location and the version of a service in a synced Docker Swarm.
 pub fn swarm_cells(model: &Model, user: &SwarmUser<'_>) -> [Text; 3] {
     let name = plain(&user.service.name) + dim(format!(" {}{}", symbol::TIMES, user.service.tasks));
-    let has = plain(format!("v{} ", user.file_record.version))
-        + FileState::in_swarm(&model.cluster, user.file_record).symbol();
-    [name, dim(DOCKER_SWARM), has]
+    let state = FileState::in_swarm(&model.cluster, user.file_record);
+    let version = plain(format!("v{} ", user.file_record.version)) + state.symbol();
+    [name, dim(DOCKER_SWARM), version]
 }
 
-/// `0440, 33:33`
+/// Formats the mode and the owner of a grant's file, such as `0440, 33:33`.
 pub fn permissions(grant: &Grant) -> String {
     let mode = format::mode(grant.mode);
-    if (grant.uid, grant.gid) == (0, 0) {
+    if grant.uid == 0 && grant.gid == 0 {
         format!("{mode}, root")
     } else {
         format!("{mode}, {}:{}", grant.uid, grant.gid)
     }
 }
 
+/// Shows the hostname of the task's worker, or a dash if the task is not assigned to one.
+// RENAME: worker_text
 pub fn worker(model: &Model, task: &Task) -> Text {
     plain(if task.node_id.is_empty() { "-" } else { model.cluster.hostname(&task.node_id) })
 }
 
-/// What is in a task's file.
+/// The texts that describe the delivery of a file to a task.
 pub struct Delivery {
-    /// The version with a sign, or what is wrong.
+    /// The version with a symbol for its state, or what is wrong.
     pub state: Text,
-    /// The words for the sign in `state`, such as the time at which the worker has verified the file.
+    /// The explanation of that symbol, such as the time at which the file was verified.
     verification: Text,
 }
 
 impl Delivery {
     pub fn of(model: &Model, reader: &Reader<'_>, task: &Task) -> Self {
         let view = &model.cluster;
-        let problem = |state| Self { state, verification: Text::default() };
-        let Some(file) = task.files.iter().find(|file| file.target == reader.grant.target) else {
-            return problem(warning(symbol::WAITING) + " waiting".into());
+        let Some(file) = reader.file_in(task) else {
+            return Self::problem(warning(symbol::WAITING) + " waiting".into());
         };
         if file.version == 0 {
-            return problem(bad(format!("{} revoked", symbol::BAD)));
+            return Self::problem(bad(format!("{} revoked", symbol::BAD)));
         }
-        let rotation = view.rotation_of_secret(&file.secret_id).filter(|it| rotations::is_running(it));
-        let version = format!("v{} ", file.version);
-        let version = match rotation {
-            Some(rotation) if rotation.to == file.version => accent(version),
-            _ if view.secrets.get(&file.secret_id).is_some_and(|secret| file.version < secret.current) => {
-                warning(version)
-            }
-            _ => plain(version),
-        };
+
+        let version = version_text(model, file);
         match secrets::file_record(view, task, file) {
-            Some(held) if held.state() == FileRecordState::Failed => {
-                problem(version + bad(format!("{} {}", symbol::BAD, held.message)))
+            Some(record) if record.state() == FileRecordState::Failed => {
+                Self::problem(version + bad(format!("{} {}", symbol::BAD, record.message)))
             }
-            Some(held) if held.told && held.erasure_pending => {
-                problem(version + bad(format!("{} revoked", symbol::BAD)))
+            Some(record) if record.told && record.erasure_pending => {
+                Self::problem(version + bad(format!("{} revoked", symbol::BAD)))
             }
-            Some(held) if secrets::is_proof(held) => {
+            Some(record) if secrets::is_proof(record) => {
                 let mut verification = plain(format!(" {}", secrets::verified(view)));
-                // The time of the read matters more.
+                // A narrow screen needs the space for the time of the read, which matters more.
                 if model.size.width >= WIDE {
-                    verification =
-                        verification + plain(format!(" {}", time::clock_or_day(model.now_ms, held.since_ms)));
+                    let verified_at = time::clock_or_day(model.now_ms, record.since_ms);
+                    verification = verification + plain(format!(" {verified_at}"));
                 }
                 Self { state: version + good(symbol::GOOD), verification }
             }
@@ -307,20 +364,39 @@ impl Delivery {
             }
         }
     }
+
+    fn problem(state: Text) -> Self {
+        Self { state, verification: Text::default() }
+    }
 }
 
-/// Whether the task's own program has read its version.
+/// Shows the version of a file. It is highlighted while a rotation delivers it, and is a warning if it is outdated.
+fn version_text(model: &Model, file: &SecretFile) -> Text {
+    let view = &model.cluster;
+    let text = format!("v{} ", file.version);
+    if let Some(rotation) = view.rotation_of_secret(&file.secret_id)
+        && rotations::is_running(rotation)
+        && rotation.to == file.version
+    {
+        return accent(text);
+    }
+    let is_outdated = view.secrets.get(&file.secret_id).is_some_and(|secret| file.version < secret.current);
+    if is_outdated { warning(text) } else { plain(text) }
+}
+
+/// Shows whether and when the task's own program has read the file. Shows a dash if that is unknown.
+// RENAME: read_cell
 pub fn read(model: &Model, reader: &Reader<'_>, task: &Task) -> Cell {
-    let file = task.files.iter().find(|file| file.target == reader.grant.target);
-    let held = file.and_then(|file| secrets::file_record(&model.cluster, task, file));
-    match held.map(|held| (held.reading(), held.read_at_ms)) {
-        Some((Reading::Read, at_ms)) => plain(time::clock_or_day(model.now_ms, at_ms)).by_time(at_ms),
-        Some((Reading::Watched, _)) => dim("not yet").into(),
+    match reader.file_in(task).and_then(|file| secrets::file_record(&model.cluster, task, file)) {
+        Some(record) if record.reading() == Reading::Read => {
+            plain(time::clock_or_day(model.now_ms, record.read_at_ms)).by_time(record.read_at_ms)
+        }
+        Some(record) if record.reading() == Reading::Watched => dim("not yet").into(),
         _ => dim("-").into(),
     }
 }
 
-/// Reads what [`Reader::key`] has written.
+/// Selects the service and the task whose ids are in the row's key. [`Reader::key`] defines its format.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     let mut ids = row.key.split('/');
     row.service = ids.next().and_then(|id| model.cluster.services.get(id));

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::v1::{FileRecordState, Rotation, RotationPhase, Task, TaskState};
+use wardroom_api::v1::{FileRecordState, Rotation, RotationPhase, SecretFile, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets};
 
 use crate::model::{Model, ScreenId};
 use crate::rows::lists::actions;
 use crate::rows::lists::services::tasks;
-use crate::rows::{Description, Destination, Row, Table};
+use crate::rows::{Columns, Description, Destination, Row, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, styled};
 
 pub static TASKS: Description = Description {
-    first_row: changing_task,
+    first_row: first_changing_task,
     select: tasks::select,
     details: tasks::details,
     open: Destination::service,
@@ -28,23 +28,28 @@ pub static TASKS: Description = Description {
     ..Description::new(table)
 };
 
-/// How far a task is.
+/// How far a task has got in a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: TaskProgress
 pub enum Symbol {
-    /// It has the version that every task should have.
+    /// The task has the version that every task should get.
+    // RENAME: Updated
     Has,
     Changing,
-    /// It has the other version.
+    /// The task still has the version that is being replaced.
+    // RENAME: NotStarted
     Before,
     Failed,
 }
 
-/// The version that the tasks get, and the one that they leave. A rotation that goes back swaps them.
+/// The version that the tasks get, and the one that it replaces.
 pub struct Versions {
     pub to: u32,
     pub from: u32,
 }
 
+/// Returns the versions between which the tasks move. During and after a rollback, they are swapped.
+// RENAME: effective_versions
 pub fn versions(rotation: &Rotation) -> Versions {
     match rotation.phase() {
         RotationPhase::RollingBack | RotationPhase::RolledBack => Versions { to: rotation.from, from: rotation.to },
@@ -52,50 +57,66 @@ pub fn versions(rotation: &Rotation) -> Versions {
     }
 }
 
-/// The tasks that the rotation changes, by worker, each with its sign. Of a task that was replaced only the newest one
-/// counts.
+/// Returns the tasks that the rotation changes, each with its progress, sorted by worker. If a task was replaced, only
+/// its latest replacement is included.
+// RENAME: tasks_with_progress
 pub fn symbols<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Symbol)> {
     let view = &model.cluster;
-    let concerns = |task: &&Task| {
-        let failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
-        let is_stopping = task.state() == TaskState::Running && rotations::is_running(rotation);
-        format::is_active(task) || is_stopping || (failed && task.state_since_ms >= rotation.started_at_ms)
-    };
-    let mut newest: BTreeMap<(&str, &str), &Task> = BTreeMap::new();
-    for task in rotation.services.iter().flat_map(|part| view.tasks_of_service(&part.service_id)).filter(concerns) {
-        let kept = newest.entry((&task.service_id, &task.name)).or_insert(task);
-        let rank = |task: &Task| (format::is_active(task), task.created_at_ms);
-        if rank(kept) < rank(task) {
-            *kept = task;
+    let all_tasks = rotation.services.iter().flat_map(|service| view.tasks_of_service(&service.service_id));
+    let mut latest_by_name: BTreeMap<(&str, &str), &Task> = BTreeMap::new();
+    for task in all_tasks.filter(|task| takes_part(task, rotation)) {
+        let latest = latest_by_name.entry((&task.service_id, &task.name)).or_insert(task);
+        if supersedes(task, latest) {
+            *latest = task;
         }
     }
-    let mut found: Vec<(&Task, Symbol)> =
-        newest.into_values().map(|task| (task, symbol(model, rotation, task))).collect();
-    found.sort_by_cached_key(|(task, _)| (Natural(view.hostname(&task.node_id)), Natural(&task.name)));
-    found
+
+    let mut tasks: Vec<(&Task, Symbol)> =
+        latest_by_name.into_values().map(|task| (task, task_progress(model, rotation, task))).collect();
+    tasks.sort_by_cached_key(|(task, _)| (Natural(view.hostname(&task.node_id)), Natural(&task.name)));
+    tasks
 }
 
-fn symbol(model: &Model, rotation: &Rotation, task: &Task) -> Symbol {
+/// Whether the task is active, is still being stopped during the rotation, or has failed since the rotation started.
+fn takes_part(task: &Task, rotation: &Rotation) -> bool {
+    let is_stopping = task.state() == TaskState::Running && rotations::is_running(rotation);
+    let has_failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
+    format::is_active(task) || is_stopping || (has_failed && task.state_since_ms >= rotation.started_at_ms)
+}
+
+/// Whether `task` should be listed instead of `other`, which has the same name. An active task wins, then a newer one.
+fn supersedes(task: &Task, other: &Task) -> bool {
+    (format::is_active(task), task.created_at_ms) > (format::is_active(other), other.created_at_ms)
+}
+
+/// Finds the task's file of the secret that is being rotated.
+fn rotated_file<'a>(rotation: &Rotation, task: &'a Task) -> Option<&'a SecretFile> {
+    task.files.iter().find(|file| file.secret_id == rotation.secret_id)
+}
+
+fn task_progress(model: &Model, rotation: &Rotation, task: &Task) -> Symbol {
     if !format::is_active(task) {
-        // A task that is being replaced keeps its row until the next one exists.
+        // A task that is being replaced keeps its row until its replacement exists.
         return if task.state() == TaskState::Running { Symbol::Changing } else { Symbol::Failed };
     }
-    let before = versions(rotation).from;
-    let Some(file) = task.files.iter().find(|file| file.secret_id == rotation.secret_id) else {
-        return Symbol::Changing;
-    };
-    match secrets::file_record(&model.cluster, task, file) {
-        _ if file.version == before => Symbol::Before,
-        Some(held) if held.state() == FileRecordState::Failed => Symbol::Failed,
-        // Its own file is there, but the tasks of its Docker Swarm are still being replaced.
-        _ if task.is_syncing() && rotations::is_running(rotation) => Symbol::Changing,
-        Some(held) if secrets::is_proof(held) && task.state() == TaskState::Running => Symbol::Has,
-        _ => Symbol::Changing,
+    let Some(file) = rotated_file(rotation, task) else { return Symbol::Changing };
+    if file.version == versions(rotation).from {
+        return Symbol::Before;
     }
+    let Some(file_record) = secrets::file_record(&model.cluster, task, file) else { return Symbol::Changing };
+    if file_record.state() == FileRecordState::Failed {
+        return Symbol::Failed;
+    }
+
+    // A sync task may have its own file while the tasks of its Docker Swarm are still being replaced.
+    let waits_for_swarm = task.is_syncing() && rotations::is_running(rotation);
+    let runs_with_new_file = secrets::is_proof(file_record) && task.state() == TaskState::Running;
+    if runs_with_new_file && !waits_for_swarm { Symbol::Has } else { Symbol::Changing }
 }
 
-pub fn glyph(symbol: Symbol) -> Text {
-    match symbol {
+// RENAME: progress_symbol
+pub fn glyph(progress: Symbol) -> Text {
+    match progress {
         Symbol::Has => good(symbol::GOOD),
         Symbol::Changing => accent(symbol::UNDER_WAY),
         Symbol::Before => dim(symbol::NOTHING),
@@ -103,9 +124,10 @@ pub fn glyph(symbol: Symbol) -> Text {
     }
 }
 
-pub fn sign_label(rotation: &Rotation, symbol: Symbol) -> String {
+// RENAME: progress_label
+pub fn sign_label(rotation: &Rotation, progress: Symbol) -> String {
     let Versions { to, from } = versions(rotation);
-    match symbol {
+    match progress {
         Symbol::Has if to < from => format!("back on v{to}"),
         Symbol::Has => format!("has v{to}"),
         Symbol::Changing => "changing now".to_owned(),
@@ -114,73 +136,96 @@ pub fn sign_label(rotation: &Rotation, symbol: Symbol) -> String {
     }
 }
 
-fn shown(model: &Model) -> Option<&Rotation> {
+/// Returns the rotation that the current screen shows.
+fn rotation_on_screen(model: &Model) -> Option<&Rotation> {
     match model.screen() {
         ScreenId::Rotation(id) => model.cluster.rotations.get(id),
         _ => None,
     }
 }
 
-pub fn table<'a>(model: &'a Model) -> Table<'a> {
-    let rotation = shown(model);
-    let found = rotation.map_or_else(Vec::new, |rotation| symbols(model, rotation));
-    let by_id: BTreeMap<&str, Symbol> = found.iter().map(|(task, symbol)| (task.id.as_str(), *symbol)).collect();
-    let rows = move || {
-        let row = |(task, symbol): &(&'a Task, Symbol)| {
-            Row::new(&task.id, &task.name).at(task.state_since_ms).problem(*symbol == Symbol::Failed)
-        };
-        found.iter().map(row).collect()
-    };
-    let cells = move |id: &str| {
-        let task = model.cluster.tasks.get(id)?;
-        let symbol = *by_id.get(id)?;
-        let rotation = rotation?;
-        let file = task.files.iter().find(|file| file.secret_id == rotation.secret_id);
-        let label = match file {
-            // A later rotation may have replaced the version again.
-            Some(file) if symbol == Symbol::Has && file.version != versions(rotation).to => {
-                format!("has v{}", file.version)
-            }
-            _ => sign_label(rotation, symbol),
-        };
-        Some(vec![
-            plain(format::with_hostnames(&model.cluster, &task.name)),
-            plain(model.cluster.hostname(&task.node_id)),
-            lane(rotation, symbol, usize::from(model.size.width / 5)),
-            plain(label),
-            file.map_or_else(Text::default, |file| tasks::file_state(model, task, file)),
-            file.map_or_else(Text::default, |file| tasks::file_read(model, task, file)),
-        ])
-    };
-    let columns = [
-        Column::new("TASK"),
-        Column::new("WORKER").optional(1),
-        Column::new("PROGRESS").time_line(),
-        Column::new("STATE"),
-        Column::new("FILE").optional(2),
-        Column::new("PROGRAM").optional(3),
-    ];
-    Table::new(columns, rows, cells).or_empty("no task reads it")
+/// What one row of the table shows.
+struct RotatingTask<'a> {
+    rotation: &'a Rotation,
+    task: &'a Task,
+    progress: Symbol,
 }
 
-/// The way of a task from one version to the other, with its sign where it is now.
-fn lane(rotation: &Rotation, symbol: Symbol, width: usize) -> Text {
+impl RotatingTask<'_> {
+    fn file(&self) -> Option<&SecretFile> {
+        rotated_file(self.rotation, self.task)
+    }
+
+    fn state_label(&self) -> String {
+        // A later rotation may have replaced the version again.
+        if self.progress == Symbol::Has
+            && let Some(file) = self.file()
+            && file.version != versions(self.rotation).to
+        {
+            return format!("has v{}", file.version);
+        }
+        sign_label(self.rotation, self.progress)
+    }
+}
+
+pub fn table(model: &Model) -> Table<'_> {
+    let view = &model.cluster;
+    let (columns, cells) = Columns::<RotatingTask<'_>>::new()
+        .with(Column::new("TASK"), |row| plain(format::with_hostnames(view, &row.task.name)))
+        .with(Column::new("WORKER").optional(1), |row| plain(view.hostname(&row.task.node_id)))
+        .with(Column::new("PROGRESS").time_line(), |row| {
+            progress_bar(row.rotation, row.progress, usize::from(model.size.width / 5))
+        })
+        .with(Column::new("STATE"), |row| plain(row.state_label()))
+        .with(Column::new("FILE").optional(2), |row| {
+            row.file().map(|file| tasks::file_state(model, row.task, file)).unwrap_or_default()
+        })
+        .with(Column::new("PROGRAM").optional(3), |row| {
+            row.file().map(|file| tasks::file_read(model, row.task, file)).unwrap_or_default()
+        })
+        .split();
+
+    let rotation = rotation_on_screen(model);
+    let tasks = rotation.map(|rotation| symbols(model, rotation)).unwrap_or_default();
+    let progress_by_id: BTreeMap<&str, Symbol> =
+        tasks.iter().map(|(task, progress)| (task.id.as_str(), *progress)).collect();
+    Table::new(
+        columns,
+        move || tasks.iter().map(|(task, progress)| task_row(task, *progress)).collect(),
+        move |id| {
+            let progress = *progress_by_id.get(id)?;
+            Some(cells(&RotatingTask { rotation: rotation?, task: view.tasks.get(id)?, progress }))
+        },
+    )
+    .with_empty_message("no task reads it")
+}
+
+fn task_row(task: &Task, progress: Symbol) -> Row<'_> {
+    Row::new(&task.id, &task.name).at(task.state_since_ms).problem(progress == Symbol::Failed)
+}
+
+/// Draws a bar from the old version to the new one, with the task's symbol at the start, in the middle or at the end.
+fn progress_bar(rotation: &Rotation, progress: Symbol, width: usize) -> Text {
     let Versions { to, from } = versions(rotation);
-    let (behind, tone) = match symbol {
+    let (filled_width, tone) = match progress {
         Symbol::Before => (0, Tone::Dim),
         Symbol::Changing => (width / 2, Tone::Accent),
         Symbol::Failed => (width / 2, Tone::Bad),
         Symbol::Has => (width, Tone::Good),
     };
-    let way = styled(symbol::FULL.to_string().repeat(behind), tone)
-        + glyph(symbol)
-        + line(symbol::EMPTY.to_string().repeat(width - behind));
-    let name = |version: u32| if version == 0 { "none".to_owned() } else { format!("v{version}") };
-    dim(format!("{} ", name(from))) + way + plain(format!(" {}", name(to)))
+    let bar = styled(symbol::FULL.to_string().repeat(filled_width), tone)
+        + glyph(progress)
+        + line(symbol::EMPTY.to_string().repeat(width - filled_width));
+    dim(format!("{} ", version_name(from))) + bar + plain(format!(" {}", version_name(to)))
 }
 
-/// The id of the task that the shown rotation changes now.
-fn changing_task(model: &Model) -> Option<String> {
-    let found = symbols(model, shown(model)?);
-    found.into_iter().find(|(_, symbol)| *symbol == Symbol::Changing).map(|(task, _)| task.id.clone())
+fn version_name(version: u32) -> String {
+    if version == 0 { "none".to_owned() } else { format!("v{version}") }
+}
+
+/// Returns the id of the first task that the rotation on the screen is currently changing.
+fn first_changing_task(model: &Model) -> Option<String> {
+    let tasks = symbols(model, rotation_on_screen(model)?);
+    let (task, _) = tasks.into_iter().find(|(_, progress)| *progress == Symbol::Changing)?;
+    Some(task.id.clone())
 }

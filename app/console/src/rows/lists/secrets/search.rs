@@ -10,123 +10,212 @@ use crate::rows::lists::secrets::secret::{self, SecretColumn};
 use crate::rows::lists::services::grants;
 use crate::rows::{SortKey, Table, filtering, lists};
 
-/// The secrets of a list, by name, unless it shows only those of some services.
+/// A secret's id, and its entry in the index of all secrets.
+type IndexedSecret<'a> = (&'a String, &'a Entry);
+
+/// If the list takes its rows from all secrets, returns their ids, sorted by name. The matrix does so only while its
+/// services are not filtered.
+// RENAME: all_secret_ids
 pub fn in_order(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
-    let is_listed = match id {
+    let lists_all_secrets = match id {
         ListId::Secrets | ListId::Configs | ListId::Memory | ListId::KeyValues => true,
         ListId::MatrixSecrets => grants::filtered_services(model).is_none(),
         _ => false,
     };
-    is_listed.then_some(&model.secrets.all)
+    if lists_all_secrets { Some(&model.secrets.all) } else { None }
 }
 
-/// Returns the wanted secrets that pass the filter, by name. A word is searched in what an operator has named, and in
-/// the state. The other columns are only searched if the filter names them.
-pub fn search<'a>(
-    model: &'a Model,
-    table: &'a Table<'_>,
+/// Tests secrets against a filter. A word is searched in the name, labels, source and state of a secret, and in the
+/// names of its services. Other columns need their cells, so they are searched only if the filter names them.
+struct Matcher<'a, 'model> {
+    table: &'a Table<'model>,
     filter: &'a Filter,
-    wanted: impl Fn(&Entry) -> bool + 'a,
-) -> Box<dyn DoubleEndedIterator<Item = (&'a String, &'a Entry)> + 'a> {
-    let granted = |word: &str| {
-        let specs = model.cluster.services.values().filter_map(|service| service.spec.as_ref());
-        let specs = specs.filter(|spec| spec.name.to_lowercase().contains(word));
-        specs.flat_map(|spec| &spec.grants).map(|grant| grant.secret_id.as_str()).collect::<BTreeSet<_>>()
-    };
-    // Few services have the word in their names. They are searched once, and not for each secret.
-    let granted: BTreeMap<_, _> = filter.words().map(|(_, word)| (word, granted(word))).collect();
-    let passes = move |(id, entry): &(&String, &Entry)| {
+    /// For each word of the filter, the ids of the secrets that are granted to a service with that word in its name.
+    /// They are computed once, because searching the services for each secret would be slow.
+    granted_ids: BTreeMap<&'a str, BTreeSet<&'a str>>,
+}
+
+impl<'a, 'model> Matcher<'a, 'model> {
+    fn new(model: &'a Model, table: &'a Table<'model>, filter: &'a Filter) -> Self {
+        let granted_ids = filter.words().map(|(_, word)| (word, granted_to_services_named(model, word))).collect();
+        Self { table, filter, granted_ids }
+    }
+
+    fn matches(&self, id: &str, entry: &Entry) -> bool {
         #[cfg(test)]
         crate::model::count_visits(1);
-        filter.passes(|name, word| {
-            let is_searched = |column| name.is_none_or(|name| name == column);
-            entry.text.has(name, word)
-                || is_searched("state") && secret::status_of(entry.state).word.contains(word)
-                || entry.is_granted && is_searched("used") && granted[word].contains(id.as_str())
-                || name.is_some_and(|name| !["name", "state", "used"].contains(&name) && table.has(id, name, word))
-        })
-    };
-    Box::new(model.secrets.iter().filter(move |(_, entry)| wanted(entry)).filter(passes))
+        self.filter.passes(|field, word| self.has_word(id, entry, field, word))
+    }
+
+    /// Whether the secret has the word in the named field, or in any of the default fields if `field` is `None`.
+    fn has_word(&self, id: &str, entry: &Entry, field: Option<&str>, word: &str) -> bool {
+        if entry.text.has(field, word) {
+            return true;
+        }
+        match field {
+            None => state_contains(entry, word) || self.is_used_by(id, entry, word),
+            Some("name") => false,
+            Some("state") => state_contains(entry, word),
+            Some("used") => self.is_used_by(id, entry, word),
+            Some(column_name) => self.table.cell_matches(id, column_name, word),
+        }
+    }
+
+    /// Whether the secret is granted to a service that has the word in its name.
+    fn is_used_by(&self, id: &str, entry: &Entry, word: &str) -> bool {
+        entry.is_granted && self.granted_ids[word].contains(id)
+    }
 }
 
-/// Sets the rows of a list of all secrets, which are in the order of their names already.
-pub fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
-    let Some(all) = in_order(model, id) else { return filtering::set_rows(model, id, list, most) };
-    let table = &lists::table(model, id);
+fn state_contains(entry: &Entry, word: &str) -> bool {
+    secret::status_of(entry.state).word.contains(word)
+}
+
+/// Returns the ids of the secrets that are granted to a service with the word in its name.
+fn granted_to_services_named<'a>(model: &'a Model, word: &str) -> BTreeSet<&'a str> {
+    let specs = model.cluster.services.values().filter_map(|service| service.spec.as_ref());
+    let matching_specs = specs.filter(|spec| spec.name.to_lowercase().contains(word));
+    matching_specs.flat_map(|spec| &spec.grants).map(|grant| grant.secret_id.as_str()).collect()
+}
+
+/// Which secrets a list includes before its filter is applied.
+#[derive(Clone, Copy)]
+struct Scope {
+    /// `Some(true)` includes only configs, `Some(false)` only secrets, and `None` both.
+    is_config: Option<bool>,
+    problems_only: bool,
+}
+
+impl Scope {
+    fn of_list(model: &Model, id: ListId) -> Self {
+        let is_config = match id {
+            ListId::Configs => Some(true),
+            ListId::Secrets if model.secrets.has_configs() => Some(false),
+            _ => None,
+        };
+        Self { is_config, problems_only: model.problems_only }
+    }
+
+    fn includes_everything(self) -> bool {
+        self.is_config.is_none() && !self.problems_only
+    }
+
+    fn includes(self, entry: &Entry) -> bool {
+        let has_right_kind = self.is_config.is_none_or(|is_config| entry.is_config == is_config);
+        has_right_kind && (!self.problems_only || entry.state.is_problem())
+    }
+}
+
+/// Sets the rows of a list of all secrets. The index of the secrets is already sorted by name, so in that order the
+/// search can stop after `max_rows` matches.
+pub fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
+    let Some(all_ids) = in_order(model, id) else { return filtering::set_rows(model, id, list, max_rows) };
+    let table = lists::table(model, id);
     list.searched.clear();
     list.prefixes.clear();
     list.marked.retain(|id| model.cluster.secrets.contains_key(id));
-    let order = list.sort.unwrap_or(SortOrder::by(Sort::Name));
-    let is_reversed = order.is_reversed;
-    let by = if order.by == Sort::Column(0) && id == ListId::Secrets { Sort::Name } else { order.by };
-    let is_plain = by == Sort::Name && !is_reversed && list.filter.is_empty();
-    let may_fold = id == ListId::Secrets && is_plain && list.sort.is_none() && !model.problems_only;
-    if may_fold && prefixes::set_rows(model, list) {
+
+    let may_fold = id == ListId::Secrets && list.sort.is_none() && list.filter.is_empty() && !model.problems_only;
+    if may_fold && prefixes::set_folded_rows(model, list) {
         return;
     }
-    // Secrets and configs have a list each. Other lists have both.
-    let configs = match id {
-        ListId::Configs => Some(true),
-        ListId::Secrets if model.secrets.has_configs() => Some(false),
-        _ => None,
+    let order = sort_order(id, list);
+    let scope = Scope::of_list(model, id);
+    if order == SortOrder::by(Sort::Name) && list.filter.is_empty() && scope.includes_everything() {
+        list.set_keys(all_ids.clone(), all_ids.len());
+        return;
+    }
+
+    let total = model.secrets.iter().filter(|(_, entry)| scope.includes(entry)).count();
+    let matcher = Matcher::new(model, &table, &list.filter);
+    let matching = model.secrets.iter().filter(|(id, entry)| scope.includes(entry) && matcher.matches(id, entry));
+    let secrets: Vec<IndexedSecret<'_>> = match order.by {
+        Sort::Name if order.is_reversed => matching.rev().take(max_rows).collect(),
+        Sort::Name => matching.take(max_rows).collect(),
+        Sort::Age | Sort::Column(_) => sorted(&table, id, matching.collect(), order),
     };
-    if is_plain && configs.is_none() && !model.problems_only {
-        return list.set_keys(all.clone(), all.len());
-    }
-    let wanted = |entry: &Entry| {
-        configs.is_none_or(|configs| entry.is_config == configs) && (!model.problems_only || entry.state.is_problem())
-    };
-    let total = model.secrets.iter().filter(|(_, entry)| wanted(entry)).count();
-    let found = search(model, table, &list.filter, wanted);
-    let most = if by == Sort::Name { most } else { usize::MAX };
-    let mut found: Vec<(&String, &Entry)> =
-        if is_reversed && by == Sort::Name { found.rev().take(most).collect() } else { found.take(most).collect() };
-    match by {
-        Sort::Name => {}
-        Sort::Age => found.sort_by_key(|(_, entry)| entry.at_ms.saturating_neg()),
-        Sort::Column(at) => {
-            let column = if id == ListId::Secrets { SecretColumn::ALL.get(at) } else { None };
-            let mut keyed: Vec<_> =
-                found.iter().map(|row| (column.and_then(|it| sort_key(*it, row.1)), *row)).collect();
-            // The other keys need their cells. Objects are found much faster in the order of their ids.
-            let mut unknown: Vec<_> = keyed.iter_mut().filter(|(key, _)| key.is_none()).collect();
-            unknown.sort_unstable_by_key(|(_, (id, _))| *id);
-            for (key, (id, _)) in unknown {
-                *key = Some(table.sort_key(id, at));
-            }
-            keyed.sort_by(|(a, _), (b, _)| a.cmp(b));
-            found = keyed.into_iter().map(|(_, row)| row).collect();
-        }
-    }
-    if is_reversed && by != Sort::Name {
-        found.reverse();
-    }
-    list.has_more = found.len() == most;
-    let keys: Vec<String> = found.into_iter().map(|(id, _)| id.clone()).collect();
+    list.has_more = order.by == Sort::Name && secrets.len() == max_rows;
+    let keys: Vec<String> = secrets.into_iter().map(|(id, _)| id.clone()).collect();
     list.set_keys(keys, total);
 }
 
-/// The sort key of a secret's cell, if its entry tells it.
+/// Returns the list's sort order. The first column of the list of secrets is the name, which needs no sorting.
+fn sort_order(id: ListId, list: &List) -> SortOrder {
+    let mut order = list.sort.unwrap_or(SortOrder::by(Sort::Name));
+    if id == ListId::Secrets && order.by == Sort::Column(0) {
+        order.by = Sort::Name;
+    }
+    order
+}
+
+/// Brings secrets that are sorted by name into this order.
+fn sorted<'a>(
+    table: &Table<'_>,
+    id: ListId,
+    mut secrets: Vec<IndexedSecret<'a>>,
+    order: SortOrder,
+) -> Vec<IndexedSecret<'a>> {
+    match order.by {
+        Sort::Name => {}
+        Sort::Age => secrets.sort_by_key(|(_, entry)| entry.at_ms.saturating_neg()),
+        Sort::Column(column) => secrets = sorted_by_column(table, id, &secrets, column),
+    }
+    if order.is_reversed {
+        secrets.reverse();
+    }
+    secrets
+}
+
+/// Sorts secrets by a column of the table. It builds a cell only if the secret's entry does not provide the sort key.
+fn sorted_by_column<'a>(
+    table: &Table<'_>,
+    id: ListId,
+    secrets: &[IndexedSecret<'a>],
+    column: usize,
+) -> Vec<IndexedSecret<'a>> {
+    let secret_column = if id == ListId::Secrets { SecretColumn::ALL.get(column) } else { None };
+    let mut keyed_secrets: Vec<(Option<SortKey>, IndexedSecret<'a>)> = Vec::with_capacity(secrets.len());
+    for &(id, entry) in secrets {
+        let key = secret_column.and_then(|column| sort_key(*column, entry));
+        keyed_secrets.push((key, (id, entry)));
+    }
+
+    // Building a cell looks up its secret, which is much faster if the lookups are in the order of the ids.
+    let mut without_key: Vec<_> = keyed_secrets.iter_mut().filter(|(key, _)| key.is_none()).collect();
+    without_key.sort_unstable_by_key(|(_, (id, _))| *id);
+    for (key, (id, _)) in without_key {
+        *key = Some(table.sort_key(id, column));
+    }
+
+    keyed_secrets.sort_by(|(a, _), (b, _)| a.cmp(b));
+    keyed_secrets.into_iter().map(|(_, secret)| secret).collect()
+}
+
+/// Derives the sort key of a secret's cell from its entry. Returns `None` if the cell has to be built for that.
+// RENAME: sort_key_from_entry
 pub fn sort_key(column: SecretColumn, entry: &Entry) -> Option<SortKey> {
     Some(match column {
-        SecretColumn::Version => value(entry.version.into()),
-        SecretColumn::State => SortKey::word(secret::status_of(entry.state).word),
+        SecretColumn::Version => number_key(entry.version.into()),
+        SecretColumn::State => SortKey::label(secret::status_of(entry.state).word),
         SecretColumn::Origin => match entry.origin {
-            Origin::Manual => SortKey::word(secret::MANUAL),
-            Origin::Generated => SortKey::word(secret::GENERATED),
+            Origin::Manual => SortKey::label(secret::MANUAL),
+            Origin::Generated => SortKey::label(secret::GENERATED),
             Origin::Hook | Origin::Source(_) => return None,
         },
-        SecretColumn::Due => value(entry.due.map_or(0, |(at_ms, _)| at_ms)),
-        SecretColumn::InMemory => value(i64::try_from(entry.files.sum()).ok()?),
-        SecretColumn::Age => value(entry.at_ms.saturating_neg()),
-        SecretColumn::Size => value(entry.size.into()),
+        SecretColumn::Due => match entry.due {
+            Some((at_ms, _)) => number_key(at_ms),
+            None => SortKey::Empty,
+        },
+        SecretColumn::InMemory => number_key(i64::try_from(entry.files.sum()).ok()?),
+        SecretColumn::Age => number_key(entry.at_ms.saturating_neg()),
+        SecretColumn::Size => number_key(entry.size.into()),
         SecretColumn::UsedBy if !entry.is_granted => SortKey::Empty,
         SecretColumn::Labels if !entry.has_labels => SortKey::Empty,
         SecretColumn::Name | SecretColumn::UsedBy | SecretColumn::Labels => return None,
     })
 }
 
-/// A cell without a number is empty.
-fn value(number: i64) -> SortKey {
+/// Returns the sort key of a number. These columns show no number for 0, so it sorts like an empty cell.
+fn number_key(number: i64) -> SortKey {
     if number == 0 { SortKey::Empty } else { SortKey::Value(number) }
 }

@@ -22,8 +22,9 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Column, Text, accent, dim, good, plain, strong, styled, warning};
 
-/// The most symbols for the files of one secret.
+/// The maximum number of symbols for the files of one secret.
 const FILE_DOTS: usize = 6;
+/// The labels in the ORIGIN column for values that an operator has entered, and for those that wardroom has generated.
 pub const MANUAL: &str = "manual";
 pub const GENERATED: &str = "generated";
 
@@ -84,6 +85,7 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     row.secret = model.cluster.secrets.get(row.key);
 }
 
+// RENAME: secret_status
 pub fn status_of(state: SecretState) -> Status {
     match state {
         SecretState::Erasing => Status::new(symbol::BAD, Tone::Bad, "copies not erased"),
@@ -113,7 +115,7 @@ pub enum SecretColumn {
 }
 
 impl SecretColumn {
-    /// From left to right.
+    /// All columns, from left to right.
     pub const ALL: [Self; 10] = [
         Self::Name,
         Self::Version,
@@ -146,133 +148,146 @@ impl SecretColumn {
 }
 
 pub fn table(model: &Model) -> Table<'_> {
-    with_columns(model, &SecretColumn::ALL).or_empty("no secrets yet: press n to create one")
+    build_table(model, &SecretColumn::ALL).with_empty_message("no secrets yet: press n to create one")
 }
 
 pub fn configs_table(model: &Model) -> Table<'_> {
     use SecretColumn::{Age, InMemory, Labels, Name, Size, State, UsedBy, Version};
-    let mut table = with_columns(model, &[Name, Version, State, InMemory, UsedBy, Age, Size, Labels]);
+    let mut table = build_table(model, &[Name, Version, State, InMemory, UsedBy, Age, Size, Labels]);
     table.columns[0] = Column::new("CONFIG");
-    table.or_empty("no configs yet: press n to create one")
+    table.with_empty_message("no configs yet: press n to create one")
 }
 
-/// Where the next value comes from, and whether that works.
-fn origin(secret: &Secret) -> Text {
-    let failed = |what: &str| warning(format!("{} {what} failing", symbol::WARNING));
-    match (secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()), secret.schedule_error.is_empty()) {
-        (Some(Source::Follow(follow)), true) => good(symbol::GOOD) + plain(format!(" {}", follow.from)),
-        (Some(Source::Follow(_)), false) => failed(sources::source_of(secret).unwrap_or_default()),
-        (Some(Source::Hook(name)), true) => plain(format!("hook {name}")),
-        (Some(Source::Hook(name)), false) => failed(&format!("hook {name}")),
+/// Says where the secret's next value comes from, with a warning if that source or hook is failing.
+fn origin_text(secret: &Secret) -> Text {
+    let is_failing = !secret.schedule_error.is_empty();
+    match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
+        Some(Source::Follow(_)) if is_failing => failing_text(sources::source_of(secret).unwrap_or_default()),
+        Some(Source::Follow(follow)) => good(symbol::GOOD) + plain(format!(" {}", follow.from)),
+        Some(Source::Hook(name)) if is_failing => failing_text(&format!("hook {name}")),
+        Some(Source::Hook(name)) => plain(format!("hook {name}")),
         _ if matches!(Origin::of(secret), Origin::Generated) => dim(GENERATED),
         _ => dim(MANUAL),
     }
 }
 
+fn failing_text(origin: &str) -> Text {
+    warning(format!("{} {origin} failing", symbol::WARNING))
+}
+
+/// Shows when a value is due, and whether it is renewed automatically. A manual renewal that is due soon is a warning.
 pub fn due_cell(model: &Model, due: Option<(i64, Renewal)>) -> Cell {
     let Some((at_ms, renewal)) = due else { return Text::default().into() };
-    let when = match at_ms.saturating_sub(model.now_ms) {
-        ..=0 => format!("{} ago", time::age(model.now_ms, at_ms)),
-        left if left < 2 * time::DAY => format!("in {}", time::span(left)),
-        // To the nearest day, like `time::relative`.
-        left => format!("in {}", time::span(left.saturating_add(time::DAY / 2))),
+    let remaining_ms = at_ms.saturating_sub(model.now_ms);
+    let when = if remaining_ms <= 0 {
+        format!("{} ago", time::age(model.now_ms, at_ms))
+    } else if remaining_ms < 2 * time::DAY {
+        format!("in {}", time::span(remaining_ms))
+    } else {
+        // Round to the nearest day, as `time::relative` does.
+        format!("in {}", time::span(remaining_ms.saturating_add(time::DAY / 2)))
     };
     let text = match renewal {
         Renewal::Automatic { .. } => accent(symbol::RENEWED) + plain(format!(" {when}")),
-        Renewal::ByPerson if at_ms.saturating_sub(model.now_ms) < due::SOON_MS => {
-            warning(format!("{} {when}", symbol::WARNING))
-        }
+        Renewal::ByPerson if remaining_ms < due::SOON_MS => warning(format!("{} {when}", symbol::WARNING)),
         Renewal::ByPerson => dim(symbol::WAITING) + plain(format!(" {when}")),
     };
     text.by_time(at_ms)
 }
 
-/// A symbol for each file in the memory of workers, the worst first.
-pub fn file_dots(files: FileCounts, most: usize) -> Text {
+/// Draws a symbol for each file that workers have in memory, the worst state first.
+pub fn file_dots(files: FileCounts, max_symbols: usize) -> Text {
     let groups = [
         Dots { count: files.erasure_pending, symbol: symbol::BAD, tone: Tone::Bad },
         Dots { count: files.waiting, symbol: symbol::WAITING, tone: Tone::Warning },
         Dots { count: files.verified, symbol: symbol::GOOD, tone: Tone::Good },
     ];
-    dots(&groups, most)
+    dots(&groups, max_symbols)
 }
 
 pub fn files_cell(files: FileCounts) -> Cell {
     if files.sum() == 0 { dim(symbol::NOTHING).into() } else { file_dots(files, FILE_DOTS).by_number(files.sum()) }
 }
 
-/// The team that limits the operator of this session.
+/// Returns the team of the operator who is using this console, if that operator is in one.
 pub fn own_team(model: &Model) -> Option<&Team> {
     let myself = model.myself()?;
     model.cluster.teams.as_ref()?.teams.iter().find(|team| team.name == myself.team)
 }
 
-/// The first word of a name with the separator after it, such as `prod.`, if another secret begins with it too.
+/// Returns the first word of a name and its separator, such as `prod.`, if another secret begins with it too.
 pub fn shared_prefix<'a>(model: &Model, name: &'a str) -> Option<&'a str> {
-    let prefix = &name[..=name.find(['.', '_', '-'])?];
-    model.secrets.beginning_with(&prefix.to_lowercase()).nth(1)?;
-    Some(prefix)
+    let separator_index = name.find(['.', '_', '-'])?;
+    let prefix = &name[..=separator_index];
+    let is_shared = model.secrets.beginning_with(&prefix.to_lowercase()).nth(1).is_some();
+    if is_shared { Some(prefix) } else { None }
 }
 
 fn name_cell(model: &Model, secret: &Secret) -> Text {
     let fold = prefixes::around(model, shown(&secret.name)).map(|(_, fold)| fold);
-    prefixes::indent_of_secret(model, fold) + name_in(model, secret, fold)
+    prefixes::secret_indent(model, fold) + name_in(model, secret, fold)
 }
 
-/// The name of a secret that is shown in this fold, or in none.
+/// Shows the name of a secret, which may be inside a fold. For a member of a team, the team's secrets are emphasized.
+/// For others, the prefix of the name is coloured.
+// RENAME: name_text
 pub fn name_in(model: &Model, secret: &Secret, fold: Option<&Prefix>) -> Text {
     let name = shown(&secret.name);
-    let (prefix, rest) = if let Some(fold) = fold {
+    let (prefix, suffix) = if let Some(fold) = fold {
         prefixes::split_name(name, fold)
     } else {
-        let (prefix, rest) = name.split_at(shared_prefix(model, name).map_or(0, str::len));
-        (prefix.to_owned(), rest)
+        let prefix = shared_prefix(model, name).unwrap_or_default();
+        (prefix.to_owned(), &name[prefix.len()..])
     };
     match own_team(model) {
-        Some(team) if owns(&team.patterns, &secret.name) => strong(prefix + rest),
-        Some(_) => dim(prefix + rest),
-        None => styled(prefix, Tone::FirstTask) + plain(rest),
+        Some(team) if owns(&team.patterns, &secret.name) => strong(prefix + suffix),
+        Some(_) => dim(prefix + suffix),
+        None => styled(prefix, Tone::FirstTask) + plain(suffix),
     }
 }
 
-fn with_columns<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table<'a> {
-    let cell = move |id: &str, column: usize| {
-        if let Some(fold) = prefixes::of_key(model, id) {
-            return Some(prefixes::cell(model, fold, *columns.get(column)?));
+/// Builds a table with these columns. Each of its rows is a secret or a fold.
+fn build_table<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table<'a> {
+    let definitions = columns.iter().map(|column| column.definition()).collect();
+    Table::from_cell_fn(definitions, move |key, column_index| {
+        let column = *columns.get(column_index)?;
+        match prefixes::find_fold(model, key) {
+            Some(fold) => Some(prefixes::fold_cell(model, fold, column)),
+            None => Some(secret_cell(model, model.cluster.secrets.get(key)?, column)),
         }
-        let secret = model.cluster.secrets.get(id)?;
-        Some(match columns.get(column)? {
-            SecretColumn::Name => name_cell(model, secret).into(),
-            SecretColumn::Version => match secret.current {
-                0 => plain("-").into(),
-                current => plain(format!("v{current}")).by_number(current),
-            },
-            SecretColumn::State => status_of(model.states.state(secret, model.now_ms)).text().into(),
-            SecretColumn::Age => plain(time::age(model.now_ms, created_at_ms(secret))).by_age(created_at_ms(secret)),
-            SecretColumn::InMemory => files_cell(model.states.files(id)),
-            SecretColumn::UsedBy => plain(model.states.readers(id)).into(),
-            SecretColumn::Origin => origin(secret).into(),
-            SecretColumn::Due => due_cell(model, due::of_secret(secret)),
-            SecretColumn::Size => match secret.current_version().map_or(0, |version| version.size) {
-                0 => dim("-").into(),
-                size => plain(format::size(size.into())).by_number(size),
-            },
-            SecretColumn::Labels if secret.labels.is_empty() => Text::default().into(),
-            SecretColumn::Labels => dim(format::labels(&secret.labels)).into(),
-        })
-    };
-    Table::of_cells(columns.iter().map(|column| column.definition()).collect(), cell)
+    })
 }
 
-/// The first lines of the selected config's text.
-pub fn config_lines(model: &Model, most: usize) -> Vec<Text> {
-    match model.config_text.as_ref().map(|text| &text.data) {
-        None => vec![dim("this config has no current version")],
-        Some(None) => vec![dim("loading the text")],
-        Some(Some(Err(error))) => vec![warning(error)],
-        Some(Some(Ok(data))) => match std::str::from_utf8(data) {
-            Ok(text) => text.lines().take(most).map(|line| plain(line.replace('\t', "    "))).collect(),
-            Err(_) => vec![dim(format!("{}, not text", format::size(data.len() as u64)))],
+fn secret_cell(model: &Model, secret: &Secret, column: SecretColumn) -> Cell {
+    match column {
+        SecretColumn::Name => name_cell(model, secret).into(),
+        SecretColumn::Version if secret.current == 0 => plain("-").into(),
+        SecretColumn::Version => plain(format!("v{}", secret.current)).by_number(secret.current),
+        SecretColumn::State => status_of(model.states.state(secret, model.now_ms)).text().into(),
+        SecretColumn::Age => plain(time::age(model.now_ms, created_at_ms(secret))).by_age(created_at_ms(secret)),
+        SecretColumn::InMemory => files_cell(model.states.files(&secret.id)),
+        SecretColumn::UsedBy => plain(model.states.readers(&secret.id)).into(),
+        SecretColumn::Origin => origin_text(secret).into(),
+        SecretColumn::Due => due_cell(model, due::of_secret(secret)),
+        SecretColumn::Size => match secret.current_version() {
+            Some(version) if version.size != 0 => plain(format::size(version.size.into())).by_number(version.size),
+            _ => dim("-").into(),
         },
+        SecretColumn::Labels if secret.labels.is_empty() => Text::default().into(),
+        SecretColumn::Labels => dim(format::labels(&secret.labels)).into(),
+    }
+}
+
+/// Returns the first lines of the selected config's text, or one line that says why the text cannot be shown.
+pub fn config_lines(model: &Model, max_lines: usize) -> Vec<Text> {
+    let Some(config_text) = &model.config_text else { return vec![dim("this config has no current version")] };
+    let data = match &config_text.data {
+        None => return vec![dim("loading the text")],
+        Some(Err(error)) => return vec![warning(error)],
+        Some(Ok(data)) => data,
+    };
+    match std::str::from_utf8(data) {
+        Ok(text) => text.lines().take(max_lines).map(|line| plain(line.replace('\t', "    "))).collect(),
+        Err(_) => vec![dim(format!("{}, not text", format::size(data.len() as u64)))],
     }
 }

@@ -12,7 +12,7 @@ use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::operations::catalog::sources::kind_name;
 use crate::rows::binding::{Action, Binding, ENTER};
-use crate::rows::details::{Details, Facts, labelled};
+use crate::rows::details::{Details, Properties, labelled};
 use crate::rows::{Columns, Description, Destination, Row, Table};
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, dim, good, line, plain, warning};
@@ -46,76 +46,99 @@ pub static SOURCES: Description = Description {
     ..Description::new(table)
 };
 
-const CHECKS_SHOWN: usize = 36;
-const FOLLOWERS_SHOWN: usize = 20;
-/// A version that is created so soon after a check has come with it.
+/// The maximum numbers of checks and of secrets that the details of a source show.
+const MAX_CHECKS: usize = 36;
+const MAX_FOLLOWERS: usize = 20;
+/// A version that was created within this time after a check counts as the result of that check.
 const SAME_CHECK_MS: i64 = 60_000;
 
+/// Collects in the screen cache which secrets follow each source, and when the source is queried for them.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     for (id, entry) in model.secrets.iter() {
         let Origin::Source(follow) = &entry.origin else { continue };
-        let source = follow.from.split(':').next().unwrap_or_default();
-        let followers = screen_cache.followers.entry(source.to_lowercase()).or_default();
+        let source_name = follow.from.split(':').next().unwrap_or_default();
+        let followers = screen_cache.followers.entry(source_name.to_lowercase()).or_default();
         followers.ids.push(id.clone());
-        // The source is not asked for a revoked secret.
-        if follow.every_ms > 0 && entry.version > 0 {
-            followers.every_ms = followers.every_ms.into_iter().chain(i64::try_from(follow.every_ms).ok()).min();
+
+        // The leader does not query the source for a revoked secret.
+        let is_polled = follow.every_ms > 0 && entry.version > 0;
+        if is_polled && let Ok(every_ms) = i64::try_from(follow.every_ms) {
+            keep_minimum(&mut followers.every_ms, every_ms);
         }
         if let Some((at_ms, Renewal::Automatic { .. })) = entry.due {
-            followers.next_value_ms = followers.next_value_ms.into_iter().chain([at_ms]).min();
+            keep_minimum(&mut followers.next_value_ms, at_ms);
         }
     }
 }
 
-/// The ids of the secrets that follow the source.
-pub fn followers<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
-    model.screen_cache.followers.get(&source.name().to_lowercase()).map_or(&[], |followers| &followers.ids)
+fn keep_minimum(minimum: &mut Option<i64>, value: i64) {
+    if minimum.is_none_or(|current| value < current) {
+        *minimum = Some(value);
+    }
 }
 
-/// When the leader asks the source again. Empty if no secret follows it.
+/// Returns the ids of the secrets that follow the source.
+// RENAME: follower_ids
+pub fn followers<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
+    match model.screen_cache.followers.get(&source.name().to_lowercase()) {
+        Some(followers) => &followers.ids,
+        None => &[],
+    }
+}
+
+/// Says when the leader will query the source again. The text is empty if no secret follows the source.
 pub fn next_sync(model: &Model, source: &Source<'_>) -> Text {
     let Some(followers) = model.screen_cache.followers.get(&source.name().to_lowercase()) else {
         return Text::default();
     };
-    match (followers.every_ms, followers.next_value_ms) {
-        (Some(_), _) if source.error().is_some() => warning("as soon as the source answers again"),
-        (Some(every_ms), _) => {
-            // Each secret has its own times, which only the leader knows.
-            let when = match source.checks.last().map(|last| last.at_ms.saturating_add(every_ms)) {
-                Some(at_ms) if at_ms > model.now_ms => format!("by {}", time::clock_or_day(model.now_ms, at_ms)),
-                _ => format!("within {}", time::long(every_ms)),
-            };
-            plain(when) + dim(format!(", {}", time::every(every_ms)))
-        }
-        (None, Some(at_ms)) if at_ms <= model.now_ms => plain("due now"),
-        (None, Some(at_ms)) => plain(time::relative(model.now_ms, at_ms)) + dim(", for a new value"),
-        (None, None) => dim("when one of its secrets is rotated"),
+    if let Some(every_ms) = followers.every_ms {
+        return next_poll(model, source, every_ms);
+    }
+    match followers.next_value_ms {
+        Some(at_ms) if at_ms <= model.now_ms => plain("due now"),
+        Some(at_ms) => plain(time::relative(model.now_ms, at_ms)) + dim(", for a new value"),
+        None => dim("when one of its secrets is rotated"),
     }
 }
 
-fn state(model: &Model, source: &Source<'_>) -> Text {
-    let failed = |text: String| warning(format!("{} {text}", symbol::WARNING));
-    match (source.error(), source.failing_since_ms(), source.checks.last()) {
-        (Some(_), Some(since_ms), _) => failed(format!("failing since {}", time::clock_or_day(model.now_ms, since_ms))),
-        (Some(_), None, _) => failed("credentials failing".to_owned()),
-        (None, _, Some(last)) => {
-            good(symbol::GOOD) + plain(format!(" responded {}", time::clock_or_day(model.now_ms, last.at_ms)))
-        }
-        // Credentials are stored only after a manager has tested them.
-        (None, _, None) => {
-            let stored_ms = secrets::created_at_ms(source.credentials);
-            dim(format!("{} last tested {}", symbol::WAITING, time::clock_or_day(model.now_ms, stored_ms)))
-        }
+/// Says when a source that is polled every `every_ms` will be polled again. The time is an upper bound, because each
+/// secret has its own schedule, which only the leader knows.
+fn next_poll(model: &Model, source: &Source<'_>, every_ms: i64) -> Text {
+    if source.error().is_some() {
+        return warning("as soon as the source answers again");
     }
-}
-
-fn table<'a>(model: &'a Model) -> Table<'a> {
-    let row = |source: &Source<'a>| {
-        Row::new(&source.credentials.id, source.name())
-            .at(source.credentials.created_at_ms)
-            .problem(source.error().is_some())
+    let deadline = match source.checks.last().map(|last| last.at_ms.saturating_add(every_ms)) {
+        Some(at_ms) if at_ms > model.now_ms => format!("by {}", time::clock_or_day(model.now_ms, at_ms)),
+        _ => format!("within {}", time::long(every_ms)),
     };
-    let (columns, cells) = Columns::<Source<'a>>::new()
+    plain(deadline) + dim(format!(", {}", time::every(every_ms)))
+}
+
+fn state_text(model: &Model, source: &Source<'_>) -> Text {
+    if source.error().is_some() {
+        let failure = match source.failing_since_ms() {
+            Some(since_ms) => format!("failing since {}", time::clock_or_day(model.now_ms, since_ms)),
+            None => "credentials failing".to_owned(),
+        };
+        return warning(format!("{} {failure}", symbol::WARNING));
+    }
+    if let Some(last_check) = source.checks.last() {
+        return good(symbol::GOOD)
+            + plain(format!(" responded {}", time::clock_or_day(model.now_ms, last_check.at_ms)));
+    }
+    // A manager tests credentials before it stores them, so their creation time is that of the last test.
+    let stored_ms = secrets::created_at_ms(source.credentials);
+    dim(format!("{} last tested {}", symbol::WAITING, time::clock_or_day(model.now_ms, stored_ms)))
+}
+
+fn source_row<'a>(source: &Source<'a>) -> Row<'a> {
+    Row::new(&source.credentials.id, source.name())
+        .at(source.credentials.created_at_ms)
+        .problem(source.error().is_some())
+}
+
+fn table(model: &Model) -> Table<'_> {
+    let (columns, cells) = Columns::<Source<'_>>::new()
         .with(Column::new("SOURCE"), |source| plain(source.name()))
         .with(Column::new("KIND").optional(1), |source| plain(kind_name(source.kind())))
         .with(Column::new("ADDRESS").optional(3), |source| {
@@ -125,10 +148,10 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
                 plain(source.address())
             }
         })
-        .with(Column::new("STATE"), |source| state(model, source))
+        .with(Column::new("STATE"), |source| state_text(model, source))
         .with(Column::new("SECRETS").right_aligned(), |source| {
-            let followers = followers(model, source).len();
-            plain(format::number(followers)).by_number(followers)
+            let count = followers(model, source).len();
+            plain(format::number(count)).by_number(count)
         })
         .with(Column::new("EXPIRES").optional(2), |source| match source.credentials_expire_at_ms() {
             Some(at_ms) => plain(time::relative(model.now_ms, at_ms)).by_time(at_ms),
@@ -136,112 +159,133 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
             None => dim("no credentials").into(),
         })
         .split();
-    Table::of(columns, Source::all(&model.cluster), row, cells)
-        .or_empty("no sources yet: press n to add Vault, AWS, Azure, a database or a CA")
+    Table::of(columns, Source::all(&model.cluster), source_row, cells)
+        .with_empty_message("no sources yet: press n to add Vault, AWS, Azure, a database or a CA")
 }
 
-/// One bar for each check, oldest first, and a sentence that counts them in the same colours.
-fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
-    let shown = &source.checks[source.checks.len().saturating_sub(CHECKS_SHOWN)..];
-    let Some(first) = shown.first() else {
+/// Draws a bar for each recent check of the source, oldest first, and then counts them in the same colours. The bar is
+/// low for a check without a change, medium for a failed check, and high for a check that fetched a new value.
+fn checks_chart(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
+    let recent_checks = &source.checks[source.checks.len().saturating_sub(MAX_CHECKS)..];
+    let Some(oldest) = recent_checks.first() else {
         return dim("none recorded yet; press t to test the source");
     };
-    let [low, .., middle, _, _, _, high] = symbol::LEVELS.map(String::from);
-    let brought_value = |check: &SourceCheck| {
-        let mut versions = followers.iter().flat_map(|secret| &secret.versions);
-        versions.any(|version| (0..SAME_CHECK_MS).contains(&(version.created_at_ms - check.at_ms)))
-    };
+
+    let [low, .., medium, _, _, _, high] = symbol::LEVELS.map(String::from);
     let mut bars = Text::default();
-    let mut failed = 0_usize;
-    let mut new_values = 0_usize;
-    for check in shown {
+    let mut failed_count = 0_usize;
+    let mut new_value_count = 0_usize;
+    for check in recent_checks {
         if !check.error.is_empty() {
-            failed += 1;
-            bars = bars + warning(&middle);
-        } else if brought_value(check) {
-            new_values += 1;
+            failed_count += 1;
+            bars = bars + warning(&medium);
+        } else if fetched_new_value(check, followers) {
+            new_value_count += 1;
             bars = bars + accent(&high);
         } else {
             bars = bars + good(&low);
         }
     }
-    let since = time::clock_or_day(model.now_ms, first.at_ms);
-    let mut text = bars + dim(format!("  {} since {since}", format::count(shown.len(), "check")));
-    if new_values > 0 {
-        text = text + dim(", ") + accent(format!("{new_values} with a new value"));
+
+    let since = time::clock_or_day(model.now_ms, oldest.at_ms);
+    let mut text = bars + dim(format!("  {} since {since}", format::count(recent_checks.len(), "check")));
+    if new_value_count > 0 {
+        text = text + dim(", ") + accent(format!("{new_value_count} with a new value"));
     }
-    if failed > 0 {
-        text = text + dim(", ") + warning(format!("{failed} failed"));
+    if failed_count > 0 {
+        text = text + dim(", ") + warning(format!("{failed_count} failed"));
     }
     text
 }
 
-/// Where a secret's value is at its source.
+/// Whether one of the secrets got a new version right after the check.
+fn fetched_new_value(check: &SourceCheck, followers: &[&Secret]) -> bool {
+    let mut versions = followers.iter().flat_map(|secret| &secret.versions);
+    versions.any(|version| (0..SAME_CHECK_MS).contains(&(version.created_at_ms - check.at_ms)))
+}
+
+/// Returns the path of the secret's value in its source, or an empty string if the secret follows no source.
+// RENAME: path_in_source
 pub fn path(secret: &Secret) -> &str {
-    sources::followed(secret).and_then(|follow| follow.from.split_once(':')).map_or("", |(_, path)| path)
+    let Some(follow) = sources::followed(secret) else { return "" };
+    let (_source_name, path) = follow.from.split_once(':').unwrap_or_default();
+    path
 }
 
-/// The first of the secrets that follow the source, by name.
+/// Returns the first `MAX_FOLLOWERS` secrets that follow the source, sorted by name.
 pub fn first_followers<'a>(model: &'a Model, source: &Source<'_>) -> Vec<&'a Secret> {
-    let first = followers(model, source).iter().take(FOLLOWERS_SHOWN);
-    first.filter_map(|id| model.cluster.secrets.get(id)).collect()
+    let ids = followers(model, source).iter().take(MAX_FOLLOWERS);
+    ids.filter_map(|id| model.cluster.secrets.get(id)).collect()
 }
 
-/// Why the source fails, or one of these secrets. Empty if none does.
+/// Returns the error of the source, or else the first error of one of its secrets. It is empty if nothing fails.
+// RENAME: failure_cause
 pub fn cause<'a>(source: &Source<'a>, followers: &[&'a Secret]) -> &'a str {
-    let mut of_secrets = followers.iter().map(|secret| secret.schedule_error.as_str());
-    source.error().or_else(|| of_secrets.find(|error| !error.is_empty())).unwrap_or_default()
+    if let Some(error) = source.error() {
+        return error;
+    }
+    followers.iter().map(|secret| secret.schedule_error.as_str()).find(|error| !error.is_empty()).unwrap_or_default()
 }
 
-/// `kv/shop#stripe -> stripe_key v2 -> api`.
-fn way(model: &Model, secret: &Secret) -> Text {
-    let arrow = || line(format!(" {} ", symbol::TO));
-    let readers = model.states.readers(&secret.id);
-    let end = match secret.schedule_error.as_str() {
-        "" => dim(format!("   changed {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret)))),
-        _ => warning(format!("   {} keeps its last value", symbol::WARNING)),
+/// Draws the route of a value from its source to the services, such as `kv/shop#stripe -> stripe_key v2 -> api`.
+fn route_line(model: &Model, secret: &Secret) -> Text {
+    let arrow = line(format!(" {} ", symbol::TO));
+    let version = plain(format!("{} v{}", secret.name, secret.current));
+    let service_names = model.states.readers(&secret.id);
+    let services = if service_names.is_empty() { dim("nobody") } else { plain(service_names) };
+    let note = if secret.schedule_error.is_empty() {
+        dim(format!("   changed {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret))))
+    } else {
+        warning(format!("   {} keeps its last value", symbol::WARNING))
     };
-    let readers = if readers.is_empty() { dim("nobody") } else { plain(readers) };
-    plain(path(secret)) + arrow() + plain(format!("{} v{}", secret.name, secret.current)) + arrow() + readers + end
+    plain(path(secret)) + arrow.clone() + version + arrow + services + note
 }
 
-/// What the source's row has no room for.
-pub fn facts(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Facts<'static> {
-    let stored = source.credentials.current_version().map_or_else(String::new, |version| {
-        format!(
-            "stored on {} by {}",
-            time::date(version.created_at_ms),
-            history::who(&model.cluster, &version.created_by)
-        )
-    });
+/// Returns the properties of a source for which its row has no space.
+// RENAME: source_properties
+pub fn facts(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Properties<'static> {
+    // A single check needs no chart, because the state already describes it.
+    let checks = if source.checks.len() == 1 { Text::default() } else { checks_chart(model, source, followers) };
+    let stored = match source.credentials.current_version() {
+        Some(version) => {
+            let creator = history::who(&model.cluster, &version.created_by);
+            format!("stored on {} by {creator}", time::date(version.created_at_ms))
+        }
+        None => String::new(),
+    };
     vec![
-        // The state says all about a single check.
-        ("checks", if source.checks.len() == 1 { Text::default() } else { checks(model, source, followers) }),
+        ("checks", checks),
         ("address", plain(source.address())),
         ("next to expire", next_to_expire(model, followers)),
         (if source.has_login() { "credentials" } else { "settings" }, plain(stored)),
     ]
 }
 
+/// Names the secret whose value expires first, and says when.
 fn next_to_expire(model: &Model, followers: &[&Secret]) -> Text {
-    match followers.iter().filter_map(|secret| Some((secrets::ends_at_ms(secret)?, &secret.name))).min() {
+    let expiry_dates = followers.iter().filter_map(|secret| Some((secrets::ends_at_ms(secret)?, &secret.name)));
+    match expiry_dates.min() {
         Some((at_ms, name)) => plain(format!("{name}, {}", time::relative(model.now_ms, at_ms))),
         None => Text::default(),
     }
 }
 
 fn details(model: &Model, source: &Source<'_>) -> Details {
-    let all = followers(model, source);
-    let shown = first_followers(model, source);
-    let mut facts = vec![
-        ("state", state(model, source)),
-        ("cause", warning(cause(source, &shown))),
+    let follower_count = followers(model, source).len();
+    let listed_secrets = first_followers(model, source);
+    let mut secret_lines: Vec<Text> = listed_secrets.iter().map(|secret| route_line(model, secret)).collect();
+    if follower_count == 0 {
+        secret_lines.push(dim("none yet: press i to import secrets, or choose this source for a new secret"));
+    } else if follower_count > listed_secrets.len() {
+        secret_lines.push(dim(format!("and {} more", format::number(follower_count - listed_secrets.len()))));
+    }
+
+    let mut properties = vec![
+        ("state", state_text(model, source)),
+        ("cause", warning(cause(source, &listed_secrets))),
         ("next sync", next_sync(model, source)),
     ];
-    facts.extend(self::facts(model, source, &shown));
-    let none =
-        all.is_empty().then(|| dim("none yet: press i to import secrets, or choose this source for a new secret"));
-    let more = (all.len() > shown.len()).then(|| dim(format!("and {} more", format::number(all.len() - shown.len()))));
-    facts.extend(labelled("secrets", shown.iter().map(|secret| way(model, secret)).chain(more).chain(none)));
-    Details::new(source.name(), facts)
+    properties.extend(facts(model, source, &listed_secrets));
+    properties.extend(labelled("secrets", secret_lines));
+    Details::new(source.name(), properties)
 }

@@ -1,7 +1,7 @@
 //! Describes the list of the environments: a row for each variable, and a column for each environment.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 
 use wardroom_api::v1::Secret;
 use wardroom_view::attention::Check;
@@ -14,20 +14,21 @@ use crate::model::screen_cache::{Environments, Presence, ScreenCache};
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, ENTER};
-use crate::rows::details::{Details, Facts};
+use crate::rows::details::{Details, Properties};
 use crate::rows::{Description, Destination, Row, Selection, Table};
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, bad, dim, good, line, plain, warning};
 
+/// The title of the last column.
 pub const USED_BY: &str = "USED BY";
 
 pub static VARIABLES: Description = Description {
     tabs: &[Tab::new(4, "Environments", ScreenId::Environments).noun("env")],
     gather,
     select,
-    details: |model, row| Some(Details::new(row.key, variable_facts(model, row.key)?)),
+    details: |model, row| Some(Details::new(row.key, variable_properties(model, row.key)?)),
     open: Destination::secret,
-    fix: create_missing,
+    fix: create_command,
     audit_name: |_, row| Some(row.secret?.name.clone()),
     actions: &[
         Binding::new("right", &[key(Code::Right)], Action::Right).help("select the next environment"),
@@ -55,34 +56,51 @@ pub static VARIABLES: Description = Description {
     ..Description::new(table)
 };
 
+/// Indexes the secrets by variable and environment, and compares each environment with the reference environment.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
-    let found = &mut screen_cache.environments;
-    let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
+    let index = &mut screen_cache.environments;
+    let mut variable_counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (id, entry) in model.secrets.iter().filter(|(_, entry)| entry.is_variable) {
-        let variable = model.cluster.secrets.get(id).and_then(environments::variable);
-        let Some(Variable { environment, name }) = variable else { continue };
-        *sizes.entry(environment).or_default() += 1;
-        found.variables.entry(name.to_owned()).or_default().insert(environment.to_owned(), id.clone());
+        let Some(secret) = model.cluster.secrets.get(id) else { continue };
+        let Some(Variable { environment, name }) = environments::variable(secret) else { continue };
+        *variable_counts.entry(environment).or_default() += 1;
+        index.variables.entry(name.to_owned()).or_default().insert(environment.to_owned(), id.clone());
         if entry.version == 0 {
-            found.revoked.insert(id.clone());
+            index.revoked.insert(id.clone());
         }
     }
-    // The others are compared with production, or else with the environment that has the most variables.
-    let reference = sizes.iter().max_by_key(|(name, size)| (name.starts_with("prod"), **size, Reverse(**name)));
-    let Some((&reference, _)) = reference else { return };
-    found.names = sizes.keys().map(|name| (*name).to_owned()).collect();
-    found.names.sort_by_cached_key(|name| (name != reference, Natural(name.clone())));
-    let in_reference = found.variables.values().filter(|in_each| in_each.contains_key(reference));
-    found.missing = found.revoked.len() + in_reference.map(|in_each| sizes.len() - in_each.len()).sum::<usize>();
-    for secret in same_values(model).flatten().filter_map(|id| model.cluster.secrets.get(id)) {
-        let is_other = environments::variable(secret).is_some_and(|variable| variable.environment != reference);
-        if is_other && !with_same_value(model, secret).is_empty() {
-            found.shared.insert(secret.id.clone());
+
+    let Some(reference) = reference_environment(&variable_counts) else { return };
+    index.names = variable_counts.keys().map(|name| (*name).to_owned()).collect();
+    index.names.sort_by_cached_key(|name| (name != reference, Natural(name.clone())));
+    index.missing = missing_count(index, reference);
+
+    for secret in same_value_groups(model).flatten().filter_map(|id| model.cluster.secrets.get(id)) {
+        let is_outside_reference =
+            environments::variable(secret).is_some_and(|variable| variable.environment != reference);
+        if is_outside_reference && !secrets_with_same_value(model, secret).is_empty() {
+            index.shared.insert(secret.id.clone());
         }
     }
 }
 
-/// How a value relates to those in the other environments. The console never sees them.
+/// Chooses the environment with which the others are compared: production if there is one, and otherwise the one with
+/// the most variables.
+fn reference_environment<'a>(variable_counts: &BTreeMap<&'a str, usize>) -> Option<&'a str> {
+    let (name, _) =
+        variable_counts.iter().max_by_key(|(name, count)| (name.starts_with("prod"), **count, Reverse(**name)))?;
+    Some(name)
+}
+
+/// Counts the values that are revoked, or that the reference environment has and another environment lacks.
+fn missing_count(index: &Environments, reference: &str) -> usize {
+    let reference_variables = index.variables.values().filter(|secret_ids| secret_ids.contains_key(reference));
+    let absent_count: usize = reference_variables.map(|secret_ids| index.names.len() - secret_ids.len()).sum();
+    index.revoked.len() + absent_count
+}
+
+/// How a value compares with those in the other environments. The console never sees values, so it relies on the
+/// leader's findings and on their lengths.
 pub enum Comparison<'a> {
     /// The leader has found the same password or key in these secrets.
     Equal(Vec<&'a Secret>),
@@ -92,48 +110,61 @@ pub enum Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
+    /// Compares the secret, which is one value of `variable`, with the values in the other environments.
     pub fn of(model: &'a Model, variable: &str, secret: &Secret) -> Self {
-        let equal = with_same_value(model, secret);
-        if !equal.is_empty() {
-            return Self::Equal(equal);
+        let equal_secrets = secrets_with_same_value(model, secret);
+        if !equal_secrets.is_empty() {
+            return Self::Equal(equal_secrets);
         }
-        let ids = model.screen_cache.environments.variables.get(variable).into_iter().flat_map(BTreeMap::values);
-        let others = ids.filter(|id| **id != secret.id).filter_map(|id| model.cluster.secrets.get(id));
-        let sizes: Vec<u32> = others.filter_map(size).collect();
-        // Docker reports every size as 0.
-        match size(secret) {
-            Some(own) if !sizes.is_empty() && !sizes.contains(&own) => Self::Different,
+        let other_ids = secret_ids(model, variable).filter(|id| **id != secret.id);
+        let other_sizes: Vec<u32> = other_ids.filter_map(|id| value_size(model.cluster.secrets.get(id)?)).collect();
+        // Docker reports every size as 0, so on a Docker Swarm the result is always unknown.
+        match value_size(secret) {
+            Some(size) if !other_sizes.is_empty() && !other_sizes.contains(&size) => Self::Different,
             _ => Self::Unknown,
         }
     }
 }
 
-fn size(secret: &Secret) -> Option<u32> {
+/// Returns the id of the variable's secret in each environment that has it.
+fn secret_ids<'a>(model: &'a Model, variable: &str) -> btree_map::Values<'a, String, String> {
+    model.screen_cache.environments.variables.get(variable).map(BTreeMap::values).unwrap_or_default()
+}
+
+fn value_size(secret: &Secret) -> Option<u32> {
     Some(secret.current_version()?.size)
 }
 
-/// The ids of the secrets in which the leader has found one value, for each such value.
-fn same_values(model: &Model) -> impl Iterator<Item = &Vec<String>> {
-    let findings = model.cluster.monitoring.iter().flat_map(|monitoring| &monitoring.findings);
-    findings.filter(|it| Check::of(&it.name) == Some(Check::SameValue)).map(|finding| &finding.secret_ids)
+/// Returns the groups of secrets in which the leader has found the same value. Each group is a list of ids.
+fn same_value_groups(model: &Model) -> impl Iterator<Item = &Vec<String>> {
+    let findings = model.cluster.monitoring.as_ref().map(|monitoring| monitoring.findings.as_slice());
+    findings
+        .unwrap_or_default()
+        .iter()
+        .filter(|finding| Check::of(&finding.name) == Some(Check::SameValue))
+        .map(|finding| &finding.secret_ids)
 }
 
-/// The secrets of other environments in which the leader has found this secret's value.
-fn with_same_value<'a>(model: &'a Model, secret: &Secret) -> Vec<&'a Secret> {
-    let (Some(own), Some(own_size)) = (environments::variable(secret), size(secret)) else { return Vec::new() };
-    let ids = same_values(model).find(|ids| ids.contains(&secret.id)).into_iter().flatten();
-    let mut equal = Vec::new();
-    for other in ids.filter_map(|id| model.cluster.secrets.get(id)) {
-        let (Some(variable), Some(size)) = (environments::variable(other), size(other)) else { continue };
-        // A finding outlasts its cause for a while.
-        let has_changed = variable.name == own.name && size != own_size;
-        if variable.environment != own.environment && !has_changed {
-            equal.push(other);
+/// Returns the secrets of other environments in which the leader has found this secret's value.
+fn secrets_with_same_value<'a>(model: &'a Model, secret: &Secret) -> Vec<&'a Secret> {
+    let (Some(variable), Some(size)) = (environments::variable(secret), value_size(secret)) else { return Vec::new() };
+    let Some(group) = same_value_groups(model).find(|ids| ids.contains(&secret.id)) else { return Vec::new() };
+
+    let mut equal_secrets = Vec::new();
+    for other in group.iter().filter_map(|id| model.cluster.secrets.get(id)) {
+        let (Some(other_variable), Some(other_size)) = (environments::variable(other), value_size(other)) else {
+            continue;
+        };
+        // The finding remains for a while after one of the values was changed. A different size reveals that.
+        let has_changed = other_variable.name == variable.name && other_size != size;
+        if other_variable.environment != variable.environment && !has_changed {
+            equal_secrets.push(other);
         }
     }
-    equal
+    equal_secrets
 }
 
+// RENAME: presence_symbol
 pub fn symbol(presence: Presence) -> Text {
     match presence {
         Presence::Set => good(symbol::GOOD),
@@ -143,8 +174,8 @@ pub fn symbol(presence: Presence) -> Text {
     }
 }
 
-/// What a filter finds in a cell, and what its column is sorted by.
-fn word(presence: Presence) -> &'static str {
+/// Returns the text by which a cell is filtered and sorted. The screen draws a symbol instead.
+fn presence_label(presence: Presence) -> &'static str {
     match presence {
         Presence::Set => "set",
         Presence::Shared => "same value",
@@ -153,81 +184,102 @@ fn word(presence: Presence) -> &'static str {
     }
 }
 
+/// Whether some environment lacks the variable, or shares its value with another environment.
 fn has_problem(environments: &Environments, variable: &str) -> bool {
-    let mut cells = environments.names.iter().map(|name| environments.presence(variable, name));
-    cells.any(|presence| presence != Presence::Set)
+    environments.names.iter().any(|name| environments.presence(variable, name) != Presence::Set)
 }
 
-/// The services that use the variable, in any environment.
+/// Lists the services that use the variable, in any environment.
+// RENAME: used_by_text
 pub fn readers(model: &Model, variable: &str) -> Text {
-    let ids = model.screen_cache.environments.variables.get(variable).into_iter().flat_map(BTreeMap::values);
-    let readers: Vec<String> = ids.map(|id| model.states.readers(id)).filter(|names| !names.is_empty()).collect();
-    if readers.is_empty() { dim("no service") } else { plain(readers.join(", ")) }
+    let names: Vec<String> =
+        secret_ids(model, variable).map(|id| model.states.readers(id)).filter(|names| !names.is_empty()).collect();
+    if names.is_empty() { dim("no service") } else { plain(names.join(", ")) }
 }
 
 fn table(model: &Model) -> Table<'_> {
     let environments = &model.screen_cache.environments;
-    let rows = || {
-        let names = environments.variables.keys();
-        names.map(|name| Row::new(name, name).problem(has_problem(environments, name))).collect()
-    };
-    let cells = |name: &str| {
-        let in_each =
-            environments.names.iter().map(|environment| plain(word(environments.presence(name, environment))));
-        Some(std::iter::once(plain(name)).chain(in_each).chain([readers(model, name)]).collect())
-    };
-    let columns = std::iter::once(Column::new("VARIABLE")).chain(environments.names.iter().map(Column::new));
-    Table::new(columns.chain([Column::new(USED_BY)]).collect::<Vec<_>>(), rows, cells)
-        .by_name()
-        .or_empty("no environments yet: press i to import a .env file")
+    let mut columns = vec![Column::new("VARIABLE")];
+    columns.extend(environments.names.iter().map(Column::new));
+    columns.push(Column::new(USED_BY));
+    Table::new(columns, || variable_rows(environments), |variable| Some(variable_cells(model, variable)))
+        .sorted_by_name()
+        .with_empty_message("no environments yet: press i to import a .env file")
 }
 
-/// The index of the selected cell's environment.
+fn variable_rows(environments: &Environments) -> Vec<Row<'_>> {
+    let variables = environments.variables.keys();
+    variables.map(|variable| Row::new(variable, variable).problem(has_problem(environments, variable))).collect()
+}
+
+fn variable_cells(model: &Model, variable: &str) -> Vec<Text> {
+    let environments = &model.screen_cache.environments;
+    let mut cells = vec![plain(variable)];
+    for environment in &environments.names {
+        cells.push(plain(presence_label(environments.presence(variable, environment))));
+    }
+    cells.push(readers(model, variable));
+    cells
+}
+
+/// Returns the index of the selected cell's environment.
 pub fn selected_column(model: &Model) -> usize {
-    let last = model.screen_cache.environments.names.len().saturating_sub(1);
-    model.list(ListId::Variables).map_or(0, |list| list.cell.min(last))
+    let Some(list) = model.list(ListId::Variables) else { return 0 };
+    let last_column = model.screen_cache.environments.names.len().saturating_sub(1);
+    list.cell.min(last_column)
 }
 
-fn environment(model: &Model) -> Option<&String> {
+fn selected_environment(model: &Model) -> Option<&String> {
     model.screen_cache.environments.names.get(selected_column(model))
 }
 
+/// Returns the secret that holds the variable's value in this environment.
 pub fn secret_in<'a>(model: &'a Model, variable: &str, environment: &str) -> Option<&'a Secret> {
-    model.cluster.secrets.get(model.screen_cache.environments.variables.get(variable)?.get(environment)?)
+    let id = model.screen_cache.environments.variables.get(variable)?.get(environment)?;
+    model.cluster.secrets.get(id)
 }
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     let Some((name, _)) = model.screen_cache.environments.variables.get_key_value(row.key) else { return };
     row.name = Some(name);
-    row.secret = environment(model).and_then(|environment| secret_in(model, name, environment));
+    row.secret = selected_environment(model).and_then(|environment| secret_in(model, name, environment));
 }
 
-fn create_missing(model: &Model, row: &Selection<'_>) -> Option<String> {
+/// Returns the command that creates the secret of the selected cell, unless that secret exists.
+fn create_command(model: &Model, row: &Selection<'_>) -> Option<String> {
     if row.secret.is_some() {
         return None;
     }
-    Some(format!("wardroom secret create {}.{}", environment(model)?, row.name?))
+    Some(format!("wardroom secret create {}.{}", selected_environment(model)?, row.name?))
 }
 
-/// The secret of the variable in each environment.
-fn variable_facts<'a>(model: &'a Model, name: &str) -> Option<Facts<'a>> {
-    let in_each = model.screen_cache.environments.variables.get(name)?;
-    let fact = |environment: &'a String| {
-        let Some(secret) = in_each.get(environment).and_then(|id| model.cluster.secrets.get(id)) else {
-            return (environment.as_str(), warning("missing"));
+/// Describes the variable's value in each environment.
+fn variable_properties<'a>(model: &'a Model, variable: &str) -> Option<Properties<'a>> {
+    let environments = &model.screen_cache.environments;
+    if !environments.variables.contains_key(variable) {
+        return None;
+    }
+    let mut properties = Vec::new();
+    for environment in &environments.names {
+        let text = match secret_in(model, variable, environment) {
+            Some(secret) => plain(version_summary(model, secret)) + dim(used_by_note(model, secret)),
+            None => warning("missing"),
         };
-        let value = secret.current_version().map_or_else(
-            || "revoked".to_owned(),
-            |it| {
-                // Docker does not tell the size.
-                let size = if it.size == 0 { String::new() } else { format!("{}, ", format::count(it.size, "byte")) };
-                let by = history::by(&model.cluster, &it.created_by);
-                format!("v{}, {size}set {}{by}", it.number, time::day_and_minute(it.created_at_ms))
-            },
-        );
-        let readers = Some(model.states.readers(&secret.id)).filter(|readers| !readers.is_empty());
-        let readers = readers.map_or_else(String::new, |readers| format!(", used by {readers}"));
-        (environment.as_str(), plain(value) + dim(readers))
-    };
-    Some(model.screen_cache.environments.names.iter().map(fact).collect())
+        properties.push((environment.as_str(), text));
+    }
+    Some(properties)
+}
+
+/// Describes the secret's current version: its number, its size, and when and by whom it was set.
+fn version_summary(model: &Model, secret: &Secret) -> String {
+    let Some(version) = secret.current_version() else { return "revoked".to_owned() };
+    // Docker does not report the size.
+    let size = if version.size == 0 { String::new() } else { format!("{}, ", format::count(version.size, "byte")) };
+    let by_creator = history::by(&model.cluster, &version.created_by);
+    format!("v{}, {size}set {}{by_creator}", version.number, time::day_and_minute(version.created_at_ms))
+}
+
+fn used_by_note(model: &Model, secret: &Secret) -> String {
+    let services = model.states.readers(&secret.id);
+    if services.is_empty() { String::new() } else { format!(", used by {services}") }
 }

@@ -1,10 +1,10 @@
-//! Describes the list of one secret's versions, and builds the tables of its open copies and its history.
+//! Describes the list of one secret's versions, and builds the tables of its unconfirmed copies and its history.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use wardroom_api::audit::Event;
-use wardroom_api::v1::{AuditRecord, Secret, Version, VersionState};
+use wardroom_api::v1::{AuditRecord, Rotation, Secret, Version, VersionState};
 use wardroom_view::copies::{self, Erasure};
 use wardroom_view::secrets::{self, SecretState};
 use wardroom_view::{Backend, Capabilities, format, history, rotations, time};
@@ -15,11 +15,11 @@ use crate::model::size::WIDE;
 use crate::operations::OperationId;
 use crate::operations::catalog::{revoke, unconfirmed_copies};
 use crate::rows::binding::Binding;
-use crate::rows::details::{Details, Facts};
+use crate::rows::details::Details;
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::files::FileState;
 use crate::rows::lists::monitoring::audit;
-use crate::rows::{Description, Row, Selection, Status, Table};
+use crate::rows::{Columns, Description, Row, Selection, Status, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, dim, plain, span, warning};
 
@@ -46,59 +46,82 @@ pub static VERSIONS: Description = Description {
     ..Description::new(|model| versions_table(model, model.screen().object_id(), model.size.width))
 };
 
+/// The minimum width of the time line.
 const TIME_LINE_MIN: usize = 22;
-/// The margins, and the gaps between the four columns.
+/// The total width of the margins, and of the gaps between the four columns.
 const AROUND_COLUMNS: usize = 11;
-/// The newest versions decide how wide the time line is.
+/// How many of the newest versions are measured to decide how wide the time line can be.
 const VERSIONS_MEASURED: usize = 8;
 
-/// The most records that the history of a secret shows.
-const HISTORY: usize = 40;
+/// The maximum number of records that the history of a secret shows.
+const HISTORY_MAX: usize = 40;
 
-/// The time line takes what the other columns leave of `width`.
+/// Builds the table of a secret's versions, newest first. The time line gets the part of `width` that the other columns
+/// do not need.
 pub fn versions_table<'a>(model: &'a Model, id: &str, width: u16) -> Table<'a> {
-    let secret = model.cluster.secrets.get(id).into_iter();
-    let versions = secret.flat_map(|secret| secret.versions.iter().rev().map(move |version| (secret, version)));
-    let is_brief = width < WIDE;
-    let mut widths = [0; 4];
-    for (secret, version) in versions.clone().take(VERSIONS_MEASURED) {
-        for (width, cell) in widths.iter_mut().zip(version_cells(model, secret, version, TIME_LINE_MIN, is_brief)) {
-            *width = cell.width().max(*width);
-        }
-    }
-    let [number, status, _, note] = widths;
-    let time_line = usize::from(width).saturating_sub(number + status + note + AROUND_COLUMNS).max(TIME_LINE_MIN);
-    let row = |(_, version): &(&Secret, &'a Version)| {
-        Row::new(version.number.to_string(), &version.name).at(version.created_at_ms)
+    let versions: Vec<(&Secret, &Version)> = match model.cluster.secrets.get(id) {
+        Some(secret) => secret.versions.iter().rev().map(|version| (secret, version)).collect(),
+        None => Vec::new(),
     };
-    let cells =
-        move |(secret, version): &(&Secret, &Version)| version_cells(model, secret, version, time_line, is_brief);
+    let is_brief = width < WIDE;
+    let text_width = text_columns_width(model, &versions, is_brief);
+    let time_line_width = usize::from(width).saturating_sub(text_width + AROUND_COLUMNS).max(TIME_LINE_MIN);
+
+    let (columns, cells) = Columns::<VersionRow<'_>>::new()
+        .with(Column::untitled(), VersionRow::number)
+        .with(Column::untitled(), |row| row.phase.status().text())
+        .with(Column::untitled().optional(1).time_line(), move |row| row.time_line(time_line_width))
+        .with(Column::untitled(), move |row| row.note(is_brief))
+        .split();
     Table::of(
-        vec![Column::untitled(), Column::untitled(), Column::untitled().optional(1).time_line(), Column::untitled()],
-        versions.collect(),
-        row,
-        cells,
+        columns,
+        versions,
+        |(_, version)| Row::new(version.number.to_string(), &version.name).at(version.created_at_ms),
+        move |(secret, version)| cells(&VersionRow::new(model, secret, version)),
     )
 }
 
-/// The time from the creation of the first version until now.
-pub fn lifetime(model: &Model, secret: &Secret) -> Range<i64> {
-    let first = secret.versions.first().map_or(model.now_ms, |version| version.created_at_ms);
-    first..model.now_ms.max(first + 1)
+/// Returns the total width that the number, the status and the note need in the rows of the newest versions.
+fn text_columns_width(model: &Model, newest_first: &[(&Secret, &Version)], is_brief: bool) -> usize {
+    let mut number_width = 0;
+    let mut status_width = 0;
+    let mut note_width = 0;
+    for (secret, version) in newest_first.iter().take(VERSIONS_MEASURED) {
+        let row = VersionRow::new(model, secret, version);
+        number_width = number_width.max(row.number().width());
+        status_width = status_width.max(row.phase.status().text().width());
+        note_width = note_width.max(row.note(is_brief).width());
+    }
+    number_width + status_width + note_width
 }
 
-/// What a version's row says about it.
-#[derive(Clone, Copy)]
+/// Returns the period from the creation of the secret's first version until now.
+pub fn lifetime(model: &Model, secret: &Secret) -> Range<i64> {
+    let start = match secret.versions.first() {
+        Some(first) => first.created_at_ms,
+        None => model.now_ms,
+    };
+    start..model.now_ms.max(start + 1)
+}
+
+/// The state that the row of a version shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum VersionPhase {
+    /// The version is no longer in use, but workers still have to erase files.
     ToBeErased,
+    /// A running rotation is delivering the version.
     Arriving,
+    /// The version is current, but no service uses the secret.
     Unused,
     InUse,
+    /// The version is superseded, but a service has pinned it.
     Pinned,
     Failed,
+    /// The version is revoked or destroyed, but its value is still stored somewhere.
     NotErased,
     Revoked,
     Erased,
+    /// The version is superseded, and is kept for a rollback.
     Kept,
 }
 
@@ -119,147 +142,279 @@ impl VersionPhase {
     }
 }
 
-/// The names of the services that keep this version whatever the current one is.
+/// Returns the sorted names of the services that have pinned this version.
 pub fn pinned_by(model: &Model, secret_id: &str, version: u32) -> Vec<String> {
-    let specs = model.cluster.services.values().filter_map(|service| service.spec.as_ref());
-    let pinning = specs.filter(|spec| spec.grants.iter().any(|it| it.pinned == version && it.secret_id == secret_id));
-    let mut names: Vec<String> = pinning.map(|spec| spec.name.clone()).collect();
+    let mut names = Vec::new();
+    for spec in model.cluster.services.values().filter_map(|service| service.spec.as_ref()) {
+        if spec.grants.iter().any(|grant| grant.pinned == version && grant.secret_id == secret_id) {
+            names.push(spec.name.clone());
+        }
+    }
     names.sort();
     names
 }
 
-/// A brief note leaves out what the time line and the title say.
-fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: usize, is_brief: bool) -> Vec<Text> {
-    let view = &model.cluster;
-    let running = view.rotation_of_secret(&secret.id).filter(|it| rotations::is_running(it));
-    let arrives = running.is_some_and(|it| it.to == version.number);
-    let leaves = running.is_some_and(|it| it.from == version.number);
-    let erasure_pending =
-        model.states.pending_erasures(view, &secret.id).filter(|it| it.version == version.number).count();
-    let left = match version.state() {
-        VersionState::Revoked | VersionState::Destroyed => Erasure::after_revoke(view, &secret.id, version.number),
-        _ => Erasure::default(),
-    };
+/// One version, and what its cells need to know about its use.
+struct VersionRow<'a> {
+    model: &'a Model,
+    secret: &'a Secret,
+    version: &'a Version,
+    phase: VersionPhase,
+    usage: VersionUsage,
+}
+
+/// Where a version is still in use or stored.
+struct VersionUsage {
+    /// Whether a running rotation is delivering this version.
+    is_arriving: bool,
+    /// If a running rotation is replacing this version, the number of the new one.
+    replaced_by: Option<u32>,
+    /// The names of the services that have pinned this version.
+    pinning_services: Vec<String>,
+    /// The number of files whose erasure is not confirmed yet.
+    pending_erasures: usize,
+    /// What remains of the value, if the version is revoked or destroyed.
+    erasure: Erasure,
+}
+
+impl VersionUsage {
+    fn of(model: &Model, secret: &Secret, version: &Version) -> Self {
+        let view = &model.cluster;
+        let number = version.number;
+        let rotation = running_rotation(model, secret);
+        let replaced_by = match rotation {
+            Some(rotation) if rotation.from == number => Some(rotation.to),
+            _ => None,
+        };
+        let erasure = match version.state() {
+            VersionState::Revoked | VersionState::Destroyed => Erasure::after_revoke(view, &secret.id, number),
+            _ => Erasure::default(),
+        };
+        Self {
+            is_arriving: rotation.is_some_and(|rotation| rotation.to == number),
+            replaced_by,
+            pinning_services: pinned_by(model, &secret.id, number),
+            pending_erasures: model
+                .states
+                .pending_erasures(view, &secret.id)
+                .filter(|file| file.version == number)
+                .count(),
+            erasure,
+        }
+    }
+}
+
+fn running_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {
+    let rotation = model.cluster.rotation_of_secret(&secret.id)?;
+    if rotations::is_running(rotation) { Some(rotation) } else { None }
+}
+
+/// Decides which state the row of a version shows. Its use by tasks takes precedence over its stored state.
+fn version_phase(model: &Model, secret: &Secret, version: &Version, usage: &VersionUsage) -> VersionPhase {
     let is_current = version.state() == VersionState::Current;
-    let is_unused = matches!(model.states.state(secret, model.now_ms), SecretState::Unused);
-    let pins = pinned_by(model, &secret.id, version.number);
-    // Tasks that were replaced still owe the erasure of a version that others use.
-    let phase = match version.state() {
-        VersionState::Superseded if !pins.is_empty() => VersionPhase::Pinned,
-        _ if erasure_pending > 0 && !arrives && !leaves && !is_current => VersionPhase::ToBeErased,
-        _ if arrives => VersionPhase::Arriving,
-        _ if is_current && is_unused => VersionPhase::Unused,
-        _ if is_current || leaves => VersionPhase::InUse,
+    if version.state() == VersionState::Superseded && !usage.pinning_services.is_empty() {
+        return VersionPhase::Pinned;
+    }
+    if usage.is_arriving {
+        return VersionPhase::Arriving;
+    }
+    if is_current && model.states.state(secret, model.now_ms) == SecretState::Unused {
+        return VersionPhase::Unused;
+    }
+    if is_current || usage.replaced_by.is_some() {
+        return VersionPhase::InUse;
+    }
+    // This comes after the checks above, because replaced tasks also have to erase versions that others still use.
+    if usage.pending_erasures > 0 {
+        return VersionPhase::ToBeErased;
+    }
+    match version.state() {
         VersionState::Failed => VersionPhase::Failed,
-        VersionState::Revoked | VersionState::Destroyed if !left.is_complete() => VersionPhase::NotErased,
+        VersionState::Revoked | VersionState::Destroyed if !usage.erasure.is_complete() => VersionPhase::NotErased,
         VersionState::Revoked => VersionPhase::Revoked,
         VersionState::Destroyed => VersionPhase::Erased,
         _ => VersionPhase::Kept,
-    };
-    let status = phase.status();
-    let day = |at_ms| time::clock_or_day(model.now_ms, at_ms);
-    let from = version.created_at_ms;
-    let until = version.state_since_ms;
-    let lives = is_current || leaves || matches!(phase, VersionPhase::Pinned);
-    let life = span(lifetime(model, secret), from, (!lives).then_some(until), time_line, status.tone);
-    let who = history::who(view, &version.created_by);
-    // Docker does not report the size.
-    let size = match version.size {
-        _ if is_brief => String::new(),
-        0 => String::new(),
-        size => format!(", {}", format::size(size.into())),
-    };
-    let period = if is_brief { format!("until {}", day(until)) } else { format!("{} to {}", day(from), day(until)) };
-    let note = match phase {
-        VersionPhase::Pinned if pins.len() == 1 => plain(format!("{} pins it", pins[0])),
-        VersionPhase::Pinned if is_brief => plain(format!("{} services pin it", format::number(pins.len()))),
-        VersionPhase::Pinned => plain(format!("{} pin it", copies::list(&pins))),
-        VersionPhase::ToBeErased if !Capabilities::of(view).confirms_erasures => {
-            bad(format!("still in {}", format::count(erasure_pending, "file")))
-        }
-        VersionPhase::ToBeErased => bad(format!("{} not confirmed", format::count(erasure_pending, "erasure"))),
-        VersionPhase::NotErased if !left.stored.is_empty() => {
-            bad(format!("value still stored in {}", secrets::version_names(left.stored)))
-        }
-        VersionPhase::NotErased if left.lost.is_empty() => {
-            bad(format!("{} not confirmed", format::count(left.pending.len(), "erasure")))
-        }
-        VersionPhase::NotErased => bad(format!("{} never confirmed", format::count(left.lost.len(), "erasure"))),
-        VersionPhase::InUse if leaves => {
-            let next = running.map_or(0, |it| it.to);
-            let done =
-                if unconfirmed_copies::is_synced(view, &secret.id) { "in the Swarm" } else { secrets::verified(view) };
-            plain(format!("until v{next} is {done}"))
-        }
-        VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused if who.is_empty() => {
-            plain(format!("since {}{size}", day(from)))
-        }
-        VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused => {
-            plain(format!("since {}, by {who}{size}", day(from)))
-        }
-        VersionPhase::Revoked if secrets::is_encrypted(view, &secret.id, version.number) => {
-            warning("still kept by Docker")
-        }
-        // Docker does not record when a version has ended.
-        _ if !Capabilities::of(view).keeps_access_history => dim(format!("created {}", day(from))),
-        VersionPhase::Kept if !is_brief && !model.read_only() => dim(format!("{period}; b rolls back")),
-        _ => dim(period),
-    };
-    let note = if version.same_as == 0 { note } else { plain(format!("as v{}; ", version.same_as)) + note };
-    let number = format!("v{}", version.number);
-    vec![if status.tone == Tone::Accent { accent(number) } else { plain(number) }, status.text(), life, note]
+    }
 }
 
+impl<'a> VersionRow<'a> {
+    fn new(model: &'a Model, secret: &'a Secret, version: &'a Version) -> Self {
+        let usage = VersionUsage::of(model, secret, version);
+        let phase = version_phase(model, secret, version, &usage);
+        Self { model, secret, version, phase, usage }
+    }
+
+    /// Shows the version number, which is highlighted while a rotation delivers the version.
+    fn number(&self) -> Text {
+        let number = format!("v{}", self.version.number);
+        if self.phase == VersionPhase::Arriving { accent(number) } else { plain(number) }
+    }
+
+    /// Draws when the version was in use, on a time line that covers the lifetime of the secret.
+    fn time_line(&self, width: usize) -> Text {
+        let is_still_used = self.version.state() == VersionState::Current
+            || self.usage.replaced_by.is_some()
+            || self.phase == VersionPhase::Pinned;
+        let end_ms = if is_still_used { None } else { Some(self.version.state_since_ms) };
+        span(lifetime(self.model, self.secret), self.version.created_at_ms, end_ms, width, self.phase.status().tone)
+    }
+
+    /// Explains the state of the version. A brief note omits what the time line and the title already show.
+    fn note(&self, is_brief: bool) -> Text {
+        let note = match self.phase {
+            VersionPhase::Pinned => self.pinned_note(is_brief),
+            VersionPhase::ToBeErased => self.pending_erasures_note(),
+            VersionPhase::NotErased => self.not_erased_note(),
+            VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused => self.active_note(is_brief),
+            VersionPhase::Failed | VersionPhase::Revoked | VersionPhase::Erased | VersionPhase::Kept => {
+                self.retired_note(is_brief)
+            }
+        };
+        if self.version.same_as == 0 { note } else { plain(format!("as v{}; ", self.version.same_as)) + note }
+    }
+
+    fn pinned_note(&self, is_brief: bool) -> Text {
+        match self.usage.pinning_services.as_slice() {
+            [service] => plain(format!("{service} pins it")),
+            services if is_brief => plain(format!("{} services pin it", format::number(services.len()))),
+            services => plain(format!("{} pin it", copies::list(services))),
+        }
+    }
+
+    fn pending_erasures_note(&self) -> Text {
+        let count = self.usage.pending_erasures;
+        if Capabilities::of(&self.model.cluster).confirms_erasures {
+            bad(format!("{} not confirmed", format::count(count, "erasure")))
+        } else {
+            bad(format!("still in {}", format::count(count, "file")))
+        }
+    }
+
+    /// Says where the value of a revoked version remains.
+    fn not_erased_note(&self) -> Text {
+        let Erasure { stored, pending, lost, .. } = &self.usage.erasure;
+        if !stored.is_empty() {
+            bad(format!("value still stored in {}", secrets::version_names(stored.iter().copied())))
+        } else if lost.is_empty() {
+            bad(format!("{} not confirmed", format::count(pending.len(), "erasure")))
+        } else {
+            bad(format!("{} never confirmed", format::count(lost.len(), "erasure")))
+        }
+    }
+
+    /// Says until when a version that is being replaced stays in use, or else when and by whom it was created.
+    fn active_note(&self, is_brief: bool) -> Text {
+        let view = &self.model.cluster;
+        if self.phase == VersionPhase::InUse
+            && let Some(next) = self.usage.replaced_by
+        {
+            let is_synced = unconfirmed_copies::is_synced(view, &self.secret.id);
+            let goal = if is_synced { "in the Swarm" } else { secrets::verified(view) };
+            return plain(format!("until v{next} is {goal}"));
+        }
+
+        let created = time::clock_or_day(self.model.now_ms, self.version.created_at_ms);
+        let creator = history::who(view, &self.version.created_by);
+        // Docker reports every size as 0.
+        let shows_size = !is_brief && self.version.size != 0;
+        let size = if shows_size { format!(", {}", format::size(self.version.size.into())) } else { String::new() };
+        if creator.is_empty() {
+            plain(format!("since {created}{size}"))
+        } else {
+            plain(format!("since {created}, by {creator}{size}"))
+        }
+    }
+
+    /// Says when a version that is no longer used was in use.
+    fn retired_note(&self, is_brief: bool) -> Text {
+        let view = &self.model.cluster;
+        if self.phase == VersionPhase::Revoked && secrets::is_encrypted(view, &self.secret.id, self.version.number) {
+            return warning("still kept by Docker");
+        }
+        let created = time::clock_or_day(self.model.now_ms, self.version.created_at_ms);
+        // Docker does not record when a version was replaced.
+        if !Capabilities::of(view).keeps_access_history {
+            return dim(format!("created {created}"));
+        }
+
+        let retired = time::clock_or_day(self.model.now_ms, self.version.state_since_ms);
+        let period = if is_brief { format!("until {retired}") } else { format!("{created} to {retired}") };
+        let offers_rollback = self.phase == VersionPhase::Kept && !is_brief && !self.model.read_only();
+        if offers_rollback { dim(format!("{period}; b rolls back")) } else { dim(period) }
+    }
+}
+
+/// A row in the table of unconfirmed copies.
+struct CopyRow {
+    key: String,
+    version: String,
+    since_ms: i64,
+    location: Text,
+}
+
+/// Builds the table of a secret's unconfirmed copies, followed by the suspect machines that may have any version.
 pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
     let view = &model.cluster;
-    let since = |at_ms| dim(time::clock_or_day(model.now_ms, at_ms));
     let mut rows = Vec::new();
     for copy in view.unconfirmed_copies.of(id) {
-        let place = copies::place(view, copy);
-        let place = match copies::swarm::copy_of(copy) {
-            Some(_) => FileState::in_swarm(view, copy).symbol() + plain(format!(" {place}")),
-            None if copies::is_rendered(copy) => plain(place),
-            None => bad(place),
+        let description = copies::place(view, copy);
+        let location = if copies::swarm::copy_of(copy).is_some() {
+            FileState::in_swarm(view, copy).symbol() + plain(format!(" {description}"))
+        } else if copies::is_rendered(copy) {
+            plain(description)
+        } else {
+            bad(description)
         };
-        rows.push((copy.id(), vec![plain(format!("v{}", copy.version)), since(copy.since_ms), place]));
+        rows.push(CopyRow { key: copy.id(), version: format!("v{}", copy.version), since_ms: copy.since_ms, location });
     }
     for machine in copies::Copies::of(view, id, 0).machines {
-        rows.push((machine.node_id.clone(), vec![plain("any"), since(machine.since_ms), bad(&machine.place)]));
+        let location = bad(&machine.place);
+        rows.push(CopyRow {
+            key: machine.node_id.clone(),
+            version: "any".to_owned(),
+            since_ms: machine.since_ms,
+            location,
+        });
     }
-    Table::of(vec![Column::untitled(); 3], rows, |(key, _)| Row::new(key.clone(), ""), |(_, cells)| cells.clone())
+
+    let (columns, cells) = Columns::<CopyRow>::new()
+        .with(Column::untitled(), |copy| plain(&copy.version))
+        .with(Column::untitled(), |copy| dim(time::clock_or_day(model.now_ms, copy.since_ms)))
+        .with(Column::untitled(), |copy| copy.location.clone())
+        .split();
+    Table::of(columns, rows, |copy| Row::new(copy.key.clone(), ""), cells)
 }
 
 fn is_receipt(record: &AuditRecord) -> bool {
     matches!(record.event(), Some(Event::Receipt(_) | Event::CopyErased { .. }))
 }
 
-/// The changes of the secrets, newest first. Deliveries, reads and erasures are shown in the parts above.
+/// Builds the table of the changes to these secrets, newest first. It omits deliveries, reads and erasures, which other
+/// parts of the screen show.
 pub fn history_table<'a>(model: &'a Model, secrets: &[&Secret]) -> Table<'a> {
     let names: BTreeSet<String> = secrets.iter().map(|secret| secret.name.clone()).collect();
-    let rows = move || {
-        // Few records are parsed, because this runs for each frame.
-        let candidates =
-            model.records().rev().filter(|record| names.iter().any(|name| record.object.starts_with(name)));
-        let of_it = candidates.filter(|record| !is_receipt(record) && names.contains(record.object_name()));
-        of_it.take(HISTORY).map(audit::row).collect()
+    let (columns, cells) = Columns::<AuditRecord>::new()
+        .with(Column::untitled(), |record| dim(time::clock_or_day(model.now_ms, record.at_ms)))
+        .with(Column::untitled().optional(1), |record| plain(history::who(&model.cluster, &record.actor)))
+        .with(Column::untitled(), |record| audit::sentence(model, record))
+        .split();
+    let empty_message = if !Capabilities::of(&model.cluster).chains_audit_records {
+        "no changes recorded by wardroom"
+    } else if model.has_all_records() {
+        "no audit records remain"
+    } else {
+        "no recent audit records; press h for older ones"
     };
-    let cells = move |key: &str| {
-        let record = model.record_of(key)?;
-        Some(vec![
-            dim(time::clock_or_day(model.now_ms, record.at_ms)),
-            plain(history::who(&model.cluster, &record.actor)),
-            audit::sentence(model, record),
-        ])
-    };
-    Table::new(vec![Column::untitled(), Column::untitled().optional(1), Column::untitled()], rows, cells).or_empty(
-        if !Capabilities::of(&model.cluster).chains_audit_records {
-            "no changes recorded by wardroom"
-        } else if model.has_all_records() {
-            "no audit records remain"
-        } else {
-            "no recent audit records; press h for older ones"
-        },
-    )
+    Table::new(columns, move || history_rows(model, &names), move |key| model.record_of(key).map(&cells))
+        .with_empty_message(empty_message)
+}
+
+fn history_rows<'a>(model: &'a Model, secret_names: &BTreeSet<String>) -> Vec<Row<'a>> {
+    // This runs for each frame, so a cheap test of the prefix comes first, and only few records have to be parsed.
+    let candidates =
+        model.records().rev().filter(|record| secret_names.iter().any(|name| record.object.starts_with(name)));
+    let changes = candidates.filter(|record| !is_receipt(record) && secret_names.contains(record.object_name()));
+    changes.take(HISTORY_MAX).map(audit::record_row).collect()
 }
 
 fn can_be_revoked(model: &Model, row: &Selection<'_>) -> bool {
@@ -267,42 +422,43 @@ fn can_be_revoked(model: &Model, row: &Selection<'_>) -> bool {
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let (secret, version) = selected(row)?;
-    let mut facts = version_facts(model, &secret.id, version);
-    facts.extend([("name", dim(&version.name)), ("key check", dim(&version.key_check))]);
-    Some(Details::new(format!("{} v{}", secret.name, version.number), facts))
-}
-
-fn selected<'a>(row: &Selection<'a>) -> Option<(&'a Secret, &'a Version)> {
     let secret = row.secret?;
-    Some((secret, secret.versions.iter().find(|version| Some(version.number) == row.version)?))
+    let number = row.version?;
+    let version = secret.versions.iter().find(|version| version.number == number)?;
+
+    let creator = history::by(&model.cluster, &version.created_by);
+    let expires =
+        if version.ends_at_ms == 0 { String::new() } else { format!("{} UTC", time::date(version.ends_at_ms)) };
+    let properties = vec![
+        ("created", plain(format!("{}{creator}", time::date(version.created_at_ms)))),
+        ("value", plain(storage_note(model, &secret.id, version))),
+        ("expires", plain(expires)),
+        ("valid for", plain(version.certificate_names.join(", "))),
+        ("in memory", plain(locations_in_memory(model, &secret.id, number))),
+        ("name", dim(&version.name)),
+        ("key check", dim(&version.key_check)),
+    ];
+    Some(Details::new(format!("{} v{number}", secret.name), properties))
 }
 
-fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'static> {
+/// Says whether the managers still store the value of a version.
+fn storage_note(model: &Model, secret_id: &str, version: &Version) -> &'static str {
+    if !secrets::is_encrypted(&model.cluster, secret_id, version.number) {
+        return "erased on the managers";
+    }
+    match Capabilities::of(&model.cluster).backend {
+        Backend::DockerSwarm if version.state() == VersionState::Revoked => "still kept by Docker",
+        Backend::DockerSwarm => "kept by Docker",
+        Backend::Wardroom => "kept on every manager, encrypted",
+    }
+}
+
+/// Lists the tasks that have a version in memory, and the synced Docker Swarms that have a copy of it.
+fn locations_in_memory(model: &Model, secret_id: &str, version: u32) -> String {
     let view = &model.cluster;
-    let held = view.file_records_of_secret(secret_id).filter(|it| it.version == version.number);
-    let open = view.unconfirmed_copies.of(secret_id).filter(|it| it.version == version.number);
-    let in_swarms = open.filter(|it| copies::swarm::copy_of(it).is_some());
-    let holders = copies::places(view, held.filter(|it| secrets::is_in_memory(it)).chain(in_swarms));
-    let is_encrypted = secrets::is_encrypted(view, secret_id, version.number);
-    let encrypted = match (is_encrypted, Capabilities::of(view).backend) {
-        (true, Backend::DockerSwarm) if version.state() == VersionState::Revoked => "still kept by Docker",
-        (true, Backend::DockerSwarm) => "kept by Docker",
-        (true, Backend::Wardroom) => "kept on every manager, encrypted",
-        (false, _) => "erased on the managers",
-    };
-    vec![
-        ("created", plain(format!("{}{}", time::date(version.created_at_ms), history::by(view, &version.created_by)))),
-        ("value", plain(encrypted)),
-        (
-            "expires",
-            plain(if version.ends_at_ms == 0 {
-                String::new()
-            } else {
-                format!("{} UTC", time::date(version.ends_at_ms))
-            }),
-        ),
-        ("valid for", plain(version.certificate_names.join(", "))),
-        ("in memory", plain(holders.join(", "))),
-    ]
+    let files =
+        view.file_records_of_secret(secret_id).filter(|file| file.version == version && secrets::is_in_memory(file));
+    let unconfirmed = view.unconfirmed_copies.of(secret_id);
+    let swarm_copies = unconfirmed.filter(|copy| copy.version == version && copies::swarm::copy_of(copy).is_some());
+    copies::places(view, files.chain(swarm_copies)).join(", ")
 }

@@ -11,7 +11,7 @@ use crate::rows::{Description, Row, Selection, Table};
 use crate::widgets::{Column, plain};
 
 pub static LOGS: Description = Description {
-    select: |model, row| row.name = line_of(model, row.key).map(|line| line.text.as_str()),
+    select: |model, row| row.name = find_line(model, row.key).map(|line| line.text.as_str()),
     details,
     audit_name: |_, _| None,
     actions: &[
@@ -30,24 +30,23 @@ pub static LOGS: Description = Description {
     ..Description::new(table)
 };
 
-/// The lines, oldest first.
 pub fn table(model: &Model) -> Table<'_> {
-    let rows = || {
-        let numbers = model.logs.iter().flat_map(|logs| logs.numbers());
-        let row = |number: u64| Row::new(number.to_string(), "");
-        numbers.map(row).collect()
-    };
-    let cells = |key: &str| Some(vec![plain(&line_of(model, key)?.text)]);
-    Table::new(vec![Column::new("TEXT")], rows, cells)
+    Table::new(vec![Column::new("TEXT")], || rows(model), |key| Some(vec![plain(&find_line(model, key)?.text)]))
 }
 
-fn line_of<'a>(model: &'a Model, key: &str) -> Option<&'a Line> {
+/// Lists the log lines, oldest first. The key of a row is the number of its line.
+fn rows(model: &Model) -> Vec<Row<'_>> {
+    let Some(logs) = &model.logs else { return Vec::new() };
+    logs.numbers().map(|number| Row::new(number.to_string(), "")).collect()
+}
+
+fn find_line<'a>(model: &'a Model, key: &str) -> Option<&'a Line> {
     model.logs.as_ref()?.get(key.parse().ok()?)
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let line = line_of(model, row.key)?;
-    let facts =
+    let line = find_line(model, row.key)?;
+    let properties =
         vec![("task", plain(&line.task)), ("time", plain(time::clock(line.at_ms))), ("text", plain(&line.text))];
-    Some(Details::new("Log line", facts))
+    Some(Details::new("Log line", properties))
 }

@@ -19,7 +19,7 @@ use crate::rows::binding::{Action, Binding};
 use crate::rows::lists::actions;
 use crate::rows::lists::secrets::readers;
 use crate::rows::lists::services::{stacks, tasks};
-use crate::rows::{Cell, Description, Destination, Row, Status, Table, cells, filtering};
+use crate::rows::{Cell, Columns, Description, Destination, Row, Status, Table, cells, filtering};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
 
@@ -74,7 +74,7 @@ pub static TASKS: Description = Description {
 
 pub static GRANTS: Description = Description {
     select: |model, row| {
-        row.secret = grant_of(model, row.key).and_then(|(_, grant)| model.cluster.secrets.get(&grant.secret_id));
+        row.secret = find_grant(model, row.key).and_then(|(_, grant)| model.cluster.secrets.get(&grant.secret_id));
     },
     open: Destination::secret,
     actions: &[
@@ -97,124 +97,151 @@ pub const SHOW_GRANTS: Binding = Binding::new("matrix", &[char_key('m')], Action
 
 /// Up to this number, each task is one dot. More tasks are shown as a bar.
 const DOTS: usize = 10;
-/// From this number of services on, stacks are folded.
+/// If the cluster has at least this many services, stacks are folded.
 const FOLDED_FROM: usize = 20;
 
-/// The tasks of a service, with their time lines if those leave room for the causes of failures.
-pub fn tasks_table<'a>(model: &'a Model, service_id: &'a str, width: u16) -> Table<'a> {
-    let is_own = move |task: &Task| task.service_id == service_id;
-    if width >= WIDE { tasks::table_with_time_lines(model, is_own, width) } else { tasks::table(model, is_own) }
+/// Returns the grants of a service, or none if it has no spec.
+pub fn grants_of(service: &Service) -> &[Grant] {
+    match &service.spec {
+        Some(spec) => &spec.grants,
+        None => &[],
+    }
 }
 
-/// The heading of the files that tasks see.
+/// Builds the table of one service's tasks. It has time lines only if they leave space for the causes of failures.
+pub fn tasks_table<'a>(model: &'a Model, service_id: &'a str, width: u16) -> Table<'a> {
+    let is_listed = move |task: &Task| task.service_id == service_id;
+    if width >= WIDE { tasks::table_with_time_lines(model, is_listed, width) } else { tasks::table(model, is_listed) }
+}
+
+/// Returns the title of the column with the grants' file names. It names the default directory, unless a grant has an
+/// absolute path.
 pub fn files_heading<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> &'static str {
     if grants.any(|grant| grant.target.starts_with('/')) { "FILE" } else { "IN /run/secrets" }
 }
 
-pub fn status_text(verdict: &ServiceStatus) -> Text {
-    let word = verdict.word();
-    let status = match verdict {
-        ServiceStatus::Settled => Status::new(symbol::GOOD, Tone::Good, word),
-        ServiceStatus::Done => Status::new(symbol::GOOD, Tone::Dim, word),
-        ServiceStatus::Waiting(wait) if wait.failed_before.is_some() => {
-            Status::new(symbol::WARNING, Tone::Warning, word)
-        }
-        ServiceStatus::Waiting(_) => Status::new(symbol::UNDER_WAY, Tone::Accent, word),
-        _ => Status::new(symbol::BAD, Tone::Bad, word),
+pub fn status_text(status: &ServiceStatus) -> Text {
+    let (symbol, tone) = match status {
+        ServiceStatus::Settled => (symbol::GOOD, Tone::Good),
+        ServiceStatus::Done => (symbol::GOOD, Tone::Dim),
+        ServiceStatus::Waiting(wait) if wait.failed_before.is_some() => (symbol::WARNING, Tone::Warning),
+        ServiceStatus::Waiting(_) => (symbol::UNDER_WAY, Tone::Accent),
+        _ => (symbol::BAD, Tone::Bad),
     };
-    status.text()
+    Status::new(symbol, tone, status.word()).text()
 }
 
-/// The progress of a running rotation in the service.
-fn rotation_of<'a>(model: &'a Model, id: &str) -> Option<&'a RotationProgress> {
-    let mut running = model.cluster.rotations.values().filter(|rotation| rotations::is_running(rotation));
-    running.find_map(|rotation| rotation.services.iter().find(|part| part.service_id == id))
+/// Returns the service's progress in a running rotation, if it takes part in one.
+fn rotation_progress<'a>(model: &'a Model, service_id: &str) -> Option<&'a RotationProgress> {
+    let running = model.cluster.rotations.values().filter(|rotation| rotations::is_running(rotation));
+    running.flat_map(|rotation| &rotation.services).find(|progress| progress.service_id == service_id)
 }
 
+/// All tasks, by the id of their service.
 type TasksByService<'a> = BTreeMap<&'a str, Vec<&'a Task>>;
 
-fn tasks_of<'a, 'b>(tasks: &'b TasksByService<'a>, service: &Service) -> &'b [&'a Task] {
-    tasks.get(service.id.as_str()).map_or(&[], Vec::as_slice)
+fn tasks_of<'a, 'b>(all_tasks: &'b TasksByService<'a>, service: &Service) -> &'b [&'a Task] {
+    all_tasks.get(service.id.as_str()).map(Vec::as_slice).unwrap_or_default()
 }
 
-fn verdict(model: &Model, tasks: &TasksByService<'_>, service: &Service) -> ServiceStatus {
-    service_status::verdict(&model.cluster, service, tasks_of(tasks, service), None, model.now_ms)
+fn status_of(model: &Model, all_tasks: &TasksByService<'_>, service: &Service) -> ServiceStatus {
+    service_status::verdict(&model.cluster, service, tasks_of(all_tasks, service), None, model.now_ms)
 }
 
-/// The stack below which a service is listed.
-fn group<'a>(model: &Model, service: &'a Service) -> Option<&'a str> {
-    stacks::of_service(service).filter(|stack| model.screen_cache.stacks.contains_key(*stack))
+/// Returns the name of the stack below which the service is listed.
+fn listed_stack<'a>(model: &Model, service: &'a Service) -> Option<&'a str> {
+    let stack = stacks::of_service(service)?;
+    if model.screen_cache.stacks.contains_key(stack) { Some(stack) } else { None }
 }
 
-/// Most keys act on a service, so the selection does not start on a stack.
+/// Returns the key of the first service if the list begins with a stack. Most keys act on a service, so the selection
+/// should start on one.
 fn first_service(model: &Model) -> Option<String> {
     if model.screen_cache.stacks.is_empty() {
         return None;
     }
-    Some(rows(model).into_iter().find(|row| group_name(&row.key).is_none())?.key.into_owned())
+    let row = rows(model).into_iter().find(|row| group_name(&row.key).is_none())?;
+    Some(row.key.into_owned())
 }
 
-/// Each stack above its services, then the other services.
-fn rows<'a>(model: &'a Model) -> Vec<Row<'a>> {
-    let view = &model.cluster;
-    let tasks = service_status::tasks_by_service(view);
-    let row = |service: &'a Service| {
-        let verdict = verdict(model, &tasks, service);
-        Row::new(&service.id, format::service_name(service))
-            .at(service.created_at_ms)
-            .problem(verdict.failure().is_some())
-            .labels(service.spec.as_ref().map(|spec| &spec.labels))
-    };
+/// Lists each stack followed by its services, and then the services without a stack.
+fn rows(model: &Model) -> Vec<Row<'_>> {
+    let all_tasks = service_status::tasks_by_service(&model.cluster);
     let mut stacks: Vec<_> = model.screen_cache.stacks.iter().collect();
     stacks.sort_by_key(|(name, _)| Natural(*name));
+
     let mut rows = Vec::new();
     for (name, stack) in stacks {
-        let services: Vec<Row<'a>> = stacks::services(model, stack).into_iter().map(row).collect();
-        rows.push(Row::new(group_key(name), name).problem(services.iter().any(|row| row.problem)));
-        rows.extend(services);
+        let service_rows = service_rows(model, &all_tasks, stacks::services(model, stack));
+        let has_problem = service_rows.iter().any(|row| row.problem);
+        rows.push(Row::new(group_key(name), name).problem(has_problem));
+        rows.extend(service_rows);
     }
-    let mut others: Vec<Row<'a>> = view.services.values().filter(|it| group(model, it).is_none()).map(row).collect();
-    others.sort_by(|a, b| Natural(&a.name).cmp(&Natural(&b.name)));
-    rows.extend(others);
+
+    let without_stack = model.cluster.services.values().filter(|service| listed_stack(model, service).is_none());
+    let mut other_rows = service_rows(model, &all_tasks, without_stack);
+    other_rows.sort_by(|a, b| Natural(&a.name).cmp(&Natural(&b.name)));
+    rows.extend(other_rows);
     rows
 }
 
-/// Whether the services are listed below their stacks.
+/// Builds a row for each service, and flags the services that have failed.
+fn service_rows<'a>(
+    model: &Model,
+    all_tasks: &TasksByService<'_>,
+    services: impl IntoIterator<Item = &'a Service>,
+) -> Vec<Row<'a>> {
+    let rows = services.into_iter().map(|service| {
+        let has_failed = status_of(model, all_tasks, service).failure().is_some();
+        service_row(service).problem(has_failed)
+    });
+    rows.collect()
+}
+
+pub fn service_row(service: &Service) -> Row<'_> {
+    let labels = service.spec.as_ref().map(|spec| &spec.labels);
+    Row::new(&service.id, format::service_name(service)).at(service.created_at_ms).labels(labels)
+}
+
+/// Whether the services are listed below their stacks, which they are unless the list is sorted or filtered.
 fn is_tree(model: &Model, list: &List) -> bool {
     list.sort.is_none() && list.filter.is_empty() && !model.problems_only
 }
 
-/// Folds the stacks of a long list. A service that has failed, or is marked or selected, is always listed.
-fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
-    let selected = list.selected.clone();
-    filtering::set_rows(model, id, list, most);
+/// Sets the rows, and folds the stacks if the list is long. Failed, marked and selected services are always listed.
+fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
+    let previous_selection = list.selected.clone();
+    filtering::set_rows(model, id, list, max_rows);
     list.folds.clear();
     if model.cluster.services.len() < FOLDED_FROM || !is_tree(model, list) {
         return;
     }
-    let stack_of = |key: &str| Some(group_key(group(model, model.cluster.services.get(key)?)?));
-    list.open_folds.extend(selected.as_deref().and_then(stack_of));
+
+    if let Some(selected_id) = previous_selection
+        && let Some(stack_key) = stack_row_key(model, &selected_id)
+    {
+        list.open_folds.insert(stack_key);
+    }
     list.folds = model.screen_cache.stacks.keys().map(|name| (group_key(name), Vec::new())).collect();
-    let failed: BTreeSet<_> = rows(model).into_iter().filter(|row| row.problem).map(|row| row.key).collect();
+
+    let failed_keys: BTreeSet<_> = rows(model).into_iter().filter(|row| row.problem).map(|row| row.key).collect();
     let mut keys = Rc::unwrap_or_clone(std::mem::take(&mut list.keys));
     keys.retain(|key| {
-        failed.contains(key.as_str())
+        failed_keys.contains(key.as_str())
             || list.marked.contains(key)
-            || stack_of(key).is_none_or(|stack| list.open_folds.contains(&stack))
+            || stack_row_key(model, key).is_none_or(|stack_key| list.open_folds.contains(&stack_key))
     });
     list.set_keys(keys, list.total);
 }
 
+/// Returns the row key of the stack below which the service is listed.
+fn stack_row_key(model: &Model, service_id: &str) -> Option<String> {
+    let service = model.cluster.services.get(service_id)?;
+    listed_stack(model, service).map(group_key)
+}
+
 pub fn table(model: &Model) -> Table<'_> {
     let view = &model.cluster;
-    let by_service = OnceCell::new();
-    let cells = move |key: &str| {
-        let tasks = by_service.get_or_init(|| service_status::tasks_by_service(view));
-        match group_name(key) {
-            Some(stack) => stack_cells(model, tasks, stack),
-            None => service_cells(model, tasks, view.services.get(key)?),
-        }
-    };
     let columns = [
         Column::new("SERVICE"),
         Column::new("TASKS"),
@@ -224,173 +251,222 @@ pub fn table(model: &Model) -> Table<'_> {
         Column::new("KIND").optional(4),
         Column::new("AGE").right_aligned().optional(2),
     ];
-    let heading = |key: &str| {
-        let is_apart = !model.screen_cache.stacks.is_empty() && group(model, view.services.get(key)?).is_none();
-        is_apart.then(|| "No stack".to_owned())
-    };
-    let parent = |key: &str| {
-        let stack = group(model, view.services.get(key)?).unwrap_or_default();
-        (!model.screen_cache.stacks.is_empty()).then(|| stack.to_owned())
+    // The tasks are grouped by service only once, when the first cell is needed.
+    let all_tasks = OnceCell::new();
+    let cells = move |key: &str| {
+        let all_tasks = all_tasks.get_or_init(|| service_status::tasks_by_service(view));
+        match group_name(key) {
+            Some(stack) => stack_cells(model, all_tasks, stack),
+            None => service_cells(model, all_tasks, view.services.get(key)?),
+        }
     };
     Table::new(columns, || rows(model), cells)
-        .grouped(heading)
-        .with_tree("STACK", parent)
-        .or_empty("no services yet: press n to create one, or + to deploy a stack file")
+        .grouped(|key| group_heading(model, key))
+        .with_tree("STACK", |key| tree_parent(model, key))
+        .with_empty_message("no services yet: press n to create one, or + to deploy a stack file")
 }
 
-/// How many tasks of a service run, and how many should.
+/// Returns the heading that separates the services without a stack from the stacks above them.
+fn group_heading(model: &Model, key: &str) -> Option<String> {
+    if model.screen_cache.stacks.is_empty() {
+        return None;
+    }
+    let service = model.cluster.services.get(key)?;
+    if listed_stack(model, service).is_none() { Some("No stack".to_owned()) } else { None }
+}
+
+/// Returns the name of a service's stack in the tree, which is empty if the service has none. If the cluster has no
+/// stacks, there is no tree.
+fn tree_parent(model: &Model, key: &str) -> Option<String> {
+    if model.screen_cache.stacks.is_empty() {
+        return None;
+    }
+    let service = model.cluster.services.get(key)?;
+    Some(listed_stack(model, service).unwrap_or_default().to_owned())
+}
+
+/// How many tasks of a service are running, and how many should be.
 struct Replicas {
     running: usize,
-    wanted: usize,
+    desired: usize,
 }
 
 impl Replicas {
-    fn of(model: &Model, service: &Service, tasks: &[&Task]) -> Self {
-        let active = || tasks.iter().filter(|task| format::is_active(task));
-        let wanted = match &service.spec {
+    fn count(model: &Model, service: &Service, tasks: &[&Task]) -> Self {
+        let active_tasks = tasks.iter().filter(|task| format::is_active(task));
+        let desired = match &service.spec {
             Some(spec) if !spec.global => spec.replicas as usize,
-            _ => active().count(),
+            _ => active_tasks.clone().count(),
         };
-        Self { running: active().filter(|task| members::is_running(&model.cluster, task)).count(), wanted }
+        let running = active_tasks.filter(|task| members::is_running(&model.cluster, task)).count();
+        Self { running, desired }
     }
 
-    /// In a long list, the dots behind it begin in one column.
+    /// Returns a text such as `2 of 3`. In a long list it is padded, so that the task symbols after it line up.
     fn text(&self, model: &Model) -> Text {
         let width = if model.cluster.services.len() < FOLDED_FROM { 0 } else { "99 of 99".len() };
-        plain(format!("{} of {}", format::number(self.running), format::number(self.wanted))).padded(width)
+        plain(format!("{} of {}", format::number(self.running), format::number(self.desired))).padded(width)
     }
 }
 
-/// A dot for each task, and an empty one for each that is missing.
+/// Draws a dot for each active task, and an empty dot for each missing one. Many tasks are drawn as a bar instead.
 fn task_symbols(model: &Model, tasks: &[&Task], replicas: &Replicas) -> Text {
-    let mut active: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
-    if active.len().max(replicas.wanted) > DOTS {
-        let tone = if replicas.running < replicas.wanted { Tone::Warning } else { Tone::Good };
-        return bar(replicas.running as u64, replicas.wanted as u64, DOTS, tone);
+    let mut active_tasks: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
+    if active_tasks.len().max(replicas.desired) > DOTS {
+        let tone = if replicas.running < replicas.desired { Tone::Warning } else { Tone::Good };
+        return bar(replicas.running as u64, replicas.desired as u64, DOTS, tone);
     }
-    active.sort_by_key(|task| task.slot);
+
+    active_tasks.sort_by_key(|task| task.slot);
     let mut dots = Text::default();
-    for task in &active {
-        let is_running = members::is_running(&model.cluster, task);
-        let dot = if members::is_unreachable(&model.cluster, task) || (is_running && !format::is_well(&task.health)) {
-            warning(symbol::WARNING)
-        } else if is_running {
-            good(symbol::GOOD)
-        } else {
-            accent(symbol::UNDER_WAY)
-        };
-        dots = dots + dot;
+    for task in &active_tasks {
+        dots = dots + task_symbol(model, task);
     }
-    dots + dim(symbol::WAITING.repeat(replicas.wanted.saturating_sub(active.len())))
+    let missing_count = replicas.desired.saturating_sub(active_tasks.len());
+    dots + dim(symbol::WAITING.repeat(missing_count))
 }
 
-fn service_cells(model: &Model, tasks: &TasksByService<'_>, service: &Service) -> Option<Vec<Cell>> {
+fn task_symbol(model: &Model, task: &Task) -> Text {
+    let is_running = members::is_running(&model.cluster, task);
+    let is_unhealthy = is_running && !format::is_well(&task.health);
+    if members::is_unreachable(&model.cluster, task) || is_unhealthy {
+        warning(symbol::WARNING)
+    } else if is_running {
+        good(symbol::GOOD)
+    } else {
+        accent(symbol::UNDER_WAY)
+    }
+}
+
+fn service_cells(model: &Model, all_tasks: &TasksByService<'_>, service: &Service) -> Option<Vec<Cell>> {
     let spec = service.spec.as_ref()?;
-    let verdict = verdict(model, tasks, service);
-    let tasks = tasks_of(tasks, service);
-    let replicas = Replicas::of(model, service, tasks);
-    // Below the row of a stack, names do not repeat it.
+    let status = status_of(model, all_tasks, service);
+    let tasks = tasks_of(all_tasks, service);
+    let replicas = Replicas::count(model, service, tasks);
+    let stack = stacks::of_service(service);
+
+    // Below the row of a stack, names are shown without the stack's prefix.
     let is_below_stack = model.list(ListId::Services).is_some_and(|list| is_tree(model, list));
-    let stack = if is_below_stack { stacks::of_service(service) } else { None };
-    let mut secrets: Vec<&str> = spec.grants.iter().map(|grant| stacks::within(stack, &grant.secret_name)).collect();
-    secrets.dedup();
+    let hidden_prefix = if is_below_stack { stack } else { None };
+    let mut secret_names: Vec<&str> =
+        spec.grants.iter().map(|grant| stacks::within(hidden_prefix, &grant.secret_name)).collect();
+    secret_names.dedup();
+
     Some(cells![
-        plain(stacks::within(stack, &spec.name)),
+        plain(stacks::within(hidden_prefix, &spec.name)),
         (replicas.text(model) + " ".into() + task_symbols(model, tasks, &replicas)).by_number(replicas.running),
-        rotating(model, &service.id, &verdict).unwrap_or_else(|| status_text(&verdict)),
-        if secrets.is_empty() { dim("-") } else { plain(secrets.join(", ")) },
-        stacks::of_service(service).map_or_else(|| dim("-"), plain),
+        service_state(model, &service.id, &status),
+        if secret_names.is_empty() { dim("-") } else { plain(secret_names.join(", ")) },
+        if let Some(stack) = stack { plain(stack) } else { dim("-") },
         dim(format!("{} {}", spec.executor().word(), image(service).unwrap_or_default()).trim_end()),
         dim(time::age(model.now_ms, service.created_at_ms)).by_age(service.created_at_ms),
     ])
 }
 
-pub fn image(service: &Service) -> Option<&str> {
-    let run = service.spec.as_ref()?.run.as_ref()?;
-    (!run.image.is_empty()).then(|| format::image_name(&run.image))
+/// Shows the status of a service. Unless the service has failed, the progress of a running rotation replaces it.
+fn service_state(model: &Model, service_id: &str, status: &ServiceStatus) -> Text {
+    if status.failure().is_none()
+        && let Some(progress) = rotation_progress(model, service_id)
+    {
+        let bar = bar(progress.verified.into(), progress.tasks.max(1).into(), 6, Tone::Accent);
+        return Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating ").text() + bar;
+    }
+    status_text(status)
 }
 
-/// A stack has the state of a service that has failed, else of one that changes, else of any.
-fn stack_cells(model: &Model, tasks: &TasksByService<'_>, name: &str) -> Option<Vec<Cell>> {
+/// Returns the name of the service's container image, if it has one.
+// RENAME: image_name
+pub fn image(service: &Service) -> Option<&str> {
+    let run = service.spec.as_ref()?.run.as_ref()?;
+    if run.image.is_empty() { None } else { Some(format::image_name(&run.image)) }
+}
+
+/// Builds the row of a stack, which sums up its services. If the stack can be folded, the row also shows their tasks
+/// and the number of their secrets.
+fn stack_cells(model: &Model, all_tasks: &TasksByService<'_>, name: &str) -> Option<Vec<Cell>> {
     let services = stacks::services(model, model.screen_cache.stacks.get(name)?);
-    let mut sum = Replicas { running: 0, wanted: 0 };
+    let mut total = Replicas { running: 0, desired: 0 };
     for service in &services {
-        let replicas = Replicas::of(model, service, tasks_of(tasks, service));
-        sum.running += replicas.running;
-        sum.wanted += replicas.wanted;
+        let replicas = Replicas::count(model, service, tasks_of(all_tasks, service));
+        total.running += replicas.running;
+        total.desired += replicas.desired;
     }
-    let worst = services.iter().map(|service| verdict(model, tasks, service)).max_by_key(|state| {
-        (state.failure().is_some(), matches!(state, ServiceStatus::Waiting(_)), *state == ServiceStatus::Settled)
-    });
-    let state = worst.map_or_else(|| dim("no service"), |state| status_text(&state));
+    let state = stack_state(model, all_tasks, &services);
+
     let key = group_key(name);
-    let Some(list) = model.list(ListId::Services).filter(|list| list.folds.contains_key(&key)) else {
-        return Some(cells![strong(format!("Stack {name}")), sum.text(model), state]);
+    let list = match model.list(ListId::Services) {
+        Some(list) if list.folds.contains_key(&key) => list,
+        _ => return Some(cells![strong(format!("Stack {name}")), total.text(model), state]),
     };
-    let fold = if list.open_folds.contains(&key) { symbol::DOWN } else { symbol::RIGHT };
-    let tasks: Vec<&Task> = services.iter().flat_map(|service| tasks_of(tasks, service)).copied().collect();
-    let granted: BTreeSet<&str> = services.iter().copied().flat_map(access::granted).collect();
-    let mut counts = format::count(granted.len(), "secret");
+    let arrow = if list.open_folds.contains(&key) { symbol::DOWN } else { symbol::RIGHT };
+    let tasks: Vec<&Task> = services.iter().flat_map(|service| tasks_of(all_tasks, service)).copied().collect();
+    let secret_ids: BTreeSet<&str> = services.iter().copied().flat_map(access::granted).collect();
+    let mut counts = format::count(secret_ids.len(), "secret");
     if model.size.width >= WIDE {
         counts = format!("{counts} in {}", format::count(services.len(), "service"));
     }
     Some(cells![
-        dim(format!("{fold} ")) + strong(name),
-        sum.text(model) + " ".into() + task_symbols(model, &tasks, &sum),
+        dim(format!("{arrow} ")) + strong(name),
+        total.text(model) + " ".into() + task_symbols(model, &tasks, &total),
         state,
         dim(counts)
     ])
 }
 
-/// A healthy service is shown as rotating while one of its secrets is rotated.
-fn rotating(model: &Model, id: &str, verdict: &ServiceStatus) -> Option<Text> {
-    let part = rotation_of(model, id)?;
-    let shown = bar(part.verified.into(), part.tasks.max(1).into(), 6, Tone::Accent);
-    verdict.failure().is_none().then(|| Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating ").text() + shown)
+/// Shows the most important status among a stack's services: failed, then waiting, then settled, then any other.
+fn stack_state(model: &Model, all_tasks: &TasksByService<'_>, services: &[&Service]) -> Text {
+    let statuses = services.iter().map(|service| status_of(model, all_tasks, service));
+    let most_important = statuses.max_by_key(|status| {
+        (status.failure().is_some(), matches!(status, ServiceStatus::Waiting(_)), *status == ServiceStatus::Settled)
+    });
+    match most_important {
+        Some(status) => status_text(&status),
+        None => dim("no service"),
+    }
 }
 
-/// Returns the service and the grant of a row, from its key `service/target`.
-fn grant_of<'a>(model: &'a Model, key: &str) -> Option<(&'a Service, &'a Grant)> {
-    let (service, target) = key.split_once('/')?;
-    let service = model.cluster.services.get(service)?;
-    let mut granted = service.spec.as_ref()?.grants.iter();
-    granted.find(|grant| grant.target == target).map(|grant| (service, grant))
+/// Finds the service and the grant of a row by its key, `SERVICE_ID/TARGET`.
+fn find_grant<'a>(model: &'a Model, key: &str) -> Option<(&'a Service, &'a Grant)> {
+    let (service_id, target) = key.split_once('/')?;
+    let service = model.cluster.services.get(service_id)?;
+    let grant = grants_of(service).iter().find(|grant| grant.target == target)?;
+    Some((service, grant))
 }
 
 pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
     let service = model.cluster.services.get(service_id);
-    let rows =
-        move || {
-            let granted = service.into_iter().flat_map(|service| {
-                let grants = service.spec.iter().flat_map(|spec| &spec.grants);
-                grants.map(move |grant| (service, grant))
-            });
-            let row =
-                |(service, grant): (&'a Service, &'a Grant)| {
-                    Row::new(format!("{}/{}", service.id, grant.target), &grant.secret_name)
-                        .problem(!secrets::is_mounted(&model.cluster, service, grant))
-                };
-            granted.map(row).collect()
-        };
-    let cells = |key: &str| {
-        let (service, grant) = grant_of(model, key)?;
-        Some(grant_cells(model, service, grant))
-    };
-    let columns = vec![
-        Column::new("SECRET"),
-        Column::new(files_heading(service.iter().flat_map(|it| &it.spec).flat_map(|spec| &spec.grants))),
-        Column::new("IN MEMORY"),
-        Column::new("ROTATION").optional(1),
-        Column::new("MODE").optional(2),
-    ];
-    Table::new(columns, rows, cells).or_empty("this service has no secrets: press a to grant one")
+    let grants = service.map(grants_of).unwrap_or_default();
+    let (columns, cells) = Columns::<(&Service, &Grant)>::new()
+        .with(Column::new("SECRET"), |(_, grant)| strong(&grant.secret_name))
+        .with(Column::new(files_heading(grants.iter())), |(_, grant)| plain(&grant.target))
+        .with(Column::new("IN MEMORY"), |(service, grant)| in_memory_cell(model, service, grant))
+        .with(Column::new("ROTATION").optional(1), |(service, grant)| plain(on_rotation(service, grant)))
+        .with(Column::new("MODE").optional(2), |(_, grant)| dim(readers::permissions(grant)))
+        .split();
+    Table::new(columns, move || grant_rows(model, service), move |key| Some(cells(&find_grant(model, key)?)))
+        .with_empty_message("this service has no secrets: press a to grant one")
 }
 
-/// What happens to a task when its secret gets a new value.
+fn grant_rows<'a>(model: &Model, service: Option<&'a Service>) -> Vec<Row<'a>> {
+    let Some(service) = service else { return Vec::new() };
+    let mut rows = Vec::new();
+    for grant in grants_of(service) {
+        let key = format!("{}/{}", service.id, grant.target);
+        rows.push(Row::new(key, &grant.secret_name).problem(!secrets::is_mounted(&model.cluster, service, grant)));
+    }
+    rows
+}
+
+/// Describes what happens to the service's tasks when the granted secret gets a new value.
+// RENAME: rotation_effect
 pub fn on_rotation(service: &Service, grant: &Grant) -> String {
+    if grant.pinned > 0 {
+        return format!("pinned to v{}", grant.pinned);
+    }
+    if swarm::syncs(service) {
+        return "Docker replaces tasks".to_owned();
+    }
     match grant.on_change() {
-        _ if grant.pinned > 0 => format!("pinned to v{}", grant.pinned),
-        _ if swarm::syncs(service) => "Docker replaces tasks".to_owned(),
         OnChange::Unspecified | OnChange::Auto => "restarts if not re-read".to_owned(),
         OnChange::Swap => "no restart".to_owned(),
         OnChange::Restart => "restarts".to_owned(),
@@ -399,26 +475,22 @@ pub fn on_rotation(service: &Service, grant: &Grant) -> String {
     }
 }
 
-fn grant_cells(model: &Model, service: &Service, grant: &Grant) -> Vec<Cell> {
+/// Shows how many tasks of the service have verified the version that the grant refers to.
+fn in_memory_cell(model: &Model, service: &Service, grant: &Grant) -> Cell {
     let view = &model.cluster;
-    let version = view.secrets.get(&grant.secret_id).map_or(0, |secret| grants::version(secret, grant));
-    let tasks = grants::Tasks::of(view, |id| id == service.id);
-    let tasks = tasks.of_service(&service.id);
-    let verified = grants::verified(view, tasks, grant, version);
-    let figure = format!("v{version} in {verified} of {}", format::count(tasks.len(), "task"));
+    let version = view.secrets.get(&grant.secret_id).map(|secret| grants::version(secret, grant)).unwrap_or_default();
+    let task_index = grants::Tasks::of(view, |id| id == service.id);
+    let tasks = task_index.of_service(&service.id);
+    let verified_count = grants::verified(view, tasks, grant, version);
+
+    let summary = format!("v{version} in {verified_count} of {}", format::count(tasks.len(), "task"));
     let pinned = if grant.pinned == 0 { "" } else { ", pinned" };
-    let memory = if version == 0 {
+    let text = if version == 0 {
         bad(symbol::BAD) + plain(" revoked")
-    } else if verified == tasks.len() && verified > 0 {
-        good(symbol::GOOD) + plain(format!(" {figure}{pinned}"))
+    } else if verified_count == tasks.len() && verified_count > 0 {
+        good(symbol::GOOD) + plain(format!(" {summary}{pinned}"))
     } else {
-        warning(symbol::WAITING) + plain(format!(" {figure}{pinned}"))
+        warning(symbol::WAITING) + plain(format!(" {summary}{pinned}"))
     };
-    cells![
-        strong(&grant.secret_name),
-        plain(&grant.target),
-        memory.by_number(verified),
-        plain(on_rotation(service, grant)),
-        dim(readers::permissions(grant)),
-    ]
+    text.by_number(verified_count)
 }

@@ -16,7 +16,7 @@ use crate::rows::lists::actions;
 use crate::rows::{Description, Selection};
 use crate::widgets::plain;
 
-/// More secrets of a stack than a screen shows.
+/// The maximum number of secret ids that are cached for a stack. It is more than any screen can show.
 const SECRETS_LISTED: usize = 100;
 
 pub static STACKS: Description = Description {
@@ -42,15 +42,25 @@ pub static STACKS: Description = Description {
     ..Description::new(service::table)
 };
 
+/// Returns the name of the stack that the service belongs to.
+// RENAME: stack_name
 pub fn of_service(service: &Service) -> Option<&str> {
     Some(service.spec.as_ref()?.labels.get(NAMESPACE)?)
 }
 
-/// A name without the prefix that the stack has given it.
+/// Removes the prefix `STACK_` from a name, if the name has it.
+// RENAME: strip_stack_prefix
 pub fn within<'a>(stack: Option<&str>, name: &'a str) -> &'a str {
-    stack.and_then(|stack| name.strip_prefix(stack)?.strip_prefix('_')).unwrap_or(name)
+    if let Some(stack) = stack
+        && let Some(after_stack) = name.strip_prefix(stack)
+        && let Some(short_name) = after_stack.strip_prefix('_')
+    {
+        return short_name;
+    }
+    name
 }
 
+/// Collects the services and secrets of each stack in the screen cache.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     for service in model.cluster.services.values() {
         let Some(stack) = of_service(service) else { continue };
@@ -58,6 +68,7 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
     for (id, entry) in model.secrets.iter() {
         let Some(name) = &entry.stack else { continue };
+        // Looking the stack up first avoids allocating its name for each of its secrets.
         let stack = match screen_cache.stacks.get_mut(&**name) {
             Some(stack) => stack,
             None => screen_cache.stacks.entry(name.to_string()).or_default(),
@@ -69,6 +80,7 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
+/// Returns the services of the stack, sorted by name.
 pub fn services<'a>(model: &'a Model, stack: &Stack) -> Vec<&'a Service> {
     let mut services: Vec<&Service> = stack.services.iter().filter_map(|id| model.cluster.services.get(id)).collect();
     services.sort_by_key(|service| Natural(format::service_name(service)));
@@ -78,7 +90,7 @@ pub fn services<'a>(model: &'a Model, stack: &Stack) -> Vec<&'a Service> {
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let (name, stack) = model.screen_cache.stacks.get_key_value(row.stack?)?;
     let names: Vec<&str> = services(model, stack).into_iter().map(format::service_name).collect();
-    let facts =
+    let properties =
         vec![("services", plain(names.join(", "))), ("secrets and configs", plain(format::number(stack.secret_count)))];
-    Some(Details::new(format!("Stack {name}"), facts))
+    Some(Details::new(format!("Stack {name}"), properties))
 }

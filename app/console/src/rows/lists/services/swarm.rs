@@ -1,4 +1,5 @@
-//! Describes the services of a synced Docker Swarm. All of it is as Docker reports it, so nothing here is green.
+//! Describes the services of a synced Docker Swarm. wardroom cannot verify what Docker reports about them, so nothing
+//! here is drawn in green.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, Service, Task};
@@ -10,12 +11,14 @@ use wardroom_view::{format, members};
 use crate::rows::lists::cluster::files::FileState;
 use crate::widgets::{Column, Text, accent, bad, dim, plain, warning};
 
-/// The state and the version of a copy, such as `□ v4`.
+/// Returns the state and the version of a copy, such as `□ v4`.
+// RENAME: version_text
 pub fn version(view: &ClusterView, copy: &FileRecord) -> Text {
     FileState::in_swarm(view, copy).symbol() + plain(format!(" v{}", copy.version))
 }
 
-/// Says that the value is not verified, that it should be gone, or why the service has no newer one.
+/// Returns the note beside a Swarm service's value: that it should be erased, why the service has no newer one, or
+/// just that it is not verified.
 pub fn caveat(view: &ClusterView, user: &SwarmUser<'_>) -> Text {
     match FileState::in_swarm(view, user.file_record) {
         FileState::MustBeErased if !user.service.problem.is_empty() => bad(&user.service.problem),
@@ -26,16 +29,18 @@ pub fn caveat(view: &ClusterView, user: &SwarmUser<'_>) -> Text {
     }
 }
 
-/// The task that reports what the Swarm has. Without it, the reports are old.
+/// Returns the running task of a sync service. It reports the state of the Swarm, so without it the reports are stale.
 pub fn running_task<'a>(view: &'a ClusterView, service: &'a Service) -> Option<&'a Task> {
     view.tasks_of_service(&service.id).find(|task| format::is_active(task) && members::is_running(view, task))
 }
 
+/// Whether the task belongs to a service that syncs secrets into a Docker Swarm.
 pub fn is_sync_task(view: &ClusterView, task: &Task) -> bool {
     view.services.get(&task.service_id).is_some_and(swarm::syncs)
 }
 
-/// What the task of the swarm executor is doing.
+/// Returns the error of a sync task, or else its latest message.
+// RENAME: sync_task_state
 pub fn task_state(task: &Task) -> Text {
     if !task.error.is_empty() {
         warning(&task.error)
@@ -46,21 +51,33 @@ pub fn task_state(task: &Task) -> Text {
     }
 }
 
+/// Returns the columns for [`rows`].
 pub fn columns() -> [Column; 5] {
-    let tasks = Column::new("TASKS").optional(1);
-    [Column::new("SWARM SERVICE"), Column::new("SECRET").optional(2), Column::new("HAS"), tasks, Column::untitled()]
+    [
+        Column::new("SWARM SERVICE"),
+        Column::new("SECRET").optional(2),
+        Column::new("HAS"),
+        Column::new("TASKS").optional(1),
+        Column::untitled(),
+    ]
 }
 
-/// A row for each value in each of the Swarm's services, those that are furthest from done first.
+/// Builds a row for each value in each service of the Swarm. Values that must still be erased or replaced come first.
 pub fn rows<'a>(view: &ClusterView, users: impl Iterator<Item = SwarmUser<'a>>) -> Vec<Vec<Text>> {
     let mut users: Vec<SwarmUser<'_>> = users.collect();
     users.sort_by_cached_key(|user| {
         let state = FileState::in_swarm(view, user.file_record);
         (state == FileState::Unverified, state, Natural(&user.service.name))
     });
-    let row = |user: &SwarmUser<'_>| {
-        let (name, secret) = (plain(&user.service.name), plain(shown(&user.file_record.secret_name)));
-        vec![name, secret, version(view, user.file_record), plain(user.tasks()), caveat(view, user)]
-    };
-    users.iter().map(row).collect()
+    users.iter().map(|user| user_cells(view, user)).collect()
+}
+
+fn user_cells(view: &ClusterView, user: &SwarmUser<'_>) -> Vec<Text> {
+    vec![
+        plain(&user.service.name),
+        plain(shown(&user.file_record.secret_name)),
+        version(view, user.file_record),
+        plain(user.tasks()),
+        caveat(view, user),
+    ]
 }

@@ -1,19 +1,20 @@
 //! Describes the lists of the tasks and of the rotations.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use wardroom_api::Word;
-use wardroom_api::v1::{FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Task, TaskState};
+use wardroom_api::v1::{FileRecord, FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
 
 use crate::model::activity::{Event, HOUR_MS};
 use crate::model::{Model, ScreenId};
-use crate::rows::details::{Details, Facts};
+use crate::rows::details::{Details, Properties};
 use crate::rows::lists::actions;
 use crate::rows::lists::services::swarm::{is_sync_task, task_state};
-use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Selection, Status, Table, cells};
+use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Selection, Status, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
 use crate::widgets::{Column, Text, bad, bar, dim, good, line, names, plain, spark, strong, to_u16, warning};
@@ -35,117 +36,129 @@ pub static ROTATIONS: Description = Description {
     ..Description::new(rotations_table)
 };
 
-const BAR: usize = 16;
-/// The most symbols for the files of one task.
+/// The width of a rotation's progress bar.
+const BAR_WIDTH: usize = 16;
+/// The maximum number of symbols for the files of one task.
 const FILE_DOTS: usize = 6;
-/// The least width of a task's time line, and the room that the other columns need beside it and the name.
+/// The minimum width of a task's time line.
 const TIME_LINE_MIN: u16 = 14;
-const BESIDE_TIME_LINE: u16 = 60;
+/// The width that is reserved for all columns other than the name and the time line.
+const OTHER_COLUMNS_WIDTH: u16 = 60;
 /// A name is not shortened below this width.
 const NAME_MIN: u16 = 32;
+/// The title of the time line column.
 pub const TIME_LINE: &str = "TIMELINE";
-/// The place of the time line among the columns.
-const TIME_LINE_COLUMN: usize = 4;
 
-/// Active tasks first, by service and slot. Then ended tasks, newest first.
-fn sorted<'a>(model: &Model, tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
-    let mut found: Vec<&Task> = tasks.collect();
-    found.sort_by_cached_key(|task| {
-        let active = format::is_active(task);
-        let ended = if active { 0 } else { task.state_since_ms };
-        let service = task.name.rsplit_once('.').map_or(task.name.as_str(), |(service, _)| service);
-        let worker = Natural(model.cluster.hostname(&task.node_id));
-        (!active, std::cmp::Reverse(ended), Natural(service), task.slot, worker, &task.id)
-    });
-    found
+/// Builds the table of the tasks for which `is_listed` is true.
+pub fn table<'a>(model: &'a Model, is_listed: impl Fn(&Task) -> bool + 'a) -> Table<'a> {
+    build_table(model, is_listed, max_name_width(model.size.width), None)
 }
 
-/// The tasks that are wanted.
-pub fn table<'a>(model: &'a Model, wanted: impl Fn(&Task) -> bool + 'a) -> Table<'a> {
-    table_of(model, wanted, columns(), |task| cells(model, task, name_max(model.size.width)))
+/// Like [`table`], but with a time line for each task. The time lines fill up a table that is `width` columns wide.
+pub fn table_with_time_lines<'a>(model: &'a Model, is_listed: impl Fn(&Task) -> bool + 'a, width: u16) -> Table<'a> {
+    build_table(model, is_listed, max_name_width(width), Some(time_line_width(model, width)))
 }
 
-/// The same with time lines that fill a table of this width.
-pub fn table_with_time_lines<'a>(model: &'a Model, wanted: impl Fn(&Task) -> bool + 'a, width: u16) -> Table<'a> {
-    let mut columns = columns();
-    columns.insert(TIME_LINE_COLUMN, Column::new(TIME_LINE).optional(2).time_line());
-    let line_width = time_line_width(model, width);
-    let cells = move |task: &Task| {
-        let mut cells = cells(model, task, name_max(width));
-        cells.insert(TIME_LINE_COLUMN, time_line(model, task, line_width).by_time(task.created_at_ms));
-        cells
-    };
-    table_of(model, wanted, columns, cells)
-}
-
-fn columns() -> Vec<Column> {
-    vec![
-        Column::new("TASK"),
-        Column::new("STATE"),
-        Column::new("WORKER").optional(1),
-        Column::new("FILES").optional(2),
-        Column::new("SINCE").right_aligned().optional(3),
-        Column::new("WHY").optional(4),
-    ]
-}
-
-fn table_of<'a>(
+/// Builds a table of tasks, which has a time line column if `time_line_width` is given.
+fn build_table<'a>(
     model: &'a Model,
-    wanted: impl Fn(&Task) -> bool + 'a,
-    columns: Vec<Column>,
-    cells: impl Fn(&Task) -> Vec<Cell> + 'a,
+    is_listed: impl Fn(&Task) -> bool + 'a,
+    name_width: u16,
+    time_line_width: Option<u16>,
 ) -> Table<'a> {
-    let rows = move || {
-        let row = |task: &'a Task| {
-            Row::new(&task.id, &task.name)
-                .at(task.state_since_ms)
-                .problem(format::task_problem(task).is_some())
-                .old(!format::is_active(task))
-        };
-        sorted(model, model.cluster.tasks.values().filter(|task| wanted(task))).into_iter().map(row).collect()
-    };
-    Table::new(columns, rows, move |id: &str| model.cluster.tasks.get(id).map(&cells))
-        .or_empty("no running task")
+    let view = &model.cluster;
+    let mut columns = Columns::<Task>::new()
+        .with(Column::new("TASK"), move |task| {
+            plain(names::shortened(&format::with_hostnames(view, &task.name), name_width.into()))
+        })
+        .with(Column::new("STATE"), |task| status(model, task).text())
+        .with(Column::new("WORKER").optional(1), |task| {
+            plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) })
+        })
+        .with(Column::new("FILES").optional(2), |task| files_cell(model, task));
+    if let Some(width) = time_line_width {
+        columns = columns.with(Column::new(TIME_LINE).optional(2).time_line(), move |task| {
+            time_line(model, task, width).by_time(task.created_at_ms)
+        });
+    }
+    let (columns, cells) = columns
+        .with(Column::new("SINCE").right_aligned().optional(3), |task| {
+            plain(time::age(model.now_ms, task.state_since_ms)).by_age(task.state_since_ms)
+        })
+        .with(Column::new("WHY").optional(4), |task| state_reason(model, task))
+        .split();
+    Table::new(columns, move || task_rows(model, &is_listed), move |id| view.tasks.get(id).map(&cells))
+        .with_empty_message("no running task")
         .folded(Fold { noun: "stopped task", is_past: true })
 }
 
-/// The last hour, or the life of a younger cluster.
+/// Lists the active tasks by service and slot, followed by the stopped tasks, newest first.
+fn task_rows(model: &Model, is_listed: impl Fn(&Task) -> bool) -> Vec<Row<'_>> {
+    let mut tasks: Vec<&Task> = model.cluster.tasks.values().filter(|task| is_listed(task)).collect();
+    tasks.sort_by_cached_key(|task| {
+        let is_stopped = !format::is_active(task);
+        let stopped_at_ms = if is_stopped { task.state_since_ms } else { 0 };
+        let service_name = match task.name.rsplit_once('.') {
+            Some((service_name, _slot)) => service_name,
+            None => &task.name,
+        };
+        let hostname = model.cluster.hostname(&task.node_id);
+        (is_stopped, Reverse(stopped_at_ms), Natural(service_name), task.slot, Natural(hostname), &task.id)
+    });
+    tasks.into_iter().map(task_row).collect()
+}
+
+fn task_row(task: &Task) -> Row<'_> {
+    Row::new(&task.id, &task.name)
+        .at(task.state_since_ms)
+        .problem(format::task_problem(task).is_some())
+        .foldable(!format::is_active(task))
+}
+
+/// Returns the period that time lines cover: the last hour, or the lifetime of the cluster if that is shorter.
 pub fn recent_period(model: &Model) -> Range<i64> {
-    let created_at_ms = model.cluster.cluster.as_ref().map_or(0, |cluster| cluster.created_at_ms);
+    let created_at_ms = model.cluster.cluster.as_ref().map(|cluster| cluster.created_at_ms).unwrap_or_default();
     let start = model.now_ms.saturating_sub(HOUR_MS).max(created_at_ms);
     start..model.now_ms.max(start + 1)
 }
 
-/// A long name is shortened before it takes the room of other columns.
-fn name_max(table_width: u16) -> u16 {
+/// Returns the width to which task names are shortened, so that they do not push out other columns.
+fn max_name_width(table_width: u16) -> u16 {
     (table_width / 4).max(NAME_MIN)
 }
 
+/// Returns the width that the other columns leave for the time line in a table of tasks.
 pub fn time_line_width(model: &Model, table_width: u16) -> u16 {
-    let longest = model.cluster.services.values().map(|service| format::service_name(service).len()).max();
-    let name = to_u16(longest.unwrap_or(0) + ".99".len()).min(name_max(table_width));
-    table_width.saturating_sub(BESIDE_TIME_LINE + name).max(TIME_LINE_MIN)
+    let longest_name = model.cluster.services.values().map(|service| format::service_name(service).len()).max();
+    let name_width = to_u16(longest_name.unwrap_or(0) + ".99".len()).min(max_name_width(table_width));
+    table_width.saturating_sub(OTHER_COLUMNS_WIDTH + name_width).max(TIME_LINE_MIN)
 }
 
-/// The life of a task, with the arrival of its files and the failures in its slot.
+/// Draws the lifetime of a task, with a mark for the delivery of each file and for each failure in the task's slot.
 fn time_line(model: &Model, task: &Task, width: u16) -> Text {
     let period = recent_period(model);
-    let end = if format::is_active(task) { None } else { Some(task.state_since_ms) };
+    let stopped_at_ms = if format::is_active(task) { None } else { Some(task.state_since_ms) };
     let mut track = Track::new(period.clone(), width.into());
-    if end.is_none_or(|end| end >= period.start) {
-        track.span(task.created_at_ms, end, status(model, task).tone);
+    if stopped_at_ms.is_none_or(|at_ms| at_ms >= period.start) {
+        track.span(task.created_at_ms, stopped_at_ms, status(model, task).tone);
     }
-    // It ran until its worker went down.
-    if let Some(node) = model.cluster.nodes.get(&task.node_id).filter(|node| members::is_down(node))
+
+    // If the worker is down, the task is known to have run only until then.
+    if let Some(node) = model.cluster.nodes.get(&task.node_id)
+        && members::is_down(node)
         && task.state() == TaskState::Running
         && node.state_since_ms > period.start
     {
         track.fill(task.created_at_ms..node.state_since_ms, symbol::FULL, Tone::Good);
-        track.span(node.state_since_ms, end, Tone::Warning);
+        track.span(node.state_since_ms, stopped_at_ms, Tone::Warning);
     }
-    let held = task.files.iter().filter_map(|file| secrets::file_record(&model.cluster, task, file));
-    for held in held.filter(|held| secrets::is_proof(held)) {
-        track.mark(held.since_ms, symbol::GOOD, Tone::Accent);
+
+    for file in &task.files {
+        if let Some(file_record) = secrets::file_record(&model.cluster, task, file)
+            && secrets::is_proof(file_record)
+        {
+            track.mark(file_record.since_ms, symbol::GOOD, Tone::Accent);
+        }
     }
     for at_ms in model.activity.failures_in_slot(task) {
         track.mark(at_ms, symbol::BAD, Tone::Bad);
@@ -153,105 +166,121 @@ fn time_line(model: &Model, task: &Task, width: u16) -> Text {
     track.text()
 }
 
+// RENAME: task_status
 pub fn status(model: &Model, task: &Task) -> Status {
-    let word = task.state().word();
+    if members::is_unreachable(&model.cluster, task) {
+        return Status::new(symbol::WARNING, Tone::Warning, "node down");
+    }
+    let label = task.state().word();
     match task.state() {
-        _ if members::is_unreachable(&model.cluster, task) => Status::new(symbol::WARNING, Tone::Warning, "node down"),
-        TaskState::Running if format::is_well(&task.health) => Status::new(symbol::GOOD, Tone::Good, word),
-        TaskState::Running => Status::new(symbol::WARNING, Tone::Warning, word),
-        TaskState::Failed | TaskState::Rejected => Status::new(symbol::BAD, Tone::Bad, word),
-        _ if format::is_active(task) => Status::new(symbol::UNDER_WAY, Tone::Accent, word),
-        _ => Status::new(symbol::NOTHING, Tone::Dim, word),
+        TaskState::Running if format::is_well(&task.health) => Status::new(symbol::GOOD, Tone::Good, label),
+        TaskState::Running => Status::new(symbol::WARNING, Tone::Warning, label),
+        TaskState::Failed | TaskState::Rejected => Status::new(symbol::BAD, Tone::Bad, label),
+        _ if format::is_active(task) => Status::new(symbol::UNDER_WAY, Tone::Accent, label),
+        _ => Status::new(symbol::NOTHING, Tone::Dim, label),
     }
 }
 
-fn verified_files(model: &Model, task: &Task) -> usize {
+fn verified_file_count(model: &Model, task: &Task) -> usize {
     task.files.iter().filter(|file| secrets::is_verified(&model.cluster, task, file)).count()
 }
 
-/// A symbol for each file of an active task.
+/// Draws a symbol for each file of an active task, which shows whether the file is verified.
 pub fn file_dots(model: &Model, task: &Task) -> Text {
-    let verified = verified_files(model, task);
+    let verified_count = verified_file_count(model, task);
     let groups = [
-        Dots { count: verified, symbol: symbol::GOOD, tone: Tone::Good },
-        Dots { count: task.files.len() - verified, symbol: symbol::WAITING, tone: Tone::Warning },
+        Dots { count: verified_count, symbol: symbol::GOOD, tone: Tone::Good },
+        Dots { count: task.files.len() - verified_count, symbol: symbol::WAITING, tone: Tone::Warning },
     ];
     dots(&groups, FILE_DOTS)
 }
 
-fn cells(model: &Model, task: &Task, name_max: u16) -> Vec<Cell> {
+/// Shows how many files of the task are verified.
+fn files_cell(model: &Model, task: &Task) -> Cell {
     let view = &model.cluster;
-    let verified = verified_files(model, task);
-    let files = if task.files.is_empty() || !format::is_active(task) {
+    let verified_count = verified_file_count(model, task);
+    let text = if task.files.is_empty() || !format::is_active(task) {
         Text::default()
     } else if members::is_unreachable(view, task) {
         dim("unknown")
-    } else if verified == task.files.len() {
+    } else if verified_count == task.files.len() {
         dim(format!("{} ", secrets::verified(view))) + file_dots(model, task)
     } else {
-        plain(format!("{verified} of {} ", task.files.len())) + file_dots(model, task)
+        plain(format!("{verified_count} of {} ", task.files.len())) + file_dots(model, task)
     };
-    let why = match format::task_problem(task) {
-        Some(problem) => warning(problem),
-        None if is_sync_task(view, task) && task.state() == TaskState::Running => task_state(task),
-        // Its message only says that it has started.
-        None if task.state() == TaskState::Running => Text::default(),
-        None => dim(&task.message),
-    };
-    cells![
-        plain(names::shortened(&format::with_hostnames(view, &task.name), name_max.into())),
-        status(model, task).text(),
-        plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) }),
-        files.by_number(verified),
-        plain(time::age(model.now_ms, task.state_since_ms)).by_age(task.state_since_ms),
-        why,
-    ]
+    text.by_number(verified_count)
 }
 
-/// What happened to a service or node in the last hour, with one bar for five minutes. A dash if nothing happened.
+/// Explains the state of a task with its problem or its latest message.
+fn state_reason(model: &Model, task: &Task) -> Text {
+    if let Some(problem) = format::task_problem(task) {
+        warning(problem)
+    } else if task.state() != TaskState::Running {
+        dim(&task.message)
+    } else if is_sync_task(&model.cluster, task) {
+        task_state(task)
+    } else {
+        // The message of an ordinary running task only says that it has started.
+        Text::default()
+    }
+}
+
+/// Charts how often an event happened to a service or node in the last hour, with one bar for every five minutes.
+/// Shows a dash if it never happened.
+// RENAME: last_hour_cell
 pub fn last_hour(model: &Model, id: &str, event: Event) -> Cell {
-    let minutes = model.activity.of(id, event);
-    let sum = |minutes: &[Option<u32>]| minutes.iter().flatten().copied().reduce(|a, b| a + b);
-    let total = sum(minutes).unwrap_or(0);
+    let counts_per_minute = model.activity.of(id, event);
+    let total = sum_known(counts_per_minute).unwrap_or(0);
     if total == 0 {
         return dim("-").into();
     }
-    let counts: Vec<Option<u32>> = minutes.chunks(5).map(sum).collect();
-    (event_bars(&counts, event) + plain(format!(" {total}"))).by_number(total)
+    let counts_per_bar: Vec<Option<u32>> = counts_per_minute.chunks(5).map(sum_known).collect();
+    (event_bars(&counts_per_bar, event) + plain(format!(" {total}"))).by_number(total)
 }
 
-/// A bar for each count, after a dot for each time before the first known one.
+/// Adds up the counts that are known. Returns `None` if none is known.
+fn sum_known(counts: &[Option<u32>]) -> Option<u32> {
+    counts.iter().flatten().copied().reduce(|sum, count| sum + count)
+}
+
+/// Draws a bar for each count. Unknown counts at the start are drawn as dots.
 pub fn event_bars(counts: &[Option<u32>], event: Event) -> Text {
-    let unknown = counts.iter().take_while(|count| count.is_none()).count();
-    line(symbol::NOTHING.repeat(unknown)) + spark(&counts[unknown..], event.tone())
+    let unknown_count = counts.iter().take_while(|count| count.is_none()).count();
+    line(symbol::NOTHING.repeat(unknown_count)) + spark(&counts[unknown_count..], event.tone())
 }
 
-/// What the task's worker has reported about a file.
+/// Describes the state of a task's file, as its worker has last reported it.
 pub fn file_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
     let view = &model.cluster;
     match secrets::file_record(view, task, file) {
-        Some(held) if held.erasure_pending => bad(format!("{} to be erased", symbol::BAD)),
-        Some(held) if held.state() == FileRecordState::Failed => bad(format!("{} {}", symbol::BAD, held.message)),
-        Some(held) if held.state() == FileRecordState::Erased => dim(format!("{} erased", symbol::NOTHING)),
-        Some(held) if secrets::is_proof(held) => {
-            let verified = format!("{} {}", secrets::verified(view), time::clock_or_day(model.now_ms, held.since_ms));
-            if members::is_unreachable(view, task) {
-                dim(format!("{} was {verified}", symbol::WAITING))
-            } else {
-                good(symbol::GOOD) + plain(format!(" {verified}"))
-            }
-        }
+        Some(record) if record.erasure_pending => bad(format!("{} to be erased", symbol::BAD)),
+        Some(record) if record.state() == FileRecordState::Failed => bad(format!("{} {}", symbol::BAD, record.message)),
+        Some(record) if record.state() == FileRecordState::Erased => dim(format!("{} erased", symbol::NOTHING)),
+        Some(record) if secrets::is_proof(record) => verified_file_state(model, task, record),
         _ if format::is_active(task) => warning(symbol::WAITING) + plain(format!(" {}", secrets::not_verified(view))),
         _ => Text::default(),
     }
 }
 
-/// Whether the task's program has read a file, if that is known.
+/// Says when a file was verified. It uses the past tense if the task is unreachable, because the report may be stale.
+fn verified_file_state(model: &Model, task: &Task, file_record: &FileRecord) -> Text {
+    let view = &model.cluster;
+    let verified = format!("{} {}", secrets::verified(view), time::clock_or_day(model.now_ms, file_record.since_ms));
+    if members::is_unreachable(view, task) {
+        dim(format!("{} was {verified}", symbol::WAITING))
+    } else {
+        good(symbol::GOOD) + plain(format!(" {verified}"))
+    }
+}
+
+/// Says whether and when the task's program has read a file. The text is empty if that is unknown.
+// RENAME: file_read_state
 pub fn file_read(model: &Model, task: &Task, file: &SecretFile) -> Text {
-    match secrets::file_record(&model.cluster, task, file).map(|held| (held.reading(), held.read_at_ms)) {
-        Some((Reading::Read, at_ms)) => dim(format!("read {}", time::clock_or_day(model.now_ms, at_ms))),
-        Some((Reading::Watched, _)) => dim("not read yet"),
-        _ => Text::default(),
+    let Some(file_record) = secrets::file_record(&model.cluster, task, file) else { return Text::default() };
+    match file_record.reading() {
+        Reading::Read => dim(format!("read {}", time::clock_or_day(model.now_ms, file_record.read_at_ms))),
+        Reading::Watched => dim("not read yet"),
+        Reading::Unknown => Text::default(),
     }
 }
 
@@ -267,25 +296,34 @@ pub fn rotation_state(rotation: &Rotation) -> Status {
     }
 }
 
-/// For a rotation that changes no task. Tasks that were started after it may well use the secret.
+/// Returns the note for a rotation that changes no task. It uses the past tense once the rotation has ended, because
+/// tasks that were started later may use the secret.
+// RENAME: no_tasks_note
 pub fn without_tasks(rotation: &Rotation) -> &'static str {
     if rotations::is_running(rotation) { "no task reads it" } else { "no task was using it" }
 }
 
-pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
-    let rows = || {
-        let mut found: Vec<&Rotation> = model.cluster.rotations.values().collect();
-        found.sort_by_key(|it| (!rotations::is_running(it), std::cmp::Reverse(it.started_at_ms), &it.id));
-        let mut seen = BTreeSet::new();
-        let row = |rotation: &'a Rotation| {
-            let is_newest = seen.insert(&rotation.secret_id);
-            Row::new(&rotation.id, &rotation.secret_name)
-                .old(!is_newest && rotation.phase() == RotationPhase::Done)
-                .at(rotation.started_at_ms)
-                .problem(rotation.paused || !matches!(rotation.phase(), RotationPhase::Done | RotationPhase::Rolling))
-        };
-        found.into_iter().map(row).collect()
-    };
+/// Lists the running rotations before the others, each newest first. A completed rotation is folded if another
+/// rotation of the same secret is listed above it.
+fn rotation_rows(model: &Model) -> Vec<Row<'_>> {
+    let mut sorted: Vec<&Rotation> = model.cluster.rotations.values().collect();
+    sorted.sort_by_key(|rotation| (!rotations::is_running(rotation), Reverse(rotation.started_at_ms), &rotation.id));
+
+    let mut seen_secret_ids = BTreeSet::new();
+    let mut rows = Vec::with_capacity(sorted.len());
+    for rotation in sorted {
+        let is_newest = seen_secret_ids.insert(&rotation.secret_id);
+        let has_problem = rotation.paused || !matches!(rotation.phase(), RotationPhase::Done | RotationPhase::Rolling);
+        let row = Row::new(&rotation.id, &rotation.secret_name)
+            .foldable(!is_newest && rotation.phase() == RotationPhase::Done)
+            .at(rotation.started_at_ms)
+            .problem(has_problem);
+        rows.push(row);
+    }
+    rows
+}
+
+pub fn rotations_table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<Rotation>::new()
         .with(Column::new("SECRET"), |rotation| strong(&rotation.secret_name))
         .with(Column::new("TO"), |rotation| plain(format!("v{}", rotation.to)).by_number(rotation.to))
@@ -299,22 +337,23 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
             if rotation_state(rotation).tone == Tone::Bad { warning(&rotation.message) } else { dim(&rotation.message) }
         })
         .split();
-    Table::new(columns, rows, move |id| model.cluster.rotations.get(id).map(&cells))
-        .or_empty("no recent rotations: press r on a secret to start one")
+    Table::new(columns, || rotation_rows(model), move |id| model.cluster.rotations.get(id).map(&cells))
+        .with_empty_message("no recent rotations: press r on a secret to start one")
         .folded(Fold { noun: "earlier rotation", is_past: true })
 }
 
-/// A bar of how many of the rotation's tasks have the new version.
+/// Draws a bar that shows how many of the rotation's tasks have the new version.
 fn updated_tasks_cell(rotation: &Rotation) -> Cell {
     let count = rotations::count(rotation);
     if count.tasks == 0 {
         return dim(without_tasks(rotation)).into();
     }
-    let figure = format!("  {} of {}", count.verified, format::count(count.tasks, "task"));
-    (bar(count.verified, count.tasks, BAR, rotation_state(rotation).tone) + plain(figure)).by_number(count.verified)
+    let bar = bar(count.verified, count.tasks, BAR_WIDTH, rotation_state(rotation).tone);
+    let numbers = plain(format!("  {} of {}", count.verified, format::count(count.tasks, "task")));
+    (bar + numbers).by_number(count.verified)
 }
 
-/// For a row whose key is the id of a task.
+/// Selects the task whose id is the row's key, and the service of that task.
 pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     row.task = model.cluster.tasks.get(row.key);
     row.service = row.task.and_then(|task| model.cluster.services.get(&task.service_id));
@@ -322,26 +361,32 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let task = row.task?;
-    Some(Details::new(format::with_hostnames(&model.cluster, &task.name), task_facts(model, task)))
+    Some(Details::new(format::with_hostnames(&model.cluster, &task.name), task_properties(model, task)))
 }
 
-fn task_facts(model: &Model, task: &Task) -> Facts<'static> {
+fn task_properties(model: &Model, task: &Task) -> Properties<'static> {
     let view = &model.cluster;
     let state = task.state().word();
+    let reason = match format::task_problem(task) {
+        Some(problem) => warning(problem),
+        None => plain(&task.message),
+    };
     let pid = if task.pid == 0 { String::new() } else { format!(", process {}", task.pid) };
-    let mut facts = vec![
+    let mut properties = vec![
         ("state", plain(format!("{state} since {}", time::date(task.state_since_ms)))),
-        ("why", format::task_problem(task).map_or_else(|| plain(&task.message), warning)),
+        ("why", reason),
         ("worker", plain(format!("{}{pid}", view.hostname(&task.node_id)))),
         ("health", plain(&task.health)),
         ("id", plain(&task.id)),
     ];
-    facts.extend(task.files.iter().map(|file| {
-        let word =
+    for file in &task.files {
+        let label =
             if secrets::is_verified(view, task, file) { secrets::verified(view) } else { secrets::not_verified(view) };
-        ("file", plain(format!("{} v{} as {}: {word}", file.secret_name, file.version, file.target)))
-    }));
-    facts.extend(secrets::service_path(view, task).map(|path| ("path", plain(path))));
-    facts.push(("directory", plain(&task.secrets_dir)));
-    facts
+        properties.push(("file", plain(format!("{} v{} as {}: {label}", file.secret_name, file.version, file.target))));
+    }
+    if let Some(path) = secrets::service_path(view, task) {
+        properties.push(("path", plain(path)));
+    }
+    properties.push(("directory", plain(&task.secrets_dir)));
+    properties
 }

@@ -1,4 +1,5 @@
-//! Describes the list of the chains from the grants to the programs. A chain ends where it breaks.
+//! Describes the list on the Why screen. Each row is a chain of steps from a grant to the program that reads the file,
+//! and ends at the first step that fails.
 
 use wardroom_api::ClusterView;
 use wardroom_view::format;
@@ -29,45 +30,53 @@ pub static WHY: Description = Description {
     ..Description::new(table)
 };
 
-/// One row: a file of one task, or a service without tasks for it.
+/// One row of the list: the steps for one file of one task, or for a service that has no task with the file.
 pub struct Chain<'a> {
     view: &'a ClusterView,
+    /// The key of the row, `PAIR/TASK_ID/FILE`. The task id is empty if the chain has no wardroom task.
     pub key: String,
-    /// The place of the pair in the screen's list of pairs.
+    /// The index in the screen's list of service and secret pairs.
+    // RENAME: pair_index
     pub pair: usize,
     pub service: &'a str,
     pub secret: &'a str,
-    /// The name of the task, or of the service.
+    /// The name of the task, or of the service if there is no task.
     pub name: String,
     /// The steps of the service, then those of the task.
     pub links: Vec<&'a Link>,
-    /// The step from which on only Docker's word counts, if the chain leads into a synced Docker Swarm.
+    /// For a chain into a synced Docker Swarm, the first step that only Docker reports and wardroom cannot verify.
     unverified_from: Option<Step>,
 }
 
 impl Chain<'_> {
-    /// The text of a step, with the names of nodes in place of their ids.
+    /// Returns the text of a step, with hostnames in place of node ids.
     pub fn text(&self, link: &Link) -> String {
         format::with_hostnames(self.view, &link.text)
     }
 
-    /// The step that fails or is waiting, or whose program uses an old value, if there is one.
+    /// Returns the step that needs attention: one that fails, else one that is waiting, else one whose program uses an
+    /// old value.
     pub fn problem(&self) -> Option<&Link> {
-        let first = |holds| self.links.iter().find(|link| link.holds == holds);
-        let old = || self.links.iter().find(|link| link.uses_old());
-        first(StepResult::No).or_else(|| first(StepResult::NotYet)).or_else(old).copied()
+        for result in [StepResult::No, StepResult::NotYet] {
+            if let Some(link) = self.links.iter().find(|link| link.holds == result) {
+                return Some(link);
+            }
+        }
+        self.links.iter().copied().find(|link| link.uses_old())
     }
 
     pub fn is_unverified(&self, link: &Link) -> bool {
         self.unverified_from.is_some_and(|step| link.step >= step)
     }
 
-    /// The command that solves the problem or shows more about it.
+    /// Returns the command that solves the chain's problem, or shows more about it.
     pub fn fix(&self) -> Option<String> {
-        self.problem().map(|link| link.command.clone()).filter(|command| !command.is_empty())
+        let command = &self.problem()?.command;
+        if command.is_empty() { None } else { Some(command.clone()) }
     }
 }
 
+/// Traces each service and secret pair of the screen, and stores the results in the screen cache.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let ScreenId::Why { pairs, task } = model.screen() else { return };
     for Pair { service_id, secret_id } in pairs {
@@ -75,121 +84,151 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
+/// Builds all chains of the screen.
 pub fn chains(model: &Model) -> Vec<Chain<'_>> {
-    let mut found = Vec::new();
+    let mut chains = Vec::new();
     for (pair, why) in model.screen_cache.whys.iter().enumerate() {
         if why.tasks.is_empty() {
-            found.push(chain(model, pair, why, None));
+            chains.push(service_chain(model, pair, why));
         }
-        found.extend(why.tasks.iter().map(|task| chain(model, pair, why, Some(task))));
+        chains.extend(why.tasks.iter().map(|task| task_chain(model, pair, why, task)));
     }
-    found
+    chains
 }
 
-fn chain<'a>(model: &'a Model, pair: usize, why: &'a Why, task: Option<&'a TaskChain>) -> Chain<'a> {
-    let in_swarm = task.filter(|task| task.task_id.is_empty());
-    let id = match task {
-        Some(task) if in_swarm.is_some() => format!("/{}/{}", task.target, task.task),
-        Some(task) => format!("{}/{}", task.task_id, task.target),
-        None => "/".to_owned(),
-    };
-    let is_sync = task
-        .and_then(|task| model.cluster.tasks.get(&task.task_id))
-        .is_some_and(|task| is_sync_task(&model.cluster, task));
-    // A grant is followed by its version.
-    let of_service = task.map_or(&why.links[..], |task| &why.links[task.grant..task.grant + 2]);
+/// Builds the chain of a service that has no task with the file.
+fn service_chain<'a>(model: &'a Model, pair: usize, why: &'a Why) -> Chain<'a> {
     Chain {
         view: &model.cluster,
-        key: format!("{pair}/{id}"),
+        key: format!("{pair}//"),
         pair,
-        unverified_from: in_swarm.map(|_| Step::Assignment).or(is_sync.then_some(Step::Digest)),
+        unverified_from: None,
         service: &why.service,
         secret: &why.secret,
-        name: task.map_or_else(|| why.service.clone(), |task| format::with_hostnames(&model.cluster, &task.task)),
-        links: of_service.iter().chain(task.into_iter().flat_map(|task| &task.links)).collect(),
+        name: why.service.clone(),
+        links: why.links.iter().collect(),
+    }
+}
+
+/// Builds the chain of one file in a task, or in a service of a synced Docker Swarm.
+fn task_chain<'a>(model: &'a Model, pair: usize, why: &'a Why, task: &'a TaskChain) -> Chain<'a> {
+    let view = &model.cluster;
+    let is_swarm_service = task.task_id.is_empty();
+    let key = if is_swarm_service {
+        format!("{pair}//{}/{}", task.target, task.task)
+    } else {
+        format!("{pair}/{}/{}", task.task_id, task.target)
+    };
+    let unverified_from = if is_swarm_service {
+        Some(Step::Assignment)
+    } else if view.tasks.get(&task.task_id).is_some_and(|task| is_sync_task(view, task)) {
+        Some(Step::Digest)
+    } else {
+        None
+    };
+    // The service has two steps for each grant: the grant itself, then its version.
+    let service_links = &why.links[task.grant..task.grant + 2];
+    Chain {
+        view,
+        key,
+        pair,
+        unverified_from,
+        service: &why.service,
+        secret: &why.secret,
+        name: format::with_hostnames(view, &task.task),
+        links: service_links.iter().chain(&task.links).collect(),
     }
 }
 
 pub fn selected_chain(model: &Model) -> Option<Chain<'_>> {
-    chain_of(model, model.selected(ListId::Why)?)
+    find_chain(model, model.selected(ListId::Why)?)
 }
 
-/// Builds only the chain with this key. There may be thousands.
-fn chain_of<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
-    let (pair, id) = key.split_once('/')?;
+/// Builds the chain with this key without building all the others, of which there may be thousands.
+fn find_chain<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
+    let (pair, task_and_file) = key.split_once('/')?;
     let pair: usize = pair.parse().ok()?;
     let why = model.screen_cache.whys.get(pair)?;
     if why.tasks.is_empty() {
-        return Some(chain(model, pair, why, None));
+        return Some(service_chain(model, pair, why));
     }
-    let task_id = id.split('/').next()?;
+    let task_id = task_and_file.split('/').next()?;
     let candidates = why.tasks.iter().filter(|task| task.task_id == task_id);
-    candidates.map(|task| chain(model, pair, why, Some(task))).find(|chain| chain.key == key)
+    candidates.map(|task| task_chain(model, pair, why, task)).find(|chain| chain.key == key)
 }
 
 pub fn table(model: &Model) -> Table<'_> {
     let whys = &model.screen_cache.whys;
-    let one_secret = whys.iter().all(|why| why.secret == whys[0].secret);
-    let row = |chain: Chain<'_>| {
-        let has_problem = chain.problem().is_some();
-        Row::new(chain.key, format!("{} {}", chain.name, chain.secret)).problem(has_problem)
-    };
-    let cells = move |key: &str| {
-        let chain = chain_of(model, key)?;
-        let secret = if one_secret { Text::default() } else { plain(format!(" {}", chain.secret)) };
-        Some(std::iter::once(plain(&chain.name) + secret).chain(short(&chain)).collect())
-    };
-    // A column that says the same in every row gives way to long names.
-    let is_granted = whys.iter().all(|why| why.links.iter().all(|link| link.holds == StepResult::Yes));
-    let of_service = |title| if is_granted { Column::new(title).optional(1) } else { Column::new(title) };
+    let has_several_secrets = whys.iter().any(|why| why.secret != whys[0].secret);
+
+    // If every grant is fine, this column is the same in all rows, and may be dropped to make space for long names.
+    let mut grant_column = Column::new("MAY READ");
+    if whys.iter().all(|why| why.links.iter().all(|link| link.holds == StepResult::Yes)) {
+        grant_column = grant_column.optional(1);
+    }
+    let columns = vec![
+        Column::new("TASK"),
+        grant_column,
+        Column::new("VERSION"),
+        Column::new("WORKER"),
+        Column::new("FILE"),
+        Column::new("PROGRAM"),
+    ];
     Table::new(
-        vec![
-            Column::new("TASK"),
-            of_service("MAY READ"),
-            Column::new("VERSION"),
-            Column::new("WORKER"),
-            Column::new("FILE"),
-            Column::new("PROGRAM"),
-        ],
-        move || chains(model).into_iter().map(row).collect(),
-        cells,
+        columns,
+        || chains(model).into_iter().map(chain_row).collect(),
+        move |key| Some(chain_cells(&find_chain(model, key)?, has_several_secrets)),
     )
     .linked()
 }
 
-const COLUMNS: [&[Step]; 5] =
-    [&[Step::Grant], &[Step::Version], &[Step::Assignment], &[Step::Delivery, Step::File, Step::Digest], &[Step::Read]];
-
-/// The short text of each link, up to the first that does not hold.
-fn short(chain: &Chain<'_>) -> Vec<Text> {
-    let mut shown = Vec::new();
-    for steps in COLUMNS {
-        let links = || chain.links.iter().filter(|link| steps.contains(&link.step));
-        let broken = links().find(|link| matches!(link.holds, StepResult::No | StepResult::NotYet));
-        let Some(link) = broken.or_else(|| links().next_back()) else { break };
-        shown.push(match link.holds {
-            StepResult::No => bad(format!("{} {}", symbol::BAD, chain.text(link))),
-            StepResult::NotYet => warning(format!("{} {}", symbol::WAITING, chain.text(link))),
-            _ if link.uses_old() => warning(format!("{} {}", symbol::WARNING, chain.text(link))),
-            _ if chain.is_unverified(link) => accent(symbol::UNVERIFIED) + plain(format!(" {}", link.short)),
-            StepResult::Open if matches!(link.step, Step::File | Step::Read) => {
-                dim(format!("{} {}", symbol::NOTHING, link.short))
-            }
-            _ => good(symbol::GOOD) + plain(format!(" {}", link.short)),
-        });
-        if broken.is_some() {
-            break;
-        }
-    }
-    shown
+fn chain_row(chain: Chain<'_>) -> Row<'_> {
+    let has_problem = chain.problem().is_some();
+    Row::new(chain.key, format!("{} {}", chain.name, chain.secret)).problem(has_problem)
 }
 
-/// The key of a row is the number of its pair, the id of its task, and its file.
+/// The steps that each column after the name sums up.
+const STEPS_BY_COLUMN: [&[Step]; 5] =
+    [&[Step::Grant], &[Step::Version], &[Step::Assignment], &[Step::Delivery, Step::File, Step::Digest], &[Step::Read]];
+
+/// Builds the cells of a chain: its name, then the last step of each column. The row ends at the first step that fails
+/// or is waiting.
+fn chain_cells(chain: &Chain<'_>, shows_secret: bool) -> Vec<Text> {
+    let secret = if shows_secret { plain(format!(" {}", chain.secret)) } else { Text::default() };
+    let mut cells = vec![plain(&chain.name) + secret];
+    for steps in STEPS_BY_COLUMN {
+        let mut links = chain.links.iter().filter(|link| steps.contains(&link.step));
+        if let Some(broken) = links.clone().find(|link| matches!(link.holds, StepResult::No | StepResult::NotYet)) {
+            cells.push(link_cell(chain, broken));
+            break;
+        }
+        let Some(last) = links.next_back() else { break };
+        cells.push(link_cell(chain, last));
+    }
+    cells
+}
+
+/// Shows a step with the symbol for its result. A step with a problem has its full text, and others their short text.
+fn link_cell(chain: &Chain<'_>, link: &Link) -> Text {
+    match link.holds {
+        StepResult::No => bad(format!("{} {}", symbol::BAD, chain.text(link))),
+        StepResult::NotYet => warning(format!("{} {}", symbol::WAITING, chain.text(link))),
+        _ if link.uses_old() => warning(format!("{} {}", symbol::WARNING, chain.text(link))),
+        _ if chain.is_unverified(link) => accent(symbol::UNVERIFIED) + plain(format!(" {}", link.short)),
+        StepResult::Open if matches!(link.step, Step::File | Step::Read) => {
+            dim(format!("{} {}", symbol::NOTHING, link.short))
+        }
+        _ => good(symbol::GOOD) + plain(format!(" {}", link.short)),
+    }
+}
+
+/// Selects the service, the secret and the task that the row's key, `PAIR/TASK_ID/FILE`, refers to.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
-    let mut parts = row.key.split('/');
-    let Some(pair) = parts.next().and_then(|number| pairs.get(number.parse::<usize>().ok()?)) else { return };
+    let mut key_parts = row.key.split('/');
+    let Ok(pair_index) = key_parts.next().unwrap_or_default().parse::<usize>() else { return };
+    let Some(pair) = pairs.get(pair_index) else { return };
     row.service = model.cluster.services.get(&pair.service_id);
     row.secret = model.cluster.secrets.get(&pair.secret_id);
-    row.task = parts.next().and_then(|id| model.cluster.tasks.get(id));
+    row.task = key_parts.next().and_then(|id| model.cluster.tasks.get(id));
 }

@@ -1,5 +1,5 @@
-//! Describes the list of certificates below the root. Those that need attention have a row each, and equal ones share
-//! a row.
+//! Describes the list of the root CA and the certificates that it has signed. Each certificate that needs attention has
+//! its own row, and similar certificates without a problem share one.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,12 @@ use crate::model::{Model, ScreenId};
 use crate::rows::details::Details;
 use crate::rows::lists::access::people;
 use crate::rows::lists::actions;
-use crate::rows::{Description, Destination, Row, Selection, Table};
+use crate::rows::{Columns, Description, Destination, Row, Selection, Table};
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, plain, warning};
 
 pub static CERTIFICATES: Description = Description {
-    gather: |model, screen_cache| screen_cache.keys.certificates = all(model),
+    gather: |model, screen_cache| screen_cache.keys.certificates = list_certificates(model),
     select: |model, row| {
         row.node = model.cluster.nodes.get(row.key);
         row.operator = model.cluster.operators.get(row.key);
@@ -31,6 +31,8 @@ pub static CERTIFICATES: Description = Description {
     ..Description::new(table)
 };
 
+/// Finds the certificate, or the group of certificates, that has this row key.
+// RENAME: find_certificate
 pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Certificate> {
     model.screen_cache.keys.certificates.iter().find(|certificate| certificate.key == key)
 }
@@ -40,71 +42,79 @@ pub(super) fn is_reported(model: &Model, check: Check, name: &str) -> bool {
     model.problems.iter().any(|finding| finding.check == check && finding.object() == Some(name))
 }
 
-/// The root, then what needs attention, then the groups.
-fn all(model: &Model) -> Vec<Certificate> {
-    let view = &model.cluster;
-    let nodes = view.nodes.values().filter(|node| !node.has_left() && !node.runner).map(|node| of_node(model, node));
-    let operators = view.operators.values().filter(|it| it.unix_user.is_empty()).map(|it| of_operator(model, it));
-    let mut single: Vec<Certificate> = nodes.chain(operators).collect();
-    single.sort_by(|a, b| (a.expires_ms, Natural(&*a.name)).cmp(&(b.expires_ms, Natural(&*b.name))));
-    let mut rows: Vec<Certificate> = root(model).into_iter().collect();
+/// Lists the root, then the certificates that need attention, then the groups of the other certificates.
+fn list_certificates(model: &Model) -> Vec<Certificate> {
+    let mut rows = Vec::from_iter(root_certificate(model));
     let mut groups: BTreeMap<(CertificateKind, i64), Vec<Certificate>> = BTreeMap::new();
-    for certificate in single {
-        // Nodes renew their certificates themselves, so their dates make no difference.
-        let day = match certificate.kind {
+    for certificate in issued_certificates(model) {
+        if certificate.problem.is_some() {
+            rows.push(certificate);
+            continue;
+        }
+        // Operators are grouped by expiry day. Nodes renew their certificates themselves, so their dates do not matter.
+        let expiry_day = match certificate.kind {
             CertificateKind::Person | CertificateKind::Runner => time::midnight(certificate.expires_ms),
             _ => 0,
         };
-        if certificate.problem.is_some() {
-            rows.push(certificate);
-        } else {
-            groups.entry((certificate.kind, day)).or_default().push(certificate);
-        }
+        groups.entry((certificate.kind, expiry_day)).or_default().push(certificate);
     }
-    rows.extend(groups.into_values().filter_map(joined));
+    rows.extend(groups.into_values().filter_map(merge_group));
     rows
 }
 
-fn root(model: &Model) -> Option<Certificate> {
+/// Returns the certificates of all nodes and operators, sorted by expiry date and name.
+fn issued_certificates(model: &Model) -> Vec<Certificate> {
+    let view = &model.cluster;
+    let nodes = view.nodes.values().filter(|node| !node.has_left() && !node.runner);
+    let operators = view.operators.values().filter(|operator| operator.unix_user.is_empty());
+
+    let mut certificates: Vec<Certificate> = nodes.map(|node| node_certificate(model, node)).collect();
+    certificates.extend(operators.map(|operator| operator_certificate(model, operator)));
+    certificates.sort_by(|a, b| (a.expires_ms, Natural(&*a.name)).cmp(&(b.expires_ms, Natural(&*b.name))));
+    certificates
+}
+
+fn root_certificate(model: &Model) -> Option<Certificate> {
     let cluster = model.cluster.cluster.as_ref()?;
-    let expires = is_expiring(model.now_ms, cluster.created_at_ms, cluster.root_not_after_ms);
+    let expires_soon = is_expiring(model.now_ms, cluster.created_at_ms, cluster.root_not_after_ms);
     Some(Certificate {
         key: "root".to_owned(),
         name: "Root CA".to_owned(),
         kind: CertificateKind::Root,
         holders: Vec::new(),
         expires_ms: cluster.root_not_after_ms,
-        problem: expires.then_some(CertificateProblem::Expiring),
+        problem: if expires_soon { Some(CertificateProblem::Expiring) } else { None },
     })
 }
 
-fn of_node(model: &Model, node: &Node) -> Certificate {
-    let expires = is_expiring(model.now_ms, node.certificate_not_before_ms, node.certificate_not_after_ms);
+fn node_certificate(model: &Model, node: &Node) -> Certificate {
+    let expires_soon = is_expiring(model.now_ms, node.certificate_not_before_ms, node.certificate_not_after_ms);
     Certificate {
         key: node.id.clone(),
         name: node.hostname.clone(),
         kind: if node.role() == Role::Manager { CertificateKind::Manager } else { CertificateKind::Worker },
         holders: vec![node.id.clone()],
         expires_ms: node.certificate_not_after_ms,
-        problem: problem(model, &node.hostname, &node.certificate_issuer, expires),
+        problem: find_problem(model, &node.hostname, &node.certificate_issuer, expires_soon),
     }
 }
 
-fn of_operator(model: &Model, operator: &Operator) -> Certificate {
+fn operator_certificate(model: &Model, operator: &Operator) -> Certificate {
     let (_, expires_ms) = members::operator_lifetime(operator);
-    let expires = people::expires_soon(model, operator);
+    let expires_soon = people::expires_soon(model, operator);
     Certificate {
         key: operator.id.clone(),
         name: operator.name.clone(),
         kind: if operator.role() == OperatorRole::Runner { CertificateKind::Runner } else { CertificateKind::Person },
         holders: vec![operator.id.clone()],
         expires_ms,
-        problem: problem(model, &operator.name, &operator.certificate_issuer, expires),
+        problem: find_problem(model, &operator.name, &operator.certificate_issuer, expires_soon),
     }
 }
 
-fn problem(model: &Model, name: &str, issuer: &str, expires: bool) -> Option<CertificateProblem> {
-    if expires {
+/// Returns the most urgent problem of the certificate of the node or operator with this name.
+fn find_problem(model: &Model, name: &str, issuer: &str, expires_soon: bool) -> Option<CertificateProblem> {
+    if expires_soon {
         Some(CertificateProblem::Expiring)
     } else if is_reported(model, Check::FutureCertificate, name) {
         Some(CertificateProblem::NotValidYet)
@@ -115,14 +125,17 @@ fn problem(model: &Model, name: &str, issuer: &str, expires: bool) -> Option<Cer
     }
 }
 
-/// One row for a group, which begins with the certificate that expires first.
-fn joined(group: Vec<Certificate>) -> Option<Certificate> {
-    let mut names: Vec<String> = group.iter().map(|it| it.name.clone()).collect();
+/// Merges a group of certificates into one row. The group is sorted, so the row gets the earliest expiry date.
+fn merge_group(group: Vec<Certificate>) -> Option<Certificate> {
+    let mut names: Vec<String> = group.iter().map(|certificate| certificate.name.clone()).collect();
     names.sort_unstable();
-    let holders = group.iter().map(|it| it.key.clone()).collect();
+    let holders = group.iter().map(|certificate| certificate.key.clone()).collect();
     let first = group.into_iter().next()?;
+    if names.len() == 1 {
+        return Some(first);
+    }
+
     let (key, name) = match first.kind {
-        _ if names.len() == 1 => return Some(first),
         CertificateKind::Manager => ("managers".to_owned(), format::count(names.len(), "manager")),
         CertificateKind::Worker => ("workers".to_owned(), format::count(names.len(), "worker")),
         _ if names.len() == 2 => (format!("with/{}", first.key), copies::list(&names)),
@@ -131,7 +144,7 @@ fn joined(group: Vec<Certificate>) -> Option<Certificate> {
     Some(Certificate { key, name, holders, ..first })
 }
 
-/// What has to be done, or else what the certificate is.
+/// Returns the note beside a certificate: its problem if it has one, and otherwise what it is for.
 pub fn remark(certificate: &Certificate) -> Text {
     let problem = match certificate.problem {
         Some(CertificateProblem::Expiring) => "needs renewal",
@@ -154,25 +167,33 @@ fn purpose(certificate: &Certificate) -> &'static str {
     }
 }
 
-fn table<'a>(model: &'a Model) -> Table<'a> {
-    let row = |it: &'a Certificate| Row::new(&it.key, &it.name).problem(it.problem.is_some());
+fn table(model: &Model) -> Table<'_> {
+    let (columns, cells) = Columns::<Certificate>::new()
+        .with(Column::untitled(), |certificate| plain(&certificate.name))
+        .with(Column::untitled(), remark)
+        .split();
     Table::new(
-        vec![Column::untitled(); 2],
-        move || model.screen_cache.keys.certificates.iter().map(row).collect(),
-        |key| of_key(model, key).map(|it| vec![plain(&it.name), remark(it)]),
+        columns,
+        || model.screen_cache.keys.certificates.iter().map(certificate_row).collect(),
+        move |key| of_key(model, key).map(&cells),
     )
 }
 
+fn certificate_row(certificate: &Certificate) -> Row<'_> {
+    Row::new(&certificate.key, &certificate.name).problem(certificate.problem.is_some())
+}
+
+/// Leads to the holder of the certificate. For a group, it leads to the row of its first holder.
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
     if let Some(operator) = row.operator {
         return Some(Destination::Row(ScreenId::People, operator.id.clone()));
     }
     let certificate = of_key(model, row.key)?;
-    let first = certificate.holders.first()?.clone();
+    let holder_id = certificate.holders.first()?.clone();
     Some(match certificate.kind {
-        CertificateKind::Person | CertificateKind::Runner => Destination::Row(ScreenId::People, first),
-        _ if row.node.is_some() => Destination::Screen(ScreenId::Node(first)),
-        _ => Destination::Row(ScreenId::Nodes, first),
+        CertificateKind::Person | CertificateKind::Runner => Destination::Row(ScreenId::People, holder_id),
+        _ if row.node.is_some() => Destination::Screen(ScreenId::Node(holder_id)),
+        _ => Destination::Row(ScreenId::Nodes, holder_id),
     })
 }
 
@@ -182,22 +203,29 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
         return people::details(model, row);
     }
     let certificate = of_key(model, row.key)?;
-    let expiry = |at_ms: i64| match at_ms {
-        0 if !Capabilities::of(view).reports_certificate_expiry => dim("Docker does not report the expiry date"),
-        0 => dim("no expiry"),
-        _ => plain(format!("expires {} UTC, {}", time::date(at_ms), time::relative(model.now_ms, at_ms))),
-    };
-    let mut facts = Vec::new();
+    let mut properties = Vec::new();
     if certificate.kind == CertificateKind::Root {
-        facts.push(("certificate", expiry(certificate.expires_ms)));
-        facts.push(("sha256", dim(&view.cluster.as_ref()?.root_fingerprint)));
+        properties.push(("certificate", expiry_text(model, certificate.expires_ms)));
+        properties.push(("sha256", dim(&view.cluster.as_ref()?.root_fingerprint)));
     }
     for id in &certificate.holders {
         if let Some(node) = view.nodes.get(id) {
-            facts.push((&node.hostname, expiry(node.certificate_not_after_ms)));
+            properties.push((&node.hostname, expiry_text(model, node.certificate_not_after_ms)));
         } else if let Some(operator) = view.operators.get(id) {
-            facts.push((&operator.name, expiry(members::operator_lifetime(operator).1)));
+            let (_, expires_ms) = members::operator_lifetime(operator);
+            properties.push((&operator.name, expiry_text(model, expires_ms)));
         }
     }
-    Some(Details::new(&certificate.name, facts))
+    Some(Details::new(&certificate.name, properties))
+}
+
+/// Says when a certificate expires. A time of 0 means that there is no expiry date, or that it is not reported.
+fn expiry_text(model: &Model, expires_ms: i64) -> Text {
+    if expires_ms != 0 {
+        plain(format!("expires {} UTC, {}", time::date(expires_ms), time::relative(model.now_ms, expires_ms)))
+    } else if Capabilities::of(&model.cluster).reports_certificate_expiry {
+        dim("no expiry")
+    } else {
+        dim("Docker does not report the expiry date")
+    }
 }

@@ -7,7 +7,7 @@ use super::{AUTOLOCK, LOCK, ROTATE_DISK_KEYS, ROTATE_KEY, ROTATE_ROOT, SHOW_UNLO
 use crate::model::Model;
 use crate::rows::details::Details;
 use crate::rows::lists::actions;
-use crate::rows::{Description, Row, Selection, Table, cells};
+use crate::rows::{Cell, Columns, Description, Row, Selection, Table};
 use crate::theme::Tone;
 use crate::widgets::{Column, Text, bar, dim, plain, warning};
 
@@ -18,34 +18,47 @@ pub static CHANGES: Description = Description {
     ..Description::new(table)
 };
 
-const BAR: usize = 12;
+const BAR_WIDTH: usize = 12;
 
-fn table<'a>(model: &'a Model) -> Table<'a> {
-    let row = |it: &&'a KeyChange| Row::new(&it.key, &it.what).at(it.at_ms).problem(!it.is_done());
-    let cells = |change: &&KeyChange| {
-        let (done, all) = change.share();
-        let tone = if change.is_done() { Tone::Good } else { Tone::Accent };
-        let pending = match change.parts.iter().find(|part| !part.is_done()) {
-            Some(part) => dim(progress(part)),
-            None => Text::default(),
-        };
-        cells![
-            dim(time::clock_or_day(model.now_ms, change.at_ms)).by_time(change.at_ms),
-            plain(&change.what),
-            (bar(done, all, BAR, tone) + plain(format!("  {done} of {all}"))).by_number(done),
-            pending,
-        ]
-    };
-    let columns = [Column::new("TIME"), Column::new("CHANGE"), Column::new("DONE"), Column::new("PENDING").optional(1)];
-    Table::of(columns, model.screen_cache.keys.changes.iter().collect(), row, cells).or_empty("none recently")
+fn table(model: &Model) -> Table<'_> {
+    let (columns, cells) = Columns::<&KeyChange>::new()
+        .with(Column::new("TIME"), |change| dim(time::clock_or_day(model.now_ms, change.at_ms)).by_time(change.at_ms))
+        .with(Column::new("CHANGE"), |change| plain(&change.what))
+        .with(Column::new("DONE"), |change| progress_cell(change))
+        .with(Column::new("PENDING").optional(1), |change| first_pending_node(change))
+        .split();
+    let changes = model.screen_cache.keys.changes.iter().collect();
+    Table::of(columns, changes, |change| change_row(change), cells).with_empty_message("none recently")
 }
 
-fn progress(part: &NodeProgress) -> String {
-    format!("{}: {}", part.name, part.words)
+fn change_row(change: &KeyChange) -> Row<'_> {
+    Row::new(&change.key, &change.what).at(change.at_ms).problem(!change.is_done())
+}
+
+fn progress_cell(change: &KeyChange) -> Cell {
+    let (done, total) = change.share();
+    let tone = if change.is_done() { Tone::Good } else { Tone::Accent };
+    (bar(done, total, BAR_WIDTH, tone) + plain(format!("  {done} of {total}"))).by_number(done)
+}
+
+/// Shows the progress of the first node that has not applied the change yet.
+fn first_pending_node(change: &KeyChange) -> Text {
+    match change.parts.iter().find(|node| !node.is_done()) {
+        Some(node) => dim(progress_line(node)),
+        None => Text::default(),
+    }
+}
+
+fn progress_line(node: &NodeProgress) -> String {
+    format!("{}: {}", node.name, node.words)
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let change = key_changes::with_key(&model.cluster, row.key)?;
-    let line = |part: &NodeProgress| ("", if part.is_done() { plain(progress(part)) } else { warning(progress(part)) });
-    Some(Details::new(&change.what, change.parts.iter().map(line).collect()))
+    let mut properties = Vec::new();
+    for node in &change.parts {
+        let line = progress_line(node);
+        properties.push(("", if node.is_done() { plain(line) } else { warning(line) }));
+    }
+    Some(Details::new(&change.what, properties))
 }

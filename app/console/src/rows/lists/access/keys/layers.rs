@@ -1,5 +1,5 @@
-//! Describes the keys around one value, from the unlock key to the key of its version. `core/keys/DESIGN.md` has the
-//! hierarchy.
+//! Describes the layers of keys that protect one value, from the unlock key down to the key of its version.
+//! `core/keys/DESIGN.md` explains the hierarchy.
 
 use wardroom_api::ClusterView;
 use wardroom_api::audit::{UnlockEpoch, UnlockKeyForm};
@@ -46,37 +46,38 @@ pub static KEYS: Description = Description {
     ..Description::new(table)
 };
 
-// The keys of the rows. `r` finds what to rotate by the part before the slash.
+// The keys of the rows. The rotate action decides what to rotate by the part before the slash.
 const UNLOCK: &str = "unlock-key";
 const DISK: &str = "disk/";
 const SWARM_DISKS: &str = "unreported";
 pub const MASTER: &str = "master";
 pub const VERSION: &str = "secret/chosen";
 
-/// A younger key has no age worth showing.
-const NEW_MS: i64 = 60_000;
+/// A disk key that is younger than this is shown as just created, without an age.
+const JUST_CREATED_MS: i64 = 60_000;
 
-/// One key. It contains what it encrypts.
+/// One key of the hierarchy. The screen draws it as a box around the keys that it encrypts.
 pub struct Layer {
+    /// The key of the layer's row.
     pub key: String,
-    /// The manager that has this disk key.
+    /// For a disk key, the manager that has it.
     pub hostname: Option<String>,
     pub name: String,
-    /// The colour that tells it from the other layers.
+    /// The colour that distinguishes this layer from the others.
     pub tone: Tone,
-    /// A short fact, such as its age.
+    /// A short remark about the key, such as its age.
     pub note: String,
     pub purpose: String,
-    /// The size of what it encrypts, if that is known.
+    /// The size of the data that the key encrypts, if that is known.
     pub bytes: Option<u64>,
     pub alert: Option<Alert>,
-    /// Whether it protects nothing, or nobody knows its state.
+    /// Whether the key protects nothing, or its state is unknown.
     pub is_broken: bool,
 }
 
 /// What is wrong with a key, or is happening to it.
 pub enum Alert {
-    /// With the step that is running, from 1.
+    /// The key is being replaced. The number is the current step, counted from 1.
     Replacing(u64),
     Warning(String),
     Failure(String),
@@ -109,35 +110,35 @@ impl Alert {
 
 impl Layer {
     fn new(key: impl Into<String>, name: impl Into<String>, tone: Tone, purpose: impl Into<String>) -> Self {
-        let (key, name, purpose) = (key.into(), name.into(), purpose.into());
         Self {
-            key,
+            key: key.into(),
             hostname: None,
-            name,
+            name: name.into(),
             tone,
             note: String::new(),
-            purpose,
+            purpose: purpose.into(),
             bytes: None,
             alert: None,
             is_broken: false,
         }
     }
 
-    /// Whether a thief who has this can decrypt what the key protects.
+    /// Whether the stolen item lets a thief decrypt what this key protects.
+    // RENAME: is_exposed_by
     pub fn is_opened_by(&self, theft: &Theft) -> bool {
         let is_master_or_inside = self.key == MASTER || self.key == VERSION;
         match (&theft.item, theft.opens) {
             (Item::UnlockKey, _) => self.key == UNLOCK,
             (Item::Disk | Item::DiskAndKey, Opens::Everything) => true,
-            // A backup has the master key, and so does a machine that joins as a manager.
+            // A backup contains the master key, and a machine that joins as a manager receives it.
             (Item::BackupAndKey, _) | (Item::JoinToken(_), Opens::Everything) => is_master_or_inside,
-            // The others get values that a manager has decrypted for them.
+            // Any other thief gets no key, at most values that a manager has already decrypted.
             _ => false,
         }
     }
 }
 
-/// All layers from the outside in, with one disk key for each manager.
+/// Returns all layers, from the outermost to the innermost, with one disk key for each manager.
 pub fn all(model: &Model) -> Vec<Layer> {
     let mut layers = vec![unlock_key(model)];
     if !Capabilities::of(&model.cluster).reports_disk_keys {
@@ -153,48 +154,74 @@ pub fn all(model: &Model) -> Vec<Layer> {
 
 fn unlock_key(model: &Model) -> Layer {
     let view = &model.cluster;
-    let capabilities = Capabilities::of(view);
-    let purpose =
-        if capabilities.has_master_key { "encrypts disk keys and master key" } else { "encrypts each disk key" };
-    let mut layer = Layer::new(UNLOCK, "Unlock key", Tone::ThirdTask, purpose);
+    let has_master_key = Capabilities::of(view).has_master_key;
+    let purpose = if has_master_key { "encrypts disk keys and master key" } else { "encrypts each disk key" };
     let protection = Protection::of(view);
-    layer.is_broken = protection.is_readable();
-    layer.alert = match protection {
-        Protection::Off => Some(Alert::Warning("autolock is off: disks are readable".to_owned())),
-        _ if !keys::is_unlock_key_active(view) => Some(Alert::Warning("the new key is not confirmed yet".to_owned())),
-        Protection::Lacking(names) => Some(Alert::Warning(format!("not in use on {}", copies::list(&names)))),
+    Layer {
+        note: unlock_key_note(model, &protection),
+        alert: unlock_key_warning(view, &protection).map(Alert::Warning),
+        is_broken: protection.is_readable(),
+        ..Layer::new(UNLOCK, "Unlock key", Tone::ThirdTask, purpose)
+    }
+}
+
+/// Explains why the unlock key does not protect every disk, if that is so.
+fn unlock_key_warning(view: &ClusterView, protection: &Protection) -> Option<String> {
+    match protection {
+        Protection::Off => Some("autolock is off: disks are readable".to_owned()),
+        _ if !keys::is_unlock_key_active(view) => Some("the new key is not confirmed yet".to_owned()),
+        Protection::NotAppliedOn(names) => Some(format!("not in use on {}", copies::list(names))),
         Protection::Unconfirmed | Protection::Unknown | Protection::Full => None,
-    };
-    layer.note = match &model.screen_cache.keys.unlock_key_form {
-        _ if !keys::autolock(view) && !capabilities.always_has_unlock_key => "none".to_owned(),
-        _ if !keys::autolock(view) => "unencrypted on disk".to_owned(),
-        _ if layer.is_broken => String::new(),
+    }
+}
+
+/// Says where the unlock key is stored.
+fn unlock_key_note(model: &Model, protection: &Protection) -> String {
+    let view = &model.cluster;
+    if !keys::autolock(view) {
+        let has_key = Capabilities::of(view).always_has_unlock_key;
+        return if has_key { "unencrypted on disk".to_owned() } else { "none".to_owned() };
+    }
+    if protection.is_readable() {
+        return String::new();
+    }
+    match &model.screen_cache.keys.unlock_key_form {
         Some(form @ UnlockKeyForm::Shares { .. }) => format!("not on disk; last shown {form}"),
         _ => "not on disk; kept by the admins".to_owned(),
-    };
-    layer
+    }
 }
 
 fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
     let hostname = &manager.node.hostname;
-    let uses = manager.live().into_iter().flat_map(|live| &live.uses);
-    let bytes: u64 = uses.map(|used| used.log_bytes.saturating_add(used.snapshot_bytes)).sum();
-    let purpose = "encrypts log and snapshots";
-    let note = match manager.dek_since_ms() {
-        0 => String::new(),
-        since_ms if model.now_ms.saturating_sub(since_ms) < NEW_MS => "just created".to_owned(),
-        since_ms => format!("{} old", time::long(model.now_ms.saturating_sub(since_ms))),
-    };
+    let row_key = format!("{DISK}{}", manager.node.id);
     Layer {
         hostname: Some(hostname.clone()),
-        note,
-        bytes: if bytes == 0 { None } else { Some(bytes) },
+        note: disk_key_age(model, manager),
+        bytes: encrypted_bytes(manager),
         alert: disk_alert(model, manager),
         is_broken: manager.unreachable,
-        ..Layer::new(format!("{DISK}{}", manager.node.id), format!("Disk key of {hostname}"), Tone::FirstTask, purpose)
+        ..Layer::new(row_key, format!("Disk key of {hostname}"), Tone::FirstTask, "encrypts log and snapshots")
     }
 }
 
+/// Says how old the manager's disk key is. The text is empty if that is unknown.
+fn disk_key_age(model: &Model, manager: &ManagerKeyInfo<'_>) -> String {
+    let since_ms = manager.dek_since_ms();
+    if since_ms == 0 {
+        return String::new();
+    }
+    let age_ms = model.now_ms.saturating_sub(since_ms);
+    if age_ms < JUST_CREATED_MS { "just created".to_owned() } else { format!("{} old", time::long(age_ms)) }
+}
+
+/// Returns the size of the manager's log and snapshots, if it has reported any.
+fn encrypted_bytes(manager: &ManagerKeyInfo<'_>) -> Option<u64> {
+    let key_uses = &manager.live()?.uses;
+    let bytes: u64 = key_uses.iter().map(|key_use| key_use.log_bytes.saturating_add(key_use.snapshot_bytes)).sum();
+    if bytes == 0 { None } else { Some(bytes) }
+}
+
+/// Returns the most important thing that is wrong with a manager's disk key, or is happening to it.
 fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
     if let Some(error) = manager.trouble() {
         return Some(Alert::Failure(error.to_owned()));
@@ -202,26 +229,36 @@ fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
     if let Some(pending) = manager.pending() {
         return Some(Alert::Replacing(keys::step_number(&pending.step)));
     }
-    let warning = match (manager.unreachable, manager.outdated_unlock_key(&model.cluster)) {
-        (true, Some(_)) => "unreachable; old unlock key",
-        (true, None) => "unreachable",
-        (false, Some(_)) => "still needs an old unlock key",
-        (false, None) if !manager.is_known() => "no report yet",
-        (false, None) if (1..=model.now_ms).contains(&manager.dek_due_ms()) => "due for rotation",
-        (false, None) => return None,
+
+    let has_old_unlock_key = manager.outdated_unlock_key(&model.cluster).is_some();
+    let warning = if manager.unreachable && has_old_unlock_key {
+        "unreachable; old unlock key"
+    } else if manager.unreachable {
+        "unreachable"
+    } else if has_old_unlock_key {
+        "still needs an old unlock key"
+    } else if !manager.is_known() {
+        "no report yet"
+    } else if manager.dek_due_ms() > 0 && manager.dek_due_ms() <= model.now_ms {
+        "due for rotation"
+    } else {
+        return None;
     };
     Some(Alert::Warning(warning.to_owned()))
 }
 
 fn master_key(model: &Model) -> Layer {
-    let purpose = match model.cluster.left_out.all {
-        0 => format!("encrypts {}", format::count(model.screen_cache.keys.version_keys, "version key")),
-        _ => "encrypts the version keys".to_owned(),
+    let has_all_secrets = model.cluster.left_out.all == 0;
+    let purpose = if has_all_secrets {
+        format!("encrypts {}", format::count(model.screen_cache.keys.version_keys, "version key"))
+    } else {
+        "encrypts the version keys".to_owned()
     };
     let note = "one for the cluster".to_owned();
     Layer { note, alert: master_alert(&model.cluster), ..Layer::new(MASTER, "Master key", Tone::SecondTask, purpose) }
 }
 
+/// Returns a failure if some manager has a different master key than the cluster.
 fn master_alert(view: &ClusterView) -> Option<Alert> {
     let mismatched = keys::mismatched_master_keys(view, view.cluster.as_ref()?);
     if mismatched.is_empty() {
@@ -230,33 +267,50 @@ fn master_alert(view: &ClusterView) -> Option<Alert> {
     Some(Alert::Failure(format!("{} has a different key: restore that manager", mismatched.join(", "))))
 }
 
+/// Builds the layer for the key of the secret's current version.
 fn version_key(secret: Option<&Secret>) -> Layer {
-    let layer = |name: &str, purpose: &str| Layer::new(VERSION, name, Tone::FourthTask, purpose);
-    let Some(secret) = secret else { return layer("Version key", "encrypts one value") };
+    let tone = Tone::FourthTask;
+    let Some(secret) = secret else { return Layer::new(VERSION, "Version key", tone, "encrypts one value") };
     let Some(version) = secret.current_version() else {
-        return Layer { is_broken: true, ..layer("Version key", "no version is current") };
+        return Layer { is_broken: true, ..Layer::new(VERSION, "Version key", tone, "no version is current") };
     };
-    let number = version.number;
-    let (note, bytes) = (format!("only for v{number}"), Some(version.size.into()));
-    Layer { note, bytes, ..layer(&format!("Key of v{number}"), "XChaCha20-Poly1305") }
+    Layer {
+        note: format!("only for v{}", version.number),
+        bytes: Some(version.size.into()),
+        ..Layer::new(VERSION, format!("Key of v{}", version.number), tone, "XChaCha20-Poly1305")
+    }
 }
 
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
-    let view = &model.cluster;
     screen_cache.keys.version_keys = model.secrets.entries().iter().map(|entry| entry.data_keys).sum();
-    // The cluster does not store whether the key was split, but each reading is on record.
+    screen_cache.keys.unlock_key_form = last_shown_form(&model.cluster);
+}
+
+/// Returns the form, whole or in shares, in which the current unlock key was last shown. The cluster does not store
+/// that, so it is taken from the audit log.
+fn last_shown_form(view: &ClusterView) -> Option<UnlockKeyForm> {
     let epoch = UnlockEpoch(keys::unlock_epoch(view));
-    let mut readings = view.audit.values().filter(|it| it.action == "unlock-key.read" && it.outcome == "ok");
-    let last_reading = readings.rfind(|record| UnlockEpoch::parse(&record.object) == Some(epoch));
-    screen_cache.keys.unlock_key_form = last_reading.and_then(|record| UnlockKeyForm::parse(&record.detail));
+    let mut reads = view.audit.values().filter(|record| record.action == "unlock-key.read" && record.outcome == "ok");
+    let last_read = reads.rfind(|record| UnlockEpoch::parse(&record.object) == Some(epoch))?;
+    UnlockKeyForm::parse(&last_read.detail)
 }
 
 fn table(model: &Model) -> Table<'_> {
-    let row = |layer: Layer| Row::new(layer.key, layer.name).problem(layer.alert.is_some());
-    let cells = |key: &str| Some(vec![plain(all(model).into_iter().find(|layer| layer.key == key)?.name)]);
-    Table::new([Column::untitled()], move || all(model).into_iter().map(row).collect(), cells)
+    Table::new(
+        [Column::untitled()],
+        || all(model).into_iter().map(layer_row).collect(),
+        |key| {
+            let layer = all(model).into_iter().find(|layer| layer.key == key)?;
+            Some(vec![plain(layer.name)])
+        },
+    )
 }
 
+fn layer_row<'a>(layer: Layer) -> Row<'a> {
+    Row::new(layer.key, layer.name).problem(layer.alert.is_some())
+}
+
+/// Selects the secret of the version key, or the manager of a disk key.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     if row.key == VERSION {
         row.secret = values::chosen(model);
@@ -267,28 +321,31 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
     if row.key == UNLOCK && !model.read_only() {
-        return Some(Destination::UnlockKey);
+        Some(Destination::UnlockKey)
+    } else if row.secret.is_some() {
+        Destination::secret(model, row)
+    } else {
+        Destination::node(model, row)
     }
-    Destination::secret(model, row).or_else(|| Destination::node(model, row))
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let explain = |title: &str, text: &str| Details::new(title, vec![("", plain(text))]);
-    match row.key {
-        UNLOCK => Some(unlock_key_details(model)),
-        SWARM_DISKS => Some(explain("Disk keys", "A Docker Swarm does not report anything about its disk keys.")),
-        MASTER => Some(explain(
+    let (title, explanation) = match row.key {
+        UNLOCK => return Some(unlock_key_details(model)),
+        SWARM_DISKS => ("Disk keys", "A Docker Swarm does not report anything about its disk keys."),
+        MASTER => (
             "Master key",
             "The master key encrypts the key of each version, and is never rotated. Every manager stores it, \
              encrypted with the unlock key.",
-        )),
-        VERSION => Some(explain(
+        ),
+        VERSION => (
             "Version key",
             "Each version of a secret has its own key, which is erased when the version is destroyed. Rotating the \
              secret creates a new version with a new key.",
-        )),
-        _ => raft::manager_details(model, row),
-    }
+        ),
+        _ => return raft::manager_details(model, row),
+    };
+    Some(Details::new(title, vec![("", plain(explanation))]))
 }
 
 fn unlock_key_details(model: &Model) -> Details {
@@ -297,16 +354,14 @@ fn unlock_key_details(model: &Model) -> Details {
     } else {
         "off: each manager's disk holds the key to its own data"
     };
-    let mut facts = vec![("autolock", plain(autolock))];
+    let mut properties = vec![("autolock", plain(autolock))];
     if let Some(cluster_keys) = keys::of_cluster(&model.cluster) {
-        facts.extend([
-            (
-                "generation",
-                plain(format!("{}; increases with each rotation of this key", keys::unlock_epoch(&model.cluster))),
-            ),
+        let epoch = keys::unlock_epoch(&model.cluster);
+        properties.extend([
+            ("generation", plain(format!("{epoch}; increases with each rotation of this key"))),
             ("created", when(model, cluster_keys.unlock_key_since_ms)),
             ("confirmed", when(model, cluster_keys.unlock_key_kept_at_ms)),
         ]);
     }
-    Details::new("Unlock key", facts)
+    Details::new("Unlock key", properties)
 }

@@ -1,9 +1,9 @@
-//! Describes the lists of the screen Keys:
+//! Describes the lists of the Keys screen:
 //!
-//! - `layers` the keys around one value, and `values` the secrets from which that value is chosen
-//! - `stolen` the things that a thief could take; `theft` decides what each of them opens
-//! - `certificates` and `tokens` who is trusted, and until when
-//! - `changes` how far a new root or new disk keys have spread
+//! - `layers` lists the keys that protect one value, and `values` the secrets from which that value is chosen.
+//! - `stolen` lists the things that a thief could take, and `theft` decides what each of them exposes.
+//! - `certificates` and `tokens` list who is trusted, and until when.
+//! - `changes` lists which nodes have switched to a new root or a new disk key.
 
 pub mod certificates;
 mod changes;

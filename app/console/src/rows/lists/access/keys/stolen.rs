@@ -1,4 +1,4 @@
-//! Describes the list of the things that a thief could take, each with the secrets that it opens.
+//! Describes the list of the things that a thief could take, each with the secrets that it exposes.
 
 use wardroom_api::Word;
 use wardroom_api::v1::{OperatorRole, Secret};
@@ -12,7 +12,7 @@ use crate::model::size::WIDE;
 use crate::model::{ListId, Model, ScreenId};
 use crate::rows::details::Details;
 use crate::rows::lists::actions;
-use crate::rows::{Cell, Description, Destination, Row, Selection, Table, cells};
+use crate::rows::{Columns, Description, Destination, Row, Selection, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, bar, plain, styled};
 
@@ -21,29 +21,36 @@ pub static STOLEN: Description = Description {
     select,
     details,
     open,
-    fix: |model, row| first_step(model, of_key(model, row.key)?).map(str::to_owned),
+    fix: |model, row| first_step(model, find_theft(model, row.key)?).map(str::to_owned),
     actions: &[actions::FIX, actions::OPEN, actions::REMOVE_OPERATOR, AUTOLOCK, actions::SHOW_JOIN_TOKEN],
     ..Description::new(table)
 };
 
-/// A table drops a last column of this width, and never cuts it.
-const BAR: usize = 12;
+/// A table never cuts a last column that is this narrow. It drops the column instead, so a bar is never shown in part.
+const BAR_WIDTH: usize = 12;
 
+/// Counts the secrets that have a current value, and stores that number and the possible thefts in the screen cache.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
     let backup = theft::newest_backup(view);
-    let mut secrets = usize::try_from(view.left_out.current).unwrap_or(0);
-    let mut in_backup = 0;
-    for since_ms in model.secrets.iter().filter(|(_, entry)| !entry.is_config).filter_map(|(_, it)| it.value_since_ms) {
-        secrets += 1;
-        in_backup += usize::from(backup.is_some_and(|backup| since_ms <= backup.at_ms));
+    // The count starts with the secrets that the console has not loaded yet.
+    let mut secret_count = usize::try_from(view.left_out.current).unwrap_or(0);
+    let mut count_in_backup = 0;
+    for (_, entry) in model.secrets.iter().filter(|(_, entry)| !entry.is_config) {
+        let Some(value_since_ms) = entry.value_since_ms else { continue };
+        secret_count += 1;
+        if backup.is_some_and(|backup| value_since_ms <= backup.at_ms) {
+            count_in_backup += 1;
+        }
     }
-    screen_cache.keys.secrets = secrets;
-    let is_known = backup.is_some() && view.left_out.all == 0;
-    screen_cache.keys.thefts = theft::all(model, if is_known { Some(in_backup) } else { None });
+
+    let is_backup_count_known = backup.is_some() && view.left_out.all == 0;
+    let secrets_in_backup = if is_backup_count_known { Some(count_in_backup) } else { None };
+    screen_cache.keys.secrets = secret_count;
+    screen_cache.keys.thefts = theft::possible_thefts(model, secrets_in_backup);
 }
 
-fn key_of(item: &Item) -> &str {
+fn row_key(item: &Item) -> &str {
     match item {
         Item::Disk => "disk",
         Item::UnlockKey => "unlock-key",
@@ -55,12 +62,12 @@ fn key_of(item: &Item) -> &str {
     }
 }
 
-fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Theft> {
-    model.screen_cache.keys.thefts.iter().find(|theft| key_of(&theft.item) == key)
+fn find_theft<'a>(model: &'a Model, key: &str) -> Option<&'a Theft> {
+    model.screen_cache.keys.thefts.iter().find(|theft| row_key(&theft.item) == key)
 }
 
 pub fn selected(model: &Model) -> Option<&Theft> {
-    of_key(model, model.selected(ListId::Stolen)?)
+    find_theft(model, model.selected(ListId::Stolen)?)
 }
 
 /// Whether the thief can read the current value of this secret.
@@ -71,22 +78,25 @@ pub fn exposes(model: &Model, theft: &Theft, secret: &Secret) -> bool {
         (_, Opens::Everything) => true,
         (Item::Worker(id), _) => {
             let mut files = view.file_records.of(&secret.id).chain(view.insertions.of(&secret.id));
-            files.any(|it| it.node_id == *id && it.version == secret.current && secrets::is_in_memory(it))
+            files.any(|file| file.node_id == *id && file.version == secret.current && secrets::is_in_memory(file))
         }
-        (Item::Operator(id), _) => view.operators.get(id).is_some_and(|it| Reach::of(view, it).way(secret).is_some()),
+        (Item::Operator(id), _) => {
+            view.operators.get(id).is_some_and(|operator| Reach::of(view, operator).way(secret).is_some())
+        }
         (Item::JoinToken(_), _) => view.services_granted(&secret.id).next().is_some(),
-        // A backup that is not on record may be from today.
+        // The remaining item is a backup with its key. If no backup is on record, it may contain any value.
         _ => theft::newest_backup(view).is_none_or(|backup| secrets::created_at_ms(secret) <= backup.at_ms),
     }
 }
 
-/// The command that `f` opens. All of them are for admins.
+/// Returns the first command of the theft's fix, which `f` opens. Only admins can run these commands, so others get
+/// `None`.
 pub fn first_step<'a>(model: &Model, theft: &'a Theft) -> Option<&'a str> {
     let is_admin = model.myself().is_none_or(|myself| myself.role() == OperatorRole::Admin);
     if is_admin && !model.read_only() { theft.fix.command.as_deref() } else { None }
 }
 
-fn tone(opens: Opens) -> Tone {
+fn exposure_tone(opens: Opens) -> Tone {
     match opens {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => Tone::Good,
         Opens::Unknown | Opens::Exactly(_) | Opens::UpTo(_) => Tone::Warning,
@@ -94,67 +104,81 @@ fn tone(opens: Opens) -> Tone {
     }
 }
 
-/// The number of secrets, as far as it is known.
-fn count(opens: Opens, all: usize) -> Option<usize> {
+/// Returns how many of the cluster's `total` secrets are exposed, if that is known.
+fn exposed_count(opens: Opens, total: usize) -> Option<usize> {
     match opens {
         Opens::Nothing => Some(0),
         Opens::Unknown => None,
-        Opens::Exactly(count) | Opens::UpTo(count) => Some(count),
-        // A backup that is not on record may be from today.
-        Opens::Backup(count) => count.or(Some(all)),
-        Opens::Everything => Some(all),
+        Opens::Exactly(count) | Opens::UpTo(count) | Opens::Backup(Some(count)) => Some(count),
+        // A backup whose content is unknown may contain every value.
+        Opens::Backup(None) | Opens::Everything => Some(total),
     }
 }
 
-/// A narrow list has the noun only in its heading.
-fn answer(opens: Opens, all: usize, has_noun: bool) -> Text {
-    let secrets = |count: usize| if has_noun { format::count(count, "secret") } else { format::number(count) };
-    let words = match opens {
+/// Says how many of the cluster's `total` secrets are exposed, such as `up to 3 secrets`. Without `with_noun`, the text
+/// omits the word "secrets", which a narrow list has in its heading.
+fn exposure_text(opens: Opens, total: usize, with_noun: bool) -> Text {
+    let text = match opens {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => "nothing".to_owned(),
         Opens::Unknown => "unknown".to_owned(),
-        Opens::Backup(None | Some(0)) if has_noun => "all its secrets".to_owned(),
+        Opens::Backup(None | Some(0)) if with_noun => "all its secrets".to_owned(),
         Opens::Backup(None | Some(0)) => "all saved".to_owned(),
-        Opens::Exactly(count) | Opens::Backup(Some(count)) => secrets(count),
-        Opens::UpTo(count) => format!("up to {}", secrets(count)),
-        Opens::Everything if all < 2 => "all".to_owned(),
-        Opens::Everything => format!("all {}", secrets(all)),
+        Opens::Exactly(count) | Opens::Backup(Some(count)) => format_secret_count(count, with_noun),
+        Opens::UpTo(count) => format!("up to {}", format_secret_count(count, with_noun)),
+        Opens::Everything if total < 2 => "all".to_owned(),
+        Opens::Everything => format!("all {}", format_secret_count(total, with_noun)),
     };
-    let symbol = match tone(opens) {
+    let tone = exposure_tone(opens);
+    let symbol = match tone {
         Tone::Good => symbol::GOOD,
         Tone::Bad => symbol::BAD,
         _ => symbol::WARNING,
     };
-    styled(format!("{symbol} {words}"), tone(opens))
+    styled(format!("{symbol} {text}"), tone)
 }
 
-fn theft_cells(theft: &Theft, all: usize, has_noun: bool) -> Vec<Cell> {
-    let count = count(theft.opens, all);
-    let share = match count {
-        Some(count) => bar(count as u64, all as u64, BAR, tone(theft.opens)),
+fn format_secret_count(count: usize, with_noun: bool) -> String {
+    if with_noun { format::count(count, "secret") } else { format::number(count) }
+}
+
+/// Draws the exposed share of the cluster's `total` secrets. It draws nothing if the share is unknown.
+fn exposure_bar(opens: Opens, total: usize) -> Text {
+    match exposed_count(opens, total) {
+        Some(count) => bar(count as u64, total as u64, BAR_WIDTH, exposure_tone(opens)),
         None => Text::default(),
-    };
-    let order = count.unwrap_or(all);
-    cells![plain(&theft.name), answer(theft.opens, all, has_noun).by_number(order), share.by_number(order)]
+    }
 }
 
-fn table<'a>(model: &'a Model) -> Table<'a> {
-    let facts = &model.screen_cache.keys;
-    let has_noun = model.size.width >= WIDE;
-    let row = |it: &'a Theft| Row::new(key_of(&it.item), &it.name).problem(tone(it.opens) != Tone::Good);
-    let columns = if has_noun {
-        vec![Column::new("STOLEN"), Column::new("EXPOSES"), Column::untitled().optional(1)]
-    } else {
-        vec![Column::new("STOLEN"), Column::new("SECRETS")]
-    };
+/// Returns the number by which a theft sorts. An unknown exposure counts as the worst case.
+fn sort_value(opens: Opens, total: usize) -> usize {
+    exposed_count(opens, total).unwrap_or(total)
+}
+
+fn table(model: &Model) -> Table<'_> {
+    let total = model.screen_cache.keys.secrets;
+    let is_wide = model.size.width >= WIDE;
+    let (columns, cells) = Columns::<Theft>::new()
+        .with(Column::new("STOLEN"), |theft| plain(&theft.name))
+        .with(Column::new(if is_wide { "EXPOSES" } else { "SECRETS" }), move |theft| {
+            exposure_text(theft.opens, total, is_wide).by_number(sort_value(theft.opens, total))
+        })
+        .with_if(is_wide, Column::untitled().optional(1), move |theft| {
+            exposure_bar(theft.opens, total).by_number(sort_value(theft.opens, total))
+        })
+        .split();
     Table::new(
         columns,
-        move || facts.thefts.iter().map(row).collect(),
-        move |key| Some(theft_cells(of_key(model, key)?, facts.secrets, has_noun)),
+        || model.screen_cache.keys.thefts.iter().map(theft_row).collect(),
+        move |key| find_theft(model, key).map(&cells),
     )
 }
 
+fn theft_row(theft: &Theft) -> Row<'_> {
+    Row::new(row_key(&theft.item), &theft.name).problem(exposure_tone(theft.opens) != Tone::Good)
+}
+
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
-    match of_key(model, row.key).map(|theft| &theft.item) {
+    match find_theft(model, row.key).map(|theft| &theft.item) {
         Some(Item::Worker(id)) => row.node = model.cluster.nodes.get(id),
         Some(Item::Operator(id)) => row.operator = model.cluster.operators.get(id),
         Some(Item::JoinToken(role)) => row.token_role = Some(*role),
@@ -163,7 +187,7 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 }
 
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
-    Some(match &of_key(model, row.key)?.item {
+    Some(match &find_theft(model, row.key)?.item {
         Item::UnlockKey if model.read_only() => return None,
         Item::UnlockKey => Destination::UnlockKey,
         Item::Disk | Item::DiskAndKey => Destination::Screen(ScreenId::Raft),
@@ -175,12 +199,12 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let theft = of_key(model, row.key)?;
-    let facts = vec![
-        ("exposes", answer(theft.opens, model.screen_cache.keys.secrets, true)),
+    let theft = find_theft(model, row.key)?;
+    let properties = vec![
+        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secrets, true)),
         ("why", plain(&theft.reason)),
         (if theft.fix.is_preventive { "to prevent it" } else { "afterwards" }, plain(theft.fix.steps)),
         ("first step", plain(theft.fix.command.as_deref().unwrap_or_default())),
     ];
-    Some(Details::new(format!("Stolen: {}", theft.name), facts))
+    Some(Details::new(format!("Stolen: {}", theft.name), properties))
 }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::v1::{BackupRecord, Node, Operator, OperatorRole, Role, Secret};
+use wardroom_api::v1::{BackupRecord, Node, Operator, OperatorRole, Role, Secret, Team};
 use wardroom_api::{CONFIG, ClusterView, Word};
 use wardroom_commands::advice::quoted;
 use wardroom_view::access::{self, Reach};
@@ -16,19 +16,22 @@ use crate::model::Model;
 use crate::model::key_cache::{Fix, Item, Opens, Theft};
 use crate::operations::lookup::node_reference;
 
-/// Of the workers, only those with the most secrets are listed.
+/// The maximum number of workers that are listed. Those with the most secrets are chosen.
 const WORKERS_LISTED: usize = 50;
 const ROTATE_UNLOCK_KEY: &str = "wardroom swarm unlock-key --rotate";
 
-/// Whether the managers' disks need the unlock key.
+/// How well autolock protects the managers' disks.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Protection {
+    /// Autolock is off.
     Off,
     /// Autolock is on, but has no effect before its key is confirmed.
     Unconfirmed,
     /// The managers with these names have not applied autolock yet.
-    Lacking(Vec<String>),
+    NotAppliedOn(Vec<String>),
+    /// Autolock is on, but some manager has not reported whether it has applied it.
     Unknown,
+    /// Every disk needs the unlock key.
     Full,
 }
 
@@ -41,29 +44,32 @@ impl Protection {
             return Self::Full;
         }
         let managers = keys::of_managers(view);
-        let lacking = managers.iter().filter(|manager| manager.is_known() && !manager.locks());
-        let lacking: Vec<String> = lacking.map(|manager| manager.node.hostname.clone()).collect();
-        if !lacking.is_empty() {
-            return if keys::is_unlock_key_active(view) { Self::Lacking(lacking) } else { Self::Unconfirmed };
+        let unprotected = managers.iter().filter(|manager| manager.is_known() && !manager.locks());
+        let hostnames: Vec<String> = unprotected.map(|manager| manager.node.hostname.clone()).collect();
+        if !hostnames.is_empty() {
+            return if keys::is_unlock_key_active(view) { Self::NotAppliedOn(hostnames) } else { Self::Unconfirmed };
         }
         if managers.iter().all(keys::ManagerKeyInfo::is_known) { Self::Full } else { Self::Unknown }
     }
 
     /// Whether a disk is known to be readable without the unlock key.
     pub fn is_readable(&self) -> bool {
-        matches!(self, Self::Off | Self::Unconfirmed | Self::Lacking(_))
+        matches!(self, Self::Off | Self::Unconfirmed | Self::NotAppliedOn(_))
     }
 }
 
 impl Fix {
+    /// What to do after the theft. `command` is the first of the steps.
     fn afterwards(steps: &'static str, command: impl Into<String>) -> Self {
         Self { is_preventive: false, steps, command: Some(command.into()) }
     }
 
+    /// What to do now, so that the theft would expose nothing.
     fn beforehand(steps: &'static str, command: &str) -> Self {
         Self { is_preventive: true, ..Self::afterwards(steps, command) }
     }
 
+    /// What to do after the theft, if there is no command for it.
     fn advice(steps: &'static str) -> Self {
         Self { is_preventive: false, steps, command: None }
     }
@@ -73,7 +79,7 @@ impl Fix {
     }
 }
 
-/// Whether the secret has a current value, and is no config.
+/// Whether the secret has a current value and is not a config.
 pub fn is_worth_stealing(secret: &Secret) -> bool {
     secret.current != 0 && !secret.name.starts_with(CONFIG)
 }
@@ -82,24 +88,25 @@ pub fn newest_backup(view: &ClusterView) -> Option<&BackupRecord> {
     view.monitoring.as_ref()?.backups.iter().max_by_key(|backup| backup.at_ms)
 }
 
-/// All thefts that are possible on this kind of cluster.
-pub fn all(model: &Model, secrets_in_backup: Option<usize>) -> Vec<Theft> {
+/// Lists all thefts that are possible on this kind of cluster. `secrets_in_backup` is the number of current values in
+/// the newest backup, if that is known.
+pub fn possible_thefts(model: &Model, secrets_in_backup: Option<usize>) -> Vec<Theft> {
     let view = &model.cluster;
     let capabilities = Capabilities::of(view);
-    let mut thefts = vec![disk(&Protection::of(view))];
+    let mut thefts = vec![disk_theft(&Protection::of(view))];
     if keys::autolock(view) || capabilities.always_has_unlock_key {
-        thefts.extend([unlock_key(view), disk_and_key(view)]);
+        thefts.extend([unlock_key_theft(view), disk_and_key_theft(view)]);
     }
     if capabilities.has_backups {
-        thefts.extend([backup(), backup_and_key(view, secrets_in_backup)]);
+        thefts.extend([backup_theft(), backup_and_key_theft(view, secrets_in_backup)]);
     }
-    thefts.extend([Role::Manager, Role::Worker].map(|role| join_token(view, role, model.now_ms)));
-    thefts.extend(workers(view));
-    thefts.extend(operators(model));
+    thefts.extend([Role::Manager, Role::Worker].map(|role| join_token_theft(view, role, model.now_ms)));
+    thefts.extend(worker_thefts(view));
+    thefts.extend(operator_thefts(model));
     thefts
 }
 
-fn disk(protection: &Protection) -> Theft {
+fn disk_theft(protection: &Protection) -> Theft {
     let (opens, reason, fix) = match protection {
         Protection::Off => (
             Opens::Everything,
@@ -111,7 +118,7 @@ fn disk(protection: &Protection) -> Theft {
             "Autolock has no effect until the unlock key is confirmed, so the disk still holds its key.".to_owned(),
             Fix::beforehand("Show the unlock key, store it, and confirm it.", "wardroom swarm unlock-key"),
         ),
-        Protection::Lacking(names) => (
+        Protection::NotAppliedOn(names) => (
             Opens::Everything,
             format!("Autolock is not in effect on {} yet, so the key is still on the disk.", copies::list(names)),
             Fix::beforehand("Check that every manager is running.", "wardroom raft status"),
@@ -134,7 +141,7 @@ fn disk(protection: &Protection) -> Theft {
     Theft { item: Item::Disk, name: "a manager's disk".to_owned(), opens, reason, fix }
 }
 
-fn unlock_key(view: &ClusterView) -> Theft {
+fn unlock_key_theft(view: &ClusterView) -> Theft {
     let reason =
         "The unlock key and its shares are useless without a manager's disk or a copy of that disk.".to_owned();
     let fix = if keys::autolock(view) {
@@ -145,7 +152,7 @@ fn unlock_key(view: &ClusterView) -> Theft {
     Theft { item: Item::UnlockKey, name: "the unlock key".to_owned(), opens: Opens::Nothing, reason, fix }
 }
 
-fn disk_and_key(view: &ClusterView) -> Theft {
+fn disk_and_key_theft(view: &ClusterView) -> Theft {
     let reason = "The unlock key decrypts the disk, which holds every stored version of every secret.".to_owned();
     let fix = if keys::autolock(view) {
         Fix::afterwards(
@@ -158,7 +165,7 @@ fn disk_and_key(view: &ClusterView) -> Theft {
     Theft { item: Item::DiskAndKey, name: "disk and unlock key".to_owned(), opens: Opens::Everything, reason, fix }
 }
 
-fn backup() -> Theft {
+fn backup_theft() -> Theft {
     Theft {
         item: Item::Backup,
         name: "a backup".to_owned(),
@@ -169,13 +176,11 @@ fn backup() -> Theft {
     }
 }
 
-fn backup_and_key(view: &ClusterView, secrets_in_backup: Option<usize>) -> Theft {
-    let counted = match newest_backup(view) {
+fn backup_and_key_theft(view: &ClusterView, secrets_in_backup: Option<usize>) -> Theft {
+    let count_note = match newest_backup(view) {
         Some(backup) => {
-            format!(
-                "The number shows how many current values are in the backup from {}.",
-                time::day_and_minute(backup.at_ms)
-            )
+            let created = time::day_and_minute(backup.at_ms);
+            format!("The number shows how many current values are in the backup from {created}.")
         }
         None => "No backup has been recorded.".to_owned(),
     };
@@ -183,7 +188,7 @@ fn backup_and_key(view: &ClusterView, secrets_in_backup: Option<usize>) -> Theft
         item: Item::BackupAndKey,
         name: "backup and its key".to_owned(),
         opens: Opens::Backup(secrets_in_backup),
-        reason: format!("A backup contains all secrets and keys, and does not need the unlock key. {counted}"),
+        reason: format!("A backup contains all secrets and keys, and does not need the unlock key. {count_note}"),
         fix: Fix::afterwards(
             "Rotate the root CA, which also replaces the join tokens. Then rotate every secret.",
             "wardroom swarm ca --rotate",
@@ -191,15 +196,17 @@ fn backup_and_key(view: &ClusterView, secrets_in_backup: Option<usize>) -> Theft
     }
 }
 
-fn join_token(view: &ClusterView, role: Role, now_ms: i64) -> Theft {
-    let is_spent = members::join_token(view, role).is_some_and(|facts| tokens::is_spent(facts, now_ms));
-    let (opens, reason) = match role {
-        _ if is_spent => (Opens::Nothing, "The token has expired or is used up, so no machine can join with it."),
-        Role::Manager => (Opens::Everything, "Anyone with this token can join as a manager and get every secret."),
-        _ => (
-            Opens::UpTo(granted_secrets(view)),
+fn join_token_theft(view: &ClusterView, role: Role, now_ms: i64) -> Theft {
+    let is_spent = members::join_token(view, role).is_some_and(|token| tokens::is_spent(token, now_ms));
+    let (opens, reason) = if is_spent {
+        (Opens::Nothing, "The token has expired or is used up, so no machine can join with it.")
+    } else if role == Role::Manager {
+        (Opens::Everything, "Anyone with this token can join as a manager and get every secret.")
+    } else {
+        (
+            Opens::UpTo(granted_secret_count(view)),
             "Anyone with this token can join as a worker and get the secrets of the tasks placed on that worker.",
-        ),
+        )
     };
     let fix = if is_spent {
         Fix::advice("Remove any nodes that you do not recognize.")
@@ -213,27 +220,18 @@ fn join_token(view: &ClusterView, role: Role, now_ms: i64) -> Theft {
     Theft { item: Item::JoinToken(role), name, opens, reason: reason.to_owned(), fix }
 }
 
-fn granted_secrets(view: &ClusterView) -> usize {
-    let granted: BTreeSet<&str> = view.services.values().flat_map(access::granted).collect();
-    granted.into_iter().filter_map(|id| view.secrets.get(id)).filter(|secret| is_worth_stealing(secret)).count()
+fn granted_secret_count(view: &ClusterView) -> usize {
+    let granted_ids: BTreeSet<&str> = view.services.values().flat_map(access::granted).collect();
+    granted_ids.into_iter().filter_map(|id| view.secrets.get(id)).filter(|secret| is_worth_stealing(secret)).count()
 }
 
-fn workers(view: &ClusterView) -> Vec<Theft> {
-    let mut in_memory: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for file_record in view.file_records.values().chain(view.insertions.values()) {
-        if secrets::is_in_memory(file_record) && !file_record.secret_name.starts_with(CONFIG) {
-            in_memory.entry(&file_record.node_id).or_default().push(&file_record.secret_name);
-        }
-    }
-    let mut workers = Vec::new();
-    for node in members::workers(view) {
-        let mut names = in_memory.remove(node.id.as_str()).unwrap_or_default();
-        names.sort_unstable();
-        names.dedup();
-        workers.push((node, names));
-    }
+/// Lists a theft for each of the workers that have the most secrets in memory.
+fn worker_thefts(view: &ClusterView) -> Vec<Theft> {
+    let mut workers = workers_with_secret_names(view);
     workers.sort_by_key(|(node, names)| (Reverse(names.len()), Natural(node.hostname.as_str())));
-    let mut thefts: Vec<Theft> = workers.iter().take(WORKERS_LISTED).map(|(node, names)| worker(node, names)).collect();
+
+    let listed_workers = workers.iter().take(WORKERS_LISTED);
+    let mut thefts: Vec<Theft> = listed_workers.map(|(node, names)| worker_theft(node, names)).collect();
     if workers.len() > WORKERS_LISTED {
         for theft in &mut thefts {
             theft.reason =
@@ -243,7 +241,26 @@ fn workers(view: &ClusterView) -> Vec<Theft> {
     thefts
 }
 
-fn worker(node: &Node, secret_names: &[&str]) -> Theft {
+/// Returns each worker with the sorted names of the secrets in its memory. Configs are omitted.
+fn workers_with_secret_names(view: &ClusterView) -> Vec<(&Node, Vec<&str>)> {
+    let mut names_by_node: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for file_record in view.file_records.values().chain(view.insertions.values()) {
+        if secrets::is_in_memory(file_record) && !file_record.secret_name.starts_with(CONFIG) {
+            names_by_node.entry(&file_record.node_id).or_default().push(&file_record.secret_name);
+        }
+    }
+
+    let mut workers = Vec::new();
+    for node in members::workers(view) {
+        let mut names = names_by_node.remove(node.id.as_str()).unwrap_or_default();
+        names.sort_unstable();
+        names.dedup();
+        workers.push((node, names));
+    }
+    workers
+}
+
+fn worker_theft(node: &Node, secret_names: &[&str]) -> Theft {
     let names: Vec<String> = secret_names.iter().map(|name| (*name).to_owned()).collect();
     let reason = if names.is_empty() {
         "This node holds no secrets now, but will receive those of any task placed on it.".to_owned()
@@ -260,20 +277,43 @@ fn worker(node: &Node, secret_names: &[&str]) -> Theft {
     }
 }
 
-/// Operators who are Unix users have neither a certificate nor a token.
-fn operators(model: &Model) -> Vec<Theft> {
-    let mut operators: Vec<&Operator> = model.cluster.operators.values().filter(|it| it.unix_user.is_empty()).collect();
-    operators.sort_by_key(|it| (it.role() == OperatorRole::Runner, Natural(it.name.as_str())));
-    let mut of_teams = BTreeMap::new();
-    operators.into_iter().map(|it| operator(model, it, &mut of_teams)).collect()
+/// Lists a theft for the certificate of each person, then for the token of each runner. Operators who are Unix users
+/// are omitted, because they have neither.
+fn operator_thefts(model: &Model) -> Vec<Theft> {
+    let mut operators: Vec<&Operator> =
+        model.cluster.operators.values().filter(|operator| operator.unix_user.is_empty()).collect();
+    operators.sort_by_key(|operator| (operator.role() == OperatorRole::Runner, Natural(operator.name.as_str())));
+    let mut team_counts = TeamCounts::new();
+    operators.into_iter().map(|operator| operator_theft(model, operator, &mut team_counts)).collect()
 }
 
-/// `of_teams` keeps the number of secrets that each team can read, which is the same for all its members.
-fn operator<'a>(model: &Model, operator: &'a Operator, of_teams: &mut BTreeMap<&'a str, usize>) -> Theft {
-    let has_expired = (1..=model.now_ms).contains(&members::operator_lifetime(operator).1);
-    let (opens, reason) = match (operator.role(), access::team_of(&model.cluster, operator)) {
-        _ if has_expired => (Opens::Nothing, "This credential has expired, so the managers refuse it.".to_owned()),
-        (OperatorRole::Runner, _) => runner(model, operator),
+/// Caches how many secrets each team can read, by the team's name. The number is the same for all of its members.
+type TeamCounts<'a> = BTreeMap<&'a str, usize>;
+
+fn operator_theft<'a>(model: &Model, operator: &'a Operator, team_counts: &mut TeamCounts<'a>) -> Theft {
+    let (opens, reason) = operator_exposure(model, operator, team_counts);
+    let (credential, steps) = if operator.role() == OperatorRole::Runner {
+        ("token", "Renew the token, which revokes the old one. Rotate the secrets it could read.")
+    } else {
+        ("certificate", "Renew the certificate, which revokes the old one. Rotate the secrets it could read.")
+    };
+    Theft {
+        item: Item::Operator(operator.id.clone()),
+        name: format!("{}'s {credential}", operator.name),
+        opens,
+        reason,
+        fix: Fix::afterwards(steps, format!("wardroom operator renew {}", quoted(&operator.name))),
+    }
+}
+
+/// Returns what a thief can read with the operator's certificate or token, and the reason.
+fn operator_exposure<'a>(model: &Model, operator: &'a Operator, team_counts: &mut TeamCounts<'a>) -> (Opens, String) {
+    let (_, expires_ms) = members::operator_lifetime(operator);
+    if expires_ms > 0 && expires_ms <= model.now_ms {
+        return (Opens::Nothing, "This credential has expired, so the managers refuse it.".to_owned());
+    }
+    match (operator.role(), access::team_of(&model.cluster, operator)) {
+        (OperatorRole::Runner, _) => runner_exposure(model, operator),
         (OperatorRole::Admin, _) => {
             (Opens::Everything, "An admin can read every value, through a service or a backup.".to_owned())
         }
@@ -281,10 +321,8 @@ fn operator<'a>(model: &Model, operator: &'a Operator, of_teams: &mut BTreeMap<&
             (Opens::Everything, "An operator without a team can grant any secret to a program of their own.".to_owned())
         }
         (OperatorRole::Operator, Some(team)) => {
-            let count = *of_teams.entry(&operator.team).or_insert_with(|| {
-                let shared = access::services(&model.cluster, team).into_iter().flat_map(access::granted);
-                readable(model, operator, &team.patterns, shared.collect())
-            });
+            let count =
+                *team_counts.entry(&operator.team).or_insert_with(|| member_secret_count(model, operator, team));
             let reason = format!(
                 "A member can read the secrets that team {} owns and the secrets granted to its services.",
                 team.name
@@ -294,22 +332,11 @@ fn operator<'a>(model: &Model, operator: &'a Operator, of_teams: &mut BTreeMap<&
         (OperatorRole::Viewer | OperatorRole::Unspecified, _) => {
             (Opens::Nothing, "A viewer can see names, states and audit records, but not secret values.".to_owned())
         }
-    };
-    let (what, steps) = if operator.role() == OperatorRole::Runner {
-        ("token", "Renew the token, which revokes the old one. Rotate the secrets it could read.")
-    } else {
-        ("certificate", "Renew the certificate, which revokes the old one. Rotate the secrets it could read.")
-    };
-    Theft {
-        item: Item::Operator(operator.id.clone()),
-        name: format!("{}'s {what}", operator.name),
-        opens,
-        reason,
-        fix: Fix::afterwards(steps, format!("wardroom operator renew {}", quoted(&operator.name))),
     }
 }
 
-fn runner(model: &Model, runner: &Operator) -> (Opens, String) {
+/// Returns what a thief can read with the runner's token, and the reason.
+fn runner_exposure(model: &Model, runner: &Operator) -> (Opens, String) {
     if model.cluster.cluster.as_ref().is_some_and(|cluster| cluster.refuses_runners) {
         return (Opens::Nothing, "The cluster refuses all runners.".to_owned());
     }
@@ -319,17 +346,24 @@ fn runner(model: &Model, runner: &Operator) -> (Opens, String) {
     }
     let reason =
         format!("Anyone with this token can read only the secrets that match {}.", copies::list(&runner.secrets));
-    (Opens::Exactly(readable(model, runner, &runner.secrets, BTreeSet::new())), reason)
+    (Opens::Exactly(readable_count(model, runner, &runner.secrets, BTreeSet::new())), reason)
 }
 
-/// Counts the secrets that the operator can read. So that not all secrets are tested, the candidates are those whose
-/// names begin like one of the patterns, beside the given ids.
-fn readable(model: &Model, operator: &Operator, patterns: &[String], shared: BTreeSet<&str>) -> usize {
-    let prefix = |pattern: &String| pattern.split('*').next().unwrap_or_default().to_lowercase();
-    let prefixes: Vec<String> = patterns.iter().map(prefix).collect();
-    let mut candidates = shared;
-    candidates.extend(prefixes.iter().flat_map(|prefix| model.secrets.beginning_with(prefix)).map(String::as_str));
+/// Counts the secrets that a member can read: those that the team owns, and those granted to its services.
+fn member_secret_count(model: &Model, member: &Operator, team: &Team) -> usize {
+    let granted_ids = access::services(&model.cluster, team).into_iter().flat_map(access::granted).collect();
+    readable_count(model, member, &team.patterns, granted_ids)
+}
+
+/// Counts the secrets that the operator can read. To avoid testing every secret, it tests only those in `granted_ids`,
+/// and those whose names begin with the part of a pattern before its first `*`.
+fn readable_count(model: &Model, operator: &Operator, patterns: &[String], granted_ids: BTreeSet<&str>) -> usize {
+    let prefixes: Vec<String> =
+        patterns.iter().map(|pattern| pattern.split('*').next().unwrap_or_default().to_lowercase()).collect();
+    let mut candidate_ids = granted_ids;
+    candidate_ids.extend(prefixes.iter().flat_map(|prefix| model.secrets.beginning_with(prefix)).map(String::as_str));
+
     let reach = Reach::of(&model.cluster, operator);
-    let secrets = candidates.into_iter().filter_map(|id| model.cluster.secrets.get(id));
-    secrets.filter(|secret| is_worth_stealing(secret) && reach.way(secret).is_some()).count()
+    let candidates = candidate_ids.into_iter().filter_map(|id| model.cluster.secrets.get(id));
+    candidates.filter(|secret| is_worth_stealing(secret) && reach.way(secret).is_some()).count()
 }

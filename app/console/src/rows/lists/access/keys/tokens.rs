@@ -1,4 +1,5 @@
-//! Describes the list of the join tokens. The join page draws it as a table, and Keys as rows below the root.
+//! Describes the list of the join tokens. The Join screen draws it as a table, and the Keys screen as rows below the
+//! root CA.
 
 use wardroom_api::v1::{JoinTokenInfo, Role};
 use wardroom_api::{ClusterView, Word};
@@ -29,41 +30,51 @@ pub static TOKENS: Description = Description {
     ..Description::new(table)
 };
 
+/// Finds the join token that has this row key, which is the name of its role.
+// RENAME: find_token
 pub fn of_key<'a>(view: &'a ClusterView, key: &str) -> Option<&'a JoinTokenInfo> {
     members::join_token(view, Role::of_word(key)?)
 }
 
-/// Whether no machine can join with the token any more.
-pub fn is_spent(facts: &JoinTokenInfo, now_ms: i64) -> bool {
-    (1..=now_ms).contains(&facts.expires_at_ms) || (1..=facts.uses).contains(&facts.max_uses)
+/// Whether no machine can join with the token any more. A limit of 0 means that there is no limit.
+pub fn is_spent(token: &JoinTokenInfo, now_ms: i64) -> bool {
+    let has_expired = token.expires_at_ms > 0 && token.expires_at_ms <= now_ms;
+    let is_used_up = token.max_uses > 0 && token.uses >= token.max_uses;
+    has_expired || is_used_up
 }
 
-pub fn needs_rotation(model: &Model, facts: &JoinTokenInfo) -> bool {
-    is_reported(model, Check::JoinToken, facts.role().word())
+/// Whether there is a finding about the token.
+pub fn needs_rotation(model: &Model, token: &JoinTokenInfo) -> bool {
+    is_reported(model, Check::JoinToken, token.role().word())
 }
 
-/// What has to be done, or else how often the token was used.
-pub fn remark(model: &Model, facts: &JoinTokenInfo) -> Text {
-    match facts.uses {
-        _ if !Capabilities::of(&model.cluster).tracks_join_tokens => Text::default(),
-        _ if needs_rotation(model, facts) => warning(format!("{} needs rotation", symbol::WARNING)),
-        0 => dim("never used"),
-        _ => dim(format!("used {}", uses(facts))),
+/// Returns the note beside a token: that it needs rotation, or else how often it was used.
+pub fn remark(model: &Model, token: &JoinTokenInfo) -> Text {
+    if !Capabilities::of(&model.cluster).tracks_join_tokens {
+        Text::default()
+    } else if needs_rotation(model, token) {
+        warning(format!("{} needs rotation", symbol::WARNING))
+    } else if token.uses == 0 {
+        dim("never used")
+    } else {
+        dim(format!("used {}", format_uses(token)))
     }
 }
 
-fn uses(facts: &JoinTokenInfo) -> String {
-    match facts.max_uses {
-        0 => format::count(facts.uses, "time"),
-        most => format!("{} of {most}", facts.uses),
+/// Returns a text such as `2 times`, or `2 of 5` if the uses are limited.
+fn format_uses(token: &JoinTokenInfo) -> String {
+    match token.max_uses {
+        0 => format::count(token.uses, "time"),
+        max_uses => format!("{} of {max_uses}", token.uses),
     }
+}
+
+fn token_row<'a>(model: &Model, token: &JoinTokenInfo) -> Row<'a> {
+    let role = token.role().word();
+    Row::new(role, role).problem(needs_rotation(model, token))
 }
 
 fn table(model: &Model) -> Table<'_> {
-    let known = [Role::Worker, Role::Manager].into_iter().filter_map(|role| members::join_token(&model.cluster, role));
-    let row = |facts: &&JoinTokenInfo| {
-        Row::new(facts.role().word(), facts.role().word()).problem(needs_rotation(model, facts))
-    };
     let (columns, cells) = Columns::<&JoinTokenInfo>::new()
         .with(Column::new("FOR"), |token| plain(format!("{}s", token.role().word())))
         .with(Column::new("CREATED"), |token| {
@@ -75,10 +86,11 @@ fn table(model: &Model) -> Table<'_> {
         })
         .with(Column::new("USED"), |token| {
             let is_counted = Capabilities::of(&model.cluster).tracks_join_tokens;
-            plain(if is_counted { uses(token) } else { "unknown".to_owned() }).by_number(token.uses)
+            plain(if is_counted { format_uses(token) } else { "unknown".to_owned() }).by_number(token.uses)
         })
         .split();
-    Table::of(columns, known.collect(), row, cells)
+    let tokens = [Role::Worker, Role::Manager].into_iter().filter_map(|role| members::join_token(&model.cluster, role));
+    Table::of(columns, tokens.collect(), |token| token_row(model, token), cells)
 }
 
 fn details(_: &Model, row: &Selection<'_>) -> Option<Details> {

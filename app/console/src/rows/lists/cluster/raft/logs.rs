@@ -4,7 +4,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::ManagerStatus;
 use wardroom_view::managers::{Manager, managers};
 
-/// What one manager has at an index.
+/// What one manager's log has at one index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slot {
     /// A snapshot has replaced the entry.
@@ -12,33 +12,45 @@ pub enum Slot {
     Committed,
     /// Stored, but not known to be committed.
     Uncommitted,
-    /// From a leader that was replaced before it could commit the entry. The manager will drop it.
+    /// The entry is from a leader that was replaced before it could commit the entry. The manager will drop it.
     Abandoned,
     Missing,
 }
 
-/// The log of one manager. That of an unreachable one is from its last status.
+/// What is known about one manager's log. For an unreachable manager, it comes from the last status.
 pub struct Log<'a> {
     pub manager: Manager<'a>,
     /// Up to this index, the log is known to be equal to the leader's.
     matched: u64,
 }
 
-impl Log<'_> {
-    /// `None` if nothing is known about the log.
+impl<'a> Log<'a> {
+    fn new(manager: Manager<'a>, leader: Option<&ManagerStatus>) -> Self {
+        let mut matched = 0;
+        if let Some(leader) = leader
+            && let Some(follower) = leader.followers.iter().find(|follower| follower.node_id == manager.node.id)
+        {
+            matched = follower.matched;
+        }
+        Self { manager, matched }
+    }
+
+    /// Returns the last index that the manager or the leader has reported for this log, or `None` if there is none.
     pub fn last_index(&self) -> Option<u64> {
-        let reported = self.manager.status.map_or(0, |status| status.last_index);
+        let reported = self.manager.status.map(|status| status.last_index).unwrap_or_default();
         let last = reported.max(self.matched);
-        (last > 0).then_some(last)
+        if last > 0 { Some(last) } else { None }
     }
 }
 
+/// The logs of all managers, for comparing them with the leader's.
 pub struct Logs<'a> {
     pub all: Vec<Log<'a>>,
     /// The status of the leader, or else of the manager whose log is the most up to date.
     reference: Option<&'a ManagerStatus>,
-    /// The leader's last index, which may be after the one in its status. 0 without a leader.
-    leader_has: u64,
+    /// The leader's last index, which may be higher than the one in its status. 0 without a leader.
+    leader_last_index: u64,
+    /// The highest index that is known to be committed.
     pub committed: u64,
     /// The highest index that any manager has. 0 on a Docker Swarm, which does not report its log.
     pub newest: u64,
@@ -47,39 +59,40 @@ pub struct Logs<'a> {
 impl<'a> Logs<'a> {
     pub fn of(view: &'a ClusterView) -> Self {
         let leader = view.leader();
-        let log = |manager: Manager<'a>| {
-            let mut followers = leader.iter().flat_map(|leader| &leader.followers);
-            let follower = followers.find(|follower| follower.node_id == manager.node.id);
-            Log { manager, matched: follower.map_or(0, |follower| follower.matched) }
+        let mut logs: Vec<Log<'a>> = managers(view).into_iter().map(|manager| Log::new(manager, leader)).collect();
+        let statuses: Vec<&ManagerStatus> = logs.iter().filter_map(|log| log.manager.status).collect();
+        let newest = logs.iter().filter_map(Log::last_index).max().unwrap_or(0);
+        // Statuses are sent only a few times a second, so the console's own view may have a higher committed index.
+        let committed = statuses.iter().map(|status| status.committed).fold(view.index, u64::max).min(newest);
+
+        let Some(leader) = leader else {
+            let most_up_to_date =
+                statuses.into_iter().max_by_key(|status| (term_in(status, status.last_index), status.last_index));
+            return Self { all: logs, reference: most_up_to_date, leader_last_index: 0, committed, newest };
         };
-        let mut all: Vec<Log<'a>> = managers(view).into_iter().map(log).collect();
-        let known: Vec<&ManagerStatus> = all.iter().filter_map(|log| log.manager.status).collect();
-        let statuses = || known.iter().copied();
-        let most_recent = statuses().max_by_key(|status| (term_in(status, status.last_index), status.last_index));
-        let newest = all.iter().filter_map(Log::last_index).max().unwrap_or(0);
-        // Statuses are sent only a few times a second. A change that the console has received is committed too.
-        let committed = statuses().map(|status| status.committed).fold(view.index, u64::max).min(newest);
-        let leader_has = leader.map_or(0, |leader| last_index_of_leader(leader, &known, committed));
-        for log in all.iter_mut().filter(|log| leader.is_some_and(|leader| leader.node_id == log.manager.node.id)) {
-            log.matched = leader_has;
+        let leader_last_index = last_index_of_leader(leader, &statuses, committed);
+        for log in logs.iter_mut().filter(|log| log.manager.node.id == leader.node_id) {
+            log.matched = leader_last_index;
         }
-        Self { reference: leader.or(most_recent), leader_has, committed, newest, all }
+        Self { all: logs, reference: Some(leader), leader_last_index, committed, newest }
     }
 
-    /// The term of an entry in the leader's log.
+    /// Returns the term of an entry in the leader's log.
     pub fn term(&self, index: u64) -> Option<u64> {
         let reference = self.reference?;
-        if index > reference.last_index && index <= self.leader_has {
+        // The leader has appended this entry after its last status, so the entry is of its current term.
+        if index > reference.last_index && index <= self.leader_last_index {
             return Some(reference.term);
         }
         term_in(reference, index)
     }
 
-    /// The term of an entry in one manager's log.
+    /// Returns the term of an entry in one manager's log.
     pub fn term_of(&self, log: &Log<'_>, index: u64) -> Option<u64> {
         if index <= log.matched { self.term(index) } else { term_in(log.manager.status?, index) }
     }
 
+    /// Returns what one manager's log has at this index.
     pub fn slot(&self, log: &Log<'_>, index: u64) -> Slot {
         let status = log.manager.status;
         if index > log.last_index().unwrap_or(0) {
@@ -91,26 +104,28 @@ impl<'a> Logs<'a> {
         if status.is_some_and(|status| index <= status.committed) {
             return Slot::Committed;
         }
+
         let term = self.term_of(log, index);
-        let is_like_leaders = index <= log.matched || (term.is_some() && term == self.term(index));
-        match term {
-            _ if is_like_leaders && index <= self.committed => Slot::Committed,
-            Some(term) if self.is_abandoned(term, index) => Slot::Abandoned,
-            _ => Slot::Uncommitted,
+        let matches_leader = index <= log.matched || (term.is_some() && term == self.term(index));
+        if matches_leader && index <= self.committed {
+            Slot::Committed
+        } else if term.is_some_and(|term| self.is_abandoned(term, index)) {
+            Slot::Abandoned
+        } else {
+            Slot::Uncommitted
         }
     }
 
-    /// Whether the committed log has another entry at that index, or has reached a later term before it.
+    /// Whether an entry of this term and index can never be committed. That is so if the committed log has an entry of
+    /// another term at that index, or has already reached a later term before that index.
     fn is_abandoned(&self, term: u64, index: u64) -> bool {
-        let committed = self.reference.map_or(0, |status| status.committed);
-        match self.term(index.min(committed)) {
-            Some(other) if index <= committed => term != other,
-            Some(other) => term < other,
-            None => false,
-        }
+        let committed = self.reference.map(|status| status.committed).unwrap_or_default();
+        let Some(committed_term) = self.term(index.min(committed)) else { return false };
+        if index <= committed { term != committed_term } else { term < committed_term }
     }
 
-    /// The number of entries that the manager will drop. They are always the end of its log.
+    /// Counts the entries that the manager will drop. They are always at the end of its log.
+    // RENAME: abandoned_count
     pub fn abandoned(&self, log: &Log<'_>) -> usize {
         let indexes = (1..=log.last_index().unwrap_or(0)).rev();
         indexes.take_while(|index| self.slot(log, *index) == Slot::Abandoned).count()
@@ -122,29 +137,31 @@ impl<'a> Logs<'a> {
         status.role == "leader" && self.term(reference.committed).is_some_and(|term| status.term < term)
     }
 
-    /// The managers that have the leader's entry at this index.
+    /// Returns the logs of the managers that have the leader's entry at this index.
     pub fn holders(&self, index: u64) -> impl Iterator<Item = &Log<'a>> {
         self.all.iter().filter(move |log| !matches!(self.slot(log, index), Slot::Missing | Slot::Abandoned))
     }
 
-    /// Whether this entry began its term. The first entry after a snapshot only looks like that.
+    /// Whether this entry is the first of its term. The first entry after a snapshot is reported like one, so it is
+    /// excluded.
     pub fn starts_term(&self, index: u64) -> bool {
-        self.reference
-            .is_some_and(|status| index > status.first_index && status.terms.iter().any(|start| start.index == index))
+        let Some(reference) = self.reference else { return false };
+        index > reference.first_index && reference.terms.iter().any(|start| start.index == index)
     }
 }
 
-/// Statuses arrive at different times, so the leader's may be older than a follower's. But a leader has every committed
-/// entry and every entry of its own term, unless a later term has begun.
+/// Returns the last index that the leader must have, even if its own status is older than a follower's. A leader has
+/// every committed entry and every entry of its own term, unless a later term has begun.
 fn last_index_of_leader(leader: &ManagerStatus, statuses: &[&ManagerStatus], committed: u64) -> u64 {
     if statuses.iter().any(|status| status.term > leader.term) {
         return leader.last_index;
     }
-    let of_its_term = statuses.iter().filter(|status| term_in(status, status.last_index) == Some(leader.term));
-    of_its_term.map(|status| status.last_index).fold(committed.max(leader.last_index), u64::max)
+    let in_leaders_term = statuses.iter().filter(|status| term_in(status, status.last_index) == Some(leader.term));
+    in_leaders_term.map(|status| status.last_index).fold(committed.max(leader.last_index), u64::max)
 }
 
-/// `None` if the manager does not have the entry, or does not report its term.
+/// Returns the term of an entry according to one manager's status. Returns `None` if the manager does not have the
+/// entry, or does not report its term.
 fn term_in(status: &ManagerStatus, index: u64) -> Option<u64> {
     if index > status.last_index {
         return None;

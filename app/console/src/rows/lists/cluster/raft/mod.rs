@@ -12,9 +12,9 @@ use crate::input::{Code, key};
 use crate::model::{ListId, Model};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
-use crate::rows::details::{Details, Facts};
+use crate::rows::details::{Details, Properties};
 use crate::rows::lists::actions;
-use crate::rows::{Description, Destination, Row, Selection, Table, cells};
+use crate::rows::{Cell, Columns, Description, Destination, Row, Selection, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
 pub use entries::CHANGES;
@@ -37,7 +37,8 @@ pub static MANAGERS: Description = Description {
     ..Description::new(managers_table)
 };
 
-// The list of entries begins with the newest one, which is drawn at the right. So the directions are swapped.
+// The list of entries begins with the newest one, but the screen draws that at the right. So the key `left` moves
+// forward in the list, and `right` moves back.
 const OLDER_ENTRY: Binding = Binding::new("left", &[key(Code::Left)], Action::Right)
     .bar("older entry")
     .help("the previous entry of the log")
@@ -47,168 +48,183 @@ const NEWER_ENTRY: Binding = Binding::new("right", &[key(Code::Right)], Action::
     .help("the next entry of the log")
     .only_if(has_log);
 
-/// A Docker Swarm does not report its log.
+/// Whether the cluster reports its Raft log, which a Docker Swarm does not.
 fn has_log(model: &Model, _: &Selection<'_>) -> bool {
     Capabilities::of(&model.cluster).reports_raft_log
 }
 
+/// Shows the manager's hostname after a symbol for its state.
+// RENAME: manager_name
 pub fn name(manager: &Manager<'_>) -> Text {
-    let name = &manager.node.hostname;
-    match manager {
-        _ if manager.leads() => accent(symbol::LEADER) + " ".into() + strong(name),
-        _ if manager.lost.is_some() => bad(symbol::BAD) + " ".into() + strong(name),
-        _ if manager.lag >= LAG_NOTED || manager.status.is_none() || manager.learns || manager.lacks_quorum() => {
-            warning(symbol::WAITING) + " ".into() + plain(name)
-        }
-        _ => good(symbol::GOOD) + " ".into() + plain(name),
+    let hostname = &manager.node.hostname;
+    if manager.leads() {
+        accent(symbol::LEADER) + " ".into() + strong(hostname)
+    } else if manager.lost.is_some() {
+        bad(symbol::BAD) + " ".into() + strong(hostname)
+    } else if manager.lag >= LAG_NOTED || manager.status.is_none() || manager.learns || manager.lacks_quorum() {
+        warning(symbol::WAITING) + " ".into() + plain(hostname)
+    } else {
+        good(symbol::GOOD) + " ".into() + plain(hostname)
     }
 }
 
-/// The manager's role in the Raft group, or how far it is behind.
+/// Describes the manager's role in the Raft group, or how far it is behind the leader.
 pub fn state_text(model: &Model, manager: &Manager<'_>) -> Text {
-    match manager.status {
-        _ if manager.lost.is_some() => bad("unreachable"),
-        None => dim("no status yet"),
-        Some(_) if manager.lacks_quorum() => warning("no quorum"),
-        Some(status) if manager.leads() && status.term == 0 => dim("leads"),
-        Some(status) if manager.leads() => dim(format!("leader, term {}", status.term)),
-        Some(_) if manager.learns => accent("copying the log"),
-        Some(_) if manager.lag >= LAG_NOTED => warning(format!("{} behind", manager.lag)),
-        Some(_) if manager.lag > 0 && lacks_entries(model, manager) => dim(format!("{} behind", manager.lag)),
-        Some(status) if status.term == 0 => dim("reachable"),
-        Some(_) => dim("in sync"),
+    if manager.lost.is_some() {
+        return bad("unreachable");
+    }
+    let Some(status) = manager.status else { return dim("no status yet") };
+    // A Docker Swarm reports neither terms nor logs.
+    let has_term = status.term != 0;
+    if manager.lacks_quorum() {
+        warning("no quorum")
+    } else if manager.leads() {
+        if has_term { dim(format!("leader, term {}", status.term)) } else { dim("leads") }
+    } else if manager.learns {
+        accent("copying the log")
+    } else if manager.lag >= LAG_NOTED {
+        warning(format!("{} behind", manager.lag))
+    } else if manager.lag > 0 && lacks_entries(model, manager) {
+        dim(format!("{} behind", manager.lag))
+    } else if has_term {
+        dim("in sync")
+    } else {
+        dim("reachable")
     }
 }
 
-/// A follower may report an entry before the leader reports that it has heard of that.
+/// Whether the manager's log is really shorter than the newest one. The lag alone does not tell, because a follower may
+/// report an entry before the leader's status shows that it has arrived.
 fn lacks_entries(model: &Model, manager: &Manager<'_>) -> bool {
     let position = log_position(model, manager);
     position.stored.is_none_or(|stored| stored < position.last)
 }
 
-/// How far a manager's log reaches.
+/// How far a manager's log reaches, compared with the longest log in the cluster.
 pub struct LogPosition {
-    /// The last known index. `None` if nothing is known about the log.
+    /// The last index that the manager is known to have. `None` if nothing is known about its log.
     pub stored: Option<u64>,
-    /// The last index of the cluster.
+    /// The highest index that any manager has.
     pub last: u64,
-    /// The tone for the difference.
+    /// The colour in which the manager's log is drawn.
     pub tone: Tone,
 }
 
 pub fn log_position(model: &Model, manager: &Manager<'_>) -> LogPosition {
     let logs = Logs::of(&model.cluster);
     let stored = logs.all.iter().find(|log| log.manager.node.id == manager.node.id).and_then(Log::last_index);
-    let tone = match manager {
-        _ if manager.leads() => Tone::Accent,
-        _ if manager.lost.is_some() => Tone::Bad,
-        _ if manager.lag >= LAG_NOTED => Tone::Warning,
-        _ => Tone::Good,
+    let tone = if manager.leads() {
+        Tone::Accent
+    } else if manager.lost.is_some() {
+        Tone::Bad
+    } else if manager.lag >= LAG_NOTED {
+        Tone::Warning
+    } else {
+        Tone::Good
     };
     LogPosition { stored, last: logs.newest, tone }
 }
 
-/// `0.2 ms`
+/// Formats a duration in milliseconds with one decimal, such as `0.2 ms`.
+// RENAME: format_sync_time
 pub fn sync_time(microseconds: u64) -> String {
     let tenths = microseconds.saturating_add(50) / 100;
     format!("{}.{} ms", tenths / 10, tenths % 10)
 }
 
-/// The figures of an unreachable manager are old, so they are left out.
+/// Returns the statistics of the manager's disk. An unreachable manager has none, because its last report is stale.
 pub fn disk_status<'a>(manager: &Manager<'a>) -> Option<&'a LogStatus> {
     if manager.answers() { manager.status?.log.as_ref() } else { None }
 }
 
-fn disk(manager: &Manager<'_>) -> Text {
-    match disk_status(manager) {
+/// Shows how long the manager's disk takes to sync, and the size of its log. It sorts by the last reported sync time.
+fn disk_cell(manager: &Manager<'_>) -> Cell {
+    let text = match disk_status(manager) {
         Some(log) => plain(format!("{} to sync, {}", sync_time(log.fsync_p50_us), format::size(log.bytes))),
         None => dim("unknown"),
+    };
+    let sync_us = match manager.status.and_then(|status| status.log.as_ref()) {
+        Some(log) => log.fsync_p50_us,
+        None => u64::MAX,
+    };
+    text.by_number(sync_us)
+}
+
+/// Shows the last index of the manager's log, with a bar that compares it with the longest log.
+fn stored_cell(model: &Model, manager: &Manager<'_>) -> Cell {
+    let LogPosition { stored, last, tone } = log_position(model, manager);
+    match stored {
+        Some(index) => (bar(index, last, 12, tone) + plain(format!(" {}", format::number(index)))).by_number(index),
+        None => dim("unknown").by_number(0),
     }
 }
 
-pub fn managers_table<'a>(model: &'a Model) -> Table<'a> {
-    let row = |manager: &Manager<'a>| {
-        Row::new(&manager.node.id, &manager.node.hostname).problem(!manager.answers() || manager.lag >= LAG_NOTED)
-    };
-    let cells = |manager: &Manager<'_>| {
-        let LogPosition { stored, last, tone } = log_position(model, manager);
-        let log = match stored {
-            Some(stored) => bar(stored, last, 12, tone) + plain(format!(" {}", format::number(stored))),
-            None => dim("unknown"),
-        };
-        let write_us = manager.status.and_then(|status| status.log.as_ref()).map_or(u64::MAX, |log| log.fsync_p50_us);
-        cells![
-            name(manager),
-            state_text(model, manager),
-            log.by_number(stored.unwrap_or(0)),
-            disk(manager).by_number(write_us),
-        ]
-    };
-    Table::of(
-        vec![
-            Column::new("MANAGER"),
-            Column::new("STATE"),
-            Column::new("STORED").optional(1).requires(|cluster| cluster.reports_raft_log),
-            Column::new("DISK").optional(2).requires(|cluster| cluster.reports_raft_log),
-        ],
-        managers(&model.cluster),
-        row,
-        cells,
-    )
+fn manager_row<'a>(manager: &Manager<'a>) -> Row<'a> {
+    Row::new(&manager.node.id, &manager.node.hostname).problem(!manager.answers() || manager.lag >= LAG_NOTED)
 }
 
-/// `None` unless the node of the row is a manager.
+pub fn managers_table(model: &Model) -> Table<'_> {
+    let (columns, cells) = Columns::<Manager<'_>>::new()
+        .with(Column::new("MANAGER"), name)
+        .with(Column::new("STATE"), |manager| state_text(model, manager))
+        .with(Column::new("STORED").optional(1).requires(|cluster| cluster.reports_raft_log), |manager| {
+            stored_cell(model, manager)
+        })
+        .with(Column::new("DISK").optional(2).requires(|cluster| cluster.reports_raft_log), disk_cell)
+        .split();
+    Table::of(columns, managers(&model.cluster), manager_row, cells)
+}
+
+/// Returns the details of the selected node if it is a manager.
 pub fn manager_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let node = row.node?;
     let manager = managers(&model.cluster).into_iter().find(|manager| manager.node.id == node.id)?;
-    Some(Details::new(&node.hostname, manager_facts(model, &manager)))
+    Some(Details::new(&node.hostname, manager_properties(model, &manager)))
 }
 
-fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
+fn manager_properties(model: &Model, manager: &Manager<'_>) -> Properties<'static> {
     let view = &model.cluster;
+    let capabilities = Capabilities::of(view);
     let node = manager.node;
-    let left = time::long_left(model.now_ms, node.certificate_not_after_ms);
-    let mut facts = vec![
+    let mut properties = vec![
         ("state", state_text(model, manager)),
-        ("why", manager.lost.map_or_else(Text::default, bad)),
+        ("why", manager.lost.map(bad).unwrap_or_default()),
         ("address", plain(&node.address)),
         ("version", plain(&node.version)),
-        (
-            "certificate",
-            if Capabilities::of(view).reports_certificate_expiry {
-                plain(format!("{left} left"))
-            } else {
-                Text::default()
-            },
-        ),
-        (
-            "root",
-            warning(if members::is_under_older_root(view, &node.certificate_issuer) { "an older one" } else { "" }),
-        ),
     ];
-    if let Some((status, log)) = manager.status.and_then(|status| Some((status, status.log.as_ref()?))) {
-        let size = format::size(log.bytes);
-        let (median, slow) = (sync_time(log.fsync_p50_us), sync_time(log.fsync_p99_us));
-        facts.extend([
+    if capabilities.reports_certificate_expiry {
+        let time_left = time::long_left(model.now_ms, node.certificate_not_after_ms);
+        properties.push(("certificate", plain(format!("{time_left} left"))));
+    }
+    if members::is_under_older_root(view, &node.certificate_issuer) {
+        properties.push(("root", warning("an older one")));
+    }
+    if let Some(status) = manager.status
+        && let Some(log) = &status.log
+    {
+        properties.extend([
             ("log", plain(format!("entries {} to {}", status.first_index, status.last_index))),
-            ("log size", plain(size)),
-            ("disk sync", plain(format!("median {median}"))),
-            ("slow syncs", plain(format!("99% within {slow}"))),
+            ("log size", plain(format::size(log.bytes))),
+            ("disk sync", plain(format!("median {}", sync_time(log.fsync_p50_us)))),
+            ("slow syncs", plain(format!("99% within {}", sync_time(log.fsync_p99_us)))),
             ("snapshot", plain(format!("up to entry {}", status.snapshot_index))),
         ]);
     }
-    if let Some(found) = keys::of_manager(view, &node.id).filter(|_| Capabilities::of(view).reports_disk_keys) {
-        let since = time::clock_or_day(model.now_ms, found.dek_since_ms());
-        facts.push(("disk key", plain(format!("generation {} since {since}", found.dek_epoch()))));
+    if capabilities.reports_disk_keys
+        && let Some(key_info) = keys::of_manager(view, &node.id)
+    {
+        let since = time::clock_or_day(model.now_ms, key_info.dek_since_ms());
+        properties.push(("disk key", plain(format!("generation {} since {since}", key_info.dek_epoch()))));
     }
-    facts
+    properties
 }
 
 /// Says how many managers may fail before the cluster cannot be changed.
 pub fn fault_tolerance(view: &ClusterView) -> Text {
     let quorum = Quorum::of(view);
     let Quorum { answering, members, stalled, .. } = quorum;
-    if !quorum.holds() && answering.saturating_sub(stalled) * 2 > members {
+    let has_working_majority = answering.saturating_sub(stalled) * 2 > members;
+    if !quorum.holds() && has_working_majority {
         return warning(format!("{} changes wait until a leader is elected", symbol::WARNING));
     }
     if !quorum.holds() {
@@ -219,6 +235,6 @@ pub fn fault_tolerance(view: &ClusterView) -> Text {
         0 if answering < members => warning(format!("{} one more failure blocks all changes", symbol::WARNING)),
         0 => dim("cannot lose any manager"),
         1 => dim("can lose any one manager"),
-        some => dim(format!("can lose any {some} managers")),
+        count => dim(format!("can lose any {count} managers")),
     }
 }

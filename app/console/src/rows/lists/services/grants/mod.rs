@@ -1,4 +1,4 @@
-//! Describes the two axes of the matrix: secrets down, services across.
+//! Describes the two axes of the grant matrix: its rows are secrets, and its columns are services.
 
 pub mod people;
 
@@ -13,27 +13,29 @@ use wardroom_view::order::Natural;
 use wardroom_view::{Capabilities, format, secrets};
 
 use crate::input::{Code, char_key, key};
-use crate::model::screen_cache::ScreenCache;
+use crate::model::screen_cache::{GrantIndex, ScreenCache};
 use crate::model::{FOLD, Fields, Filter, Folded, List, ListId, Model, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
-use crate::rows::details::{Details, Facts};
-use crate::rows::lists::secrets::{readers, search};
+use crate::rows::details::{Details, Properties};
+use crate::rows::lists::secrets::readers::{self, Reader};
+use crate::rows::lists::secrets::search;
 use crate::rows::lists::services::{service, stacks};
-use crate::rows::{Description, Destination, Row, Selection, Table};
-use crate::widgets::{Column, dim, plain};
+use crate::rows::{Columns, Description, Destination, Row, Selection, Table};
+use crate::widgets::{Column, Text, dim, plain};
 
-/// So many of the secrets without a grant are listed. A filter finds the others.
+/// The maximum number of secrets without a grant that are listed. A filter finds the others.
 const UNGRANTED_MAX: usize = 200;
-/// From this number of granted secrets on, those with the same prefix are folded, if there are so many of them.
+/// If at least this many secrets are granted, secrets with the same prefix are folded into groups.
 const FOLDED_FROM: usize = 20;
+/// The minimum number of secrets in such a group.
 const GROUP_MIN: usize = 3;
 
 pub static SERVICES: Description = Description {
     tabs: &[Tab::new(5, "Grants", ScreenId::Grants).aliases(&["access", "matrix"])],
     is_part: false,
     keeps_selection: true,
-    first_row: first_grant,
+    first_row: first_granted_service,
     select,
     open: Destination::service,
     actions: ACTIONS,
@@ -78,164 +80,193 @@ const ACTIONS: &[Binding] = &[
     Binding::new("left", &[key(Code::Left)], Action::Left).help("previous service"),
 ];
 
-/// By stack and name. Those without a stack come first, like the secrets without a prefix.
-pub fn services_table<'a>(model: &'a Model) -> Table<'a> {
-    let rows = || {
-        let row = |service: &'a Service| {
-            let labels = service.spec.as_ref().map(|spec| &spec.labels);
-            Row::new(&service.id, format::service_name(service)).at(service.created_at_ms).labels(labels)
-        };
-        let mut services: Vec<&Service> = model.cluster.services.values().collect();
-        services.sort_by_cached_key(|it| (stacks::of_service(it).map(Natural), Natural(format::service_name(it))));
-        services.into_iter().map(row).collect()
-    };
-    let cells = |id: &str| {
-        let service = model.cluster.services.get(id)?;
-        let spec = service.spec.as_ref()?;
-        let secrets: Vec<&str> = spec.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
-        Some(vec![plain(&spec.name), plain(secrets.join(" "))])
-    };
-    Table::new(vec![Column::new("SERVICE"), Column::new("SECRET")], rows, cells)
+pub fn services_table(model: &Model) -> Table<'_> {
+    let columns = vec![Column::new("SERVICE"), Column::new("SECRET")];
+    Table::new(columns, || service_rows(model), |id| service_cells(model, id))
 }
 
-/// The axis that a filter is for: the services if it finds one by its name, else the secrets.
+/// Lists the services by stack and name. Services without a stack come first, like secrets without a prefix.
+fn service_rows(model: &Model) -> Vec<Row<'_>> {
+    let mut services: Vec<&Service> = model.cluster.services.values().collect();
+    services.sort_by_cached_key(|service| {
+        (stacks::of_service(service).map(Natural), Natural(format::service_name(service)))
+    });
+    services.into_iter().map(service::service_row).collect()
+}
+
+fn service_cells(model: &Model, id: &str) -> Option<Vec<Text>> {
+    let spec = model.cluster.services.get(id)?.spec.as_ref()?;
+    let secret_names: Vec<&str> = spec.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
+    Some(vec![plain(&spec.name), plain(secret_names.join(" "))])
+}
+
+/// Decides which axis a filter applies to: the services if it matches one of them, otherwise the secrets.
 pub fn searched_axis(model: &Model, filter: &Filter) -> ListId {
-    let finds = |service: &Service| {
-        let mut fields = Fields::default();
-        fields.add("service", format::service_name(service));
-        fields.add_labels(service.spec.iter().flat_map(|spec| &spec.labels));
-        filter.passes(|name, word| fields.has(name, word))
-    };
-    if model.cluster.services.values().any(finds) { ListId::Matrix } else { ListId::MatrixSecrets }
+    let matches_service = model.cluster.services.values().any(|service| passes_filter(service, filter));
+    if matches_service { ListId::Matrix } else { ListId::MatrixSecrets }
 }
 
-/// The services, while they are filtered.
+/// Whether the name or the labels of the service pass the filter.
+fn passes_filter(service: &Service, filter: &Filter) -> bool {
+    let mut fields = Fields::default();
+    fields.add("service", format::service_name(service));
+    if let Some(spec) = &service.spec {
+        fields.add_labels(&spec.labels);
+    }
+    filter.passes(|name, word| fields.has(name, word))
+}
+
+/// Returns the list of the matrix's services if it has a filter.
 pub fn filtered_services(model: &Model) -> Option<&List> {
-    model.list(ListId::Matrix).filter(|list| !list.filter.is_empty())
+    let services = model.list(ListId::Matrix)?;
+    if services.filter.is_empty() { None } else { Some(services) }
 }
 
-/// The ids of the secrets that these services have.
-fn granted_ids<'a>(services: impl Iterator<Item = &'a Service>) -> BTreeSet<&'a String> {
-    let specs = services.filter_map(|service| service.spec.as_ref());
-    specs.flat_map(|spec| &spec.grants).map(|grant| &grant.secret_id).collect()
-}
-
-/// Whether the secrets are in their own order, and neither axis has a filter.
+/// Whether the matrix is in its default state: the secrets are in their default order, and neither axis is filtered.
+// RENAME: is_default_view
 pub fn is_complete(model: &Model, secrets: &List) -> bool {
     secrets.filter.is_empty() && secrets.sort.is_none() && !model.problems_only && filtered_services(model).is_none()
 }
 
+/// Indexes the grants by secret, and groups the granted secrets if there are many.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let index = &mut screen_cache.grants;
     for service in model.cluster.services.values() {
-        for grant in service.spec.iter().flat_map(|spec| &spec.grants) {
-            let services = index.services.entry(grant.secret_id.clone()).or_default();
-            index.config_count += usize::from(services.is_empty() && grant.secret_name.starts_with(CONFIG));
+        for grant in service::grants_of(service) {
+            let service_ids = index.services.entry(grant.secret_id.clone()).or_default();
+            let is_first_grant = service_ids.is_empty();
+            if is_first_grant && grant.secret_name.starts_with(CONFIG) {
+                index.config_count += 1;
+            }
             index.grant_count += 1;
-            services.insert(service.id.clone());
+            service_ids.insert(service.id.clone());
         }
     }
-    if index.services.len() < FOLDED_FROM {
-        return;
+    if index.services.len() >= FOLDED_FROM {
+        group_by_prefix(model, index);
     }
-    let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for secret in by_name(model, index.services.keys()) {
-        if let Some(prefix) = prefix(secret) {
-            groups.entry(prefix).or_default().push(secret.id.clone());
+}
+
+/// Adds a group to the index for each prefix that at least `GROUP_MIN` granted secrets share.
+fn group_by_prefix(model: &Model, index: &mut GrantIndex) {
+    let mut ids_by_prefix: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for secret in secrets_by_name(model, index.services.keys()) {
+        if let Some(prefix) = name_prefix(secret) {
+            ids_by_prefix.entry(prefix).or_default().push(secret.id.clone());
         }
     }
-    for (prefix, ids) in groups.into_iter().filter(|(_, ids)| ids.len() >= GROUP_MIN) {
+    for (prefix, ids) in ids_by_prefix.into_iter().filter(|(_, ids)| ids.len() >= GROUP_MIN) {
         index.prefixes.extend(ids.iter().map(|id| (id.clone(), prefix.to_owned())));
         index.groups.insert(prefix.to_owned(), ids);
     }
 }
 
-/// The name of the secret's stack, or else its first word, with the separator.
-fn prefix(secret: &Secret) -> Option<&str> {
+/// Returns the prefix by which a secret is grouped, including the separator. It is the name of the secret's stack if
+/// the name begins with that, and otherwise the first word of the name.
+fn name_prefix(secret: &Secret) -> Option<&str> {
     let name = &secret.name;
-    let stack = secret.labels.get(NAMESPACE).filter(|stack| name.starts_with(&format!("{stack}_")));
-    let end = stack.map(String::len).or_else(|| name.find(['.', '_', '-', '/']))?;
-    Some(&name[..=end])
+    let separator_index = match secret.labels.get(NAMESPACE) {
+        Some(stack) if name.starts_with(&format!("{stack}_")) => stack.len(),
+        _ => name.find(['.', '_', '-', '/'])?,
+    };
+    Some(&name[..=separator_index])
 }
 
-fn by_name<'a>(model: &Model, ids: impl Iterator<Item = &'a String>) -> Vec<&Secret> {
+/// Looks up the secrets with these ids, and sorts them by name.
+fn secrets_by_name<'a>(model: &Model, ids: impl Iterator<Item = &'a String>) -> Vec<&Secret> {
     let mut secrets: Vec<&Secret> = ids.filter_map(|id| model.cluster.secrets.get(id)).collect();
     secrets.sort_by_key(|secret| Natural(&secret.name));
     secrets
 }
 
-/// The secret of a row, or the secrets of its group.
+/// Returns the secrets that a row stands for: all secrets of a group, or a single secret.
 pub fn secrets_of_row<'a>(model: &'a Model, key: &str) -> Vec<&'a Secret> {
     let secrets = &model.cluster.secrets;
-    match group_name(key).and_then(|prefix| model.screen_cache.grants.groups.get(prefix)) {
-        Some(ids) => ids.iter().filter_map(|id| secrets.get(id)).collect(),
-        None => secrets.get(key).into_iter().collect(),
+    if let Some(prefix) = group_name(key)
+        && let Some(ids) = model.screen_cache.grants.groups.get(prefix)
+    {
+        return ids.iter().filter_map(|id| secrets.get(id)).collect();
     }
+    Vec::from_iter(secrets.get(key))
 }
 
-/// The ids of the services that have a grant in the selected row.
-fn services_of_row(model: &Model) -> BTreeSet<&String> {
+/// Returns the ids of the services that have a grant in the selected row.
+fn granted_service_ids(model: &Model) -> BTreeSet<&String> {
     let secrets = secrets_of_row(model, model.selected(ListId::MatrixSecrets).unwrap_or_default());
     secrets.iter().filter_map(|secret| model.screen_cache.grants.services.get(&secret.id)).flatten().collect()
 }
 
-/// The selection begins at a grant, which would otherwise often be out of view.
-fn first_grant(model: &Model) -> Option<String> {
-    let granted = services_of_row(model);
-    services_table(model).rows().into_iter().map(|row| row.key.into_owned()).find(|id| granted.contains(id))
+/// Returns the id of the first service that has a grant in the selected row. The selection starts there, because in a
+/// wide matrix that grant would often be out of view.
+fn first_granted_service(model: &Model) -> Option<String> {
+    let granted_ids = granted_service_ids(model);
+    services_table(model).rows().into_iter().map(|row| row.key.into_owned()).find(|id| granted_ids.contains(id))
 }
 
-/// The place of the nearest grant of the selected row, if not all services are in view. In a matrix that fits, the
-/// selection keeps its column.
+/// Returns the column of the selected row's grant that is nearest to the selected column. Returns `None` if all
+/// services are visible, because then the selection should keep its column.
+// RENAME: nearest_grant_column
 pub fn grant_to_follow(model: &Model) -> Option<usize> {
     let services = model.list(ListId::Matrix)?;
-    let now = services.position()?;
-    // Nothing is out of view before the first frame.
-    services.viewport.line_of(now)?;
-    if (0..services.keys.len()).all(|at| services.viewport.line_of(at).is_some()) {
+    let selected_column = services.position()?;
+    // Before the first frame the viewport is empty, so it cannot tell which services are visible.
+    services.viewport.line_of(selected_column)?;
+    let columns = 0..services.keys.len();
+    if columns.clone().all(|column| services.viewport.line_of(column).is_some()) {
         return None;
     }
-    let granted = services_of_row(model);
-    (0..services.keys.len()).filter(|at| granted.contains(&services.keys[*at])).min_by_key(|at| at.abs_diff(now))
+
+    let granted_ids = granted_service_ids(model);
+    let granted_columns = columns.filter(|column| granted_ids.contains(&services.keys[*column]));
+    granted_columns.min_by_key(|column| column.abs_diff(selected_column))
 }
 
-/// The place of the next or the previous service that has a grant in the selected row. The first follows the last.
+/// Returns the column of the next or the previous grant in the selected row. The search wraps around at the ends.
+// RENAME: adjacent_grant_column
 pub fn other_grant(model: &Model, is_next: bool) -> Option<usize> {
     let services = model.list(ListId::Matrix)?;
-    let granted = services_of_row(model);
-    let now = services.position()?;
-    let mut others = (now + 1..services.keys.len()).chain(0..now).filter(|at| granted.contains(&services.keys[*at]));
-    if is_next { others.next() } else { others.next_back() }
+    let granted_ids = granted_service_ids(model);
+    let selected_column = services.position()?;
+    let other_columns = (selected_column + 1..services.keys.len()).chain(0..selected_column);
+    let mut granted_columns = other_columns.filter(|column| granted_ids.contains(&services.keys[*column]));
+    if is_next { granted_columns.next() } else { granted_columns.next_back() }
 }
 
-/// Lists the granted secrets first, unless the user has chosen another order.
-fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
+/// Sets the rows of the matrix. Granted secrets come first, unless the user has chosen another order.
+fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     list.folds.clear();
     if is_complete(model, list) {
         let mut keys = granted_keys(model, list);
         keys.extend(ungranted_keys(model, list));
-        return list.set_keys(keys, model.secrets.all.len());
+        list.set_keys(keys, model.secrets.all.len());
+        return;
     }
-    let selected = list.selected.clone();
-    search::set_rows(model, id, list, most);
+
+    let previous_selection = list.selected.clone();
+    search::set_rows(model, id, list, max_rows);
     if list.sort.is_none() {
         let mut keys = Rc::unwrap_or_clone(std::mem::take(&mut list.keys));
         keys.sort_by_cached_key(|key| !model.screen_cache.grants.services.contains_key(key));
         list.set_keys(keys, list.total);
     }
-    if list.selected != selected {
+    // If the filter has hidden the selected secret, the selection starts again at the top.
+    if list.selected != previous_selection {
         list.select_at(0);
     }
 }
 
-/// The secrets without a group, then the groups. The group of the selected secret is open.
+/// Returns the row keys of the granted secrets: first those without a group, then the groups. It also registers the
+/// groups as folds of the list, and opens the group of the selected secret.
 fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
-    if let Some(prefix) = list.selected.as_ref().and_then(|id| index.prefixes.get(id)) {
+    if let Some(selected_id) = &list.selected
+        && let Some(prefix) = index.prefixes.get(selected_id)
+    {
         list.open_folds.insert(group_key(prefix));
     }
-    let single = by_name(model, index.services.keys().filter(|id| !index.prefixes.contains_key(*id)));
-    let mut keys: Vec<String> = single.into_iter().map(|secret| secret.id.clone()).collect();
+
+    let ungrouped = secrets_by_name(model, index.services.keys().filter(|id| !index.prefixes.contains_key(*id)));
+    let mut keys: Vec<String> = ungrouped.into_iter().map(|secret| secret.id.clone()).collect();
     for (prefix, ids) in &index.groups {
         let key = group_key(prefix);
         keys.push(key.clone());
@@ -247,83 +278,103 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
     keys
 }
 
-/// The first secrets without a grant, which are folded like the others. The selected and the marked ones are always
-/// listed.
+/// Returns the row keys of the first secrets without a grant. If the granted secrets are folded into groups, these
+/// are folded too. The selected secret and those with a staged change are always listed.
 fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
-    let count = model.secrets.all.len().saturating_sub(index.services.len());
+    let ungranted_count = model.secrets.all.len().saturating_sub(index.services.len());
+    let has_fold = ungranted_count > 0 && !index.groups.is_empty();
     let mut keys = Vec::new();
-    if count > 0 && !index.groups.is_empty() {
-        list.folded = Some(Folded { count, newest_ms: 0 });
+    if has_fold {
+        list.folded = Some(Folded { count: ungranted_count, newest_ms: 0 });
         keys.push(FOLD.to_owned());
     }
-    let is_ungranted = |id: &&String| !index.services.contains_key(*id);
-    let most = if keys.is_empty() || list.unfolded { UNGRANTED_MAX } else { 0 };
-    let first = model.secrets.all.iter().filter(is_ungranted).take(most);
-    let marked = model.staged.keys().map(|pair| &pair.secret_id);
-    let ids: BTreeSet<&String> = first.chain(marked.chain(&list.selected).filter(is_ungranted)).collect();
-    keys.extend(by_name(model, ids.into_iter()).into_iter().map(|secret| secret.id.clone()));
+
+    let mut ids: BTreeSet<&String> = BTreeSet::new();
+    if !has_fold || list.unfolded {
+        ids.extend(model.secrets.all.iter().filter(|id| !index.services.contains_key(*id)).take(UNGRANTED_MAX));
+    }
+    let always_listed = model.staged.keys().map(|pair| &pair.secret_id).chain(&list.selected);
+    ids.extend(always_listed.filter(|id| !index.services.contains_key(*id)));
+
+    keys.extend(secrets_by_name(model, ids.into_iter()).into_iter().map(|secret| secret.id.clone()));
     keys
 }
 
-/// The secrets that one of the filtered services has or will get. Without that filter, [`set_rows`] finds the rows.
 pub fn secrets_table(model: &Model) -> Table<'_> {
-    let rows = || {
-        let Some(list) = filtered_services(model) else { return Vec::new() };
-        // The rows of that list are built after these, so its keys may be outdated.
-        let table = services_table(model);
-        let passing = table.rows().into_iter().filter(|row| list.passes(&table.text(row)));
-        let services: BTreeSet<String> = passing.map(|row| row.key.into_owned()).collect();
-        let mut shown = granted_ids(services.iter().filter_map(|id| model.cluster.services.get(id)));
-        let staged = model.staged.keys().filter(|pair| services.contains(&pair.service_id));
-        shown.extend(staged.map(|pair| &pair.secret_id));
-        let shown = shown.into_iter().filter_map(|id| model.cluster.secrets.get(id));
-        let rows = shown.map(|secret| {
-            let row = Row::new(&secret.id, &secret.name).at(secrets::created_at_ms(secret));
-            row.problem(model.states.state(secret, model.now_ms).is_problem()).labels(Some(&secret.labels))
-        });
-        rows.collect()
-    };
-    let cells = |id: &str| {
-        let secret = model.cluster.secrets.get(id)?;
-        Some(vec![plain(&secret.name), plain(model.states.readers(id))])
-    };
-    Table::new(vec![Column::new("SECRET"), Column::new("SERVICE")], rows, cells).by_name()
+    let (columns, cells) = Columns::<Secret>::new()
+        .with(Column::new("SECRET"), |secret| plain(&secret.name))
+        .with(Column::new("SERVICE"), |secret| plain(model.states.readers(&secret.id)))
+        .split();
+    Table::new(columns, || secret_rows(model), move |id| model.cluster.secrets.get(id).map(&cells)).sorted_by_name()
 }
 
-/// Both axes select the cell in which they meet.
+/// Lists the secrets that the filtered services have, or have a staged change for. If the services are not filtered,
+/// it lists nothing, because [`set_rows`] then provides the rows.
+fn secret_rows(model: &Model) -> Vec<Row<'_>> {
+    let Some(service_list) = filtered_services(model) else { return Vec::new() };
+    // The service list is rebuilt after this list, so its keys may be outdated. Its filter is applied again here.
+    let table = services_table(model);
+    let matching_rows = table.rows().into_iter().filter(|row| service_list.passes(&table.text(row)));
+    let service_ids: BTreeSet<String> = matching_rows.map(|row| row.key.into_owned()).collect();
+
+    let services = service_ids.iter().filter_map(|id| model.cluster.services.get(id));
+    let mut secret_ids: BTreeSet<&String> =
+        services.flat_map(service::grants_of).map(|grant| &grant.secret_id).collect();
+    let staged_pairs = model.staged.keys().filter(|pair| service_ids.contains(&pair.service_id));
+    secret_ids.extend(staged_pairs.map(|pair| &pair.secret_id));
+
+    let secrets = secret_ids.into_iter().filter_map(|id| model.cluster.secrets.get(id));
+    secrets.map(|secret| secret_row(model, secret)).collect()
+}
+
+fn secret_row<'a>(model: &Model, secret: &'a Secret) -> Row<'a> {
+    Row::new(&secret.id, &secret.name)
+        .at(secrets::created_at_ms(secret))
+        .problem(model.states.state(secret, model.now_ms).is_problem())
+        .labels(Some(&secret.labels))
+}
+
+/// Selects the service and the secret of the selected cell, whichever axis has the focus.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     row.service = model.selected(ListId::Matrix).and_then(|id| model.cluster.services.get(id));
     row.secret = model.selected(ListId::MatrixSecrets).and_then(|id| model.cluster.secrets.get(id));
 }
 
-/// The service and the secret that the keys act on.
+/// Returns the service and the secret of the selected cell.
 pub fn selected_pair(model: &Model) -> Option<(&Service, &Secret)> {
     let mut row = Selection::default();
     select(model, &mut row);
-    row.service.zip(row.secret)
+    Some((row.service?, row.secret?))
 }
 
-/// Everyone who can read the selected secret, for when the tree does not fit.
+/// Lists all services and people that can read the selected secret. It is for screens too small for the access tree.
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let view = &model.cluster;
     let secret = row.secret?;
     let readers = readers::readers(model, &secret.id);
     let people = people::of(model, secret);
-    let mut facts: Facts<'_> = Vec::new();
-    for file in readers.chunk_by(readers::Reader::has_same_file) {
-        let readers::Reader { service, grant, .. } = file[0];
-        let tasks = format::count(file.iter().filter(|reader| reader.task.is_some()).count(), "task");
-        let settings =
-            format!("{}; on rotation: {}", readers::permissions(grant), service::on_rotation(service, grant));
-        facts.push((format::service_name(service), plain(format!("{} in {tasks}; {settings}", grant.target))));
-        for user in file.iter().filter_map(|reader| reader.in_swarm) {
-            let text = format!("v{} in the Docker Swarm, {}; not verified", user.file_record.version, user.tasks());
-            facts.push((user.service.name.as_str(), plain(text)));
-        }
+
+    let mut properties: Properties<'_> = readers.chunk_by(Reader::has_same_file).flat_map(file_properties).collect();
+    properties.extend(people.iter().map(|person| (person.name.as_str(), person.reason.clone())));
+    if Capabilities::of(view).keeps_access_history
+        && let Some(gap) = history::gap(view, secret.created_at_ms)
+    {
+        properties.push(("", dim(gap)));
     }
-    facts.extend(people.iter().map(|person| (person.name.as_str(), person.reason.clone())));
-    let gap = history::gap(&model.cluster, secret.created_at_ms)
-        .filter(|_| Capabilities::of(&model.cluster).keeps_access_history);
-    facts.extend(gap.map(|gap| ("", dim(gap))));
-    Some(Details::new(format!("Who can read {}", secret.name), facts))
+    Some(Details::new(format!("Who can read {}", secret.name), properties))
+}
+
+/// Describes one file of a service, and its users in a synced Docker Swarm. `readers` are all readers of that file.
+fn file_properties<'a>(readers: &[Reader<'a>]) -> Properties<'a> {
+    let Reader { service, grant, .. } = readers[0];
+    let tasks = format::count(readers.iter().filter(|reader| reader.task.is_some()).count(), "task");
+    let settings = format!("{}; on rotation: {}", readers::permissions(grant), service::on_rotation(service, grant));
+    let mut properties =
+        vec![(format::service_name(service), plain(format!("{} in {tasks}; {settings}", grant.target)))];
+    for user in readers.iter().filter_map(|reader| reader.in_swarm) {
+        let text = format!("v{} in the Docker Swarm, {}; not verified", user.file_record.version, user.tasks());
+        properties.push((user.service.name.as_str(), plain(text)));
+    }
+    properties
 }

@@ -9,51 +9,56 @@ use wardroom_view::{Capabilities, time};
 use crate::model::Model;
 use crate::widgets::{Text, dim, warning};
 
+/// Somebody who can or could read a secret.
 pub struct Person {
     pub name: String,
+    /// Why this person has access, or when the access ended.
     pub reason: Text,
     pub kind: Kind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
+    /// An operator who is a person.
     Named,
     Runner,
-    /// Whoever has an account with enough rights on a manager.
+    /// Anyone whose account on a manager has enough privileges.
     Local,
-    /// The access has ended.
+    /// Somebody whose access has ended.
     Former,
 }
 
-/// People first, then runners, those who need no role, and those who have lost their access.
+/// Lists who can read the secret: people first, then runners, then local admins, then those who have lost access.
+// RENAME: with_access_to
 pub fn of(model: &Model, secret: &Secret) -> Vec<Person> {
     let view = &model.cluster;
     if !Capabilities::of(view).has_operators {
-        return vec![local("root", "and everyone who can use Docker on a manager")];
+        return vec![local_person("root", "and everyone who can use Docker on a manager")];
     }
     let mut readers = access::readers(view, secret);
     readers.sort_by_key(|(operator, _)| operator.role() == OperatorRole::Runner);
-    let mut people: Vec<Person> = readers.iter().map(|(it, way)| named(it, way)).collect();
-    people.push(local("local admins", access::unnamed_admins(view)));
+    let mut people: Vec<Person> = readers.iter().map(|(operator, way)| operator_person(operator, way)).collect();
+    people.push(local_person("local admins", access::unnamed_admins(view)));
     for reader in history::readers(view, secret, Span::since(secret.created_at_ms), model.now_ms) {
         if reader.is_former {
-            let reason = former_reason(model, secret, reader.time.until_ms);
+            let reason = former_access_note(model, secret, reader.time.until_ms);
             people.push(Person { name: reader.name, reason, kind: Kind::Former });
         }
     }
     people
 }
 
-fn local(name: &str, reason: &str) -> Person {
+fn local_person(name: &str, reason: &str) -> Person {
     Person { name: name.to_owned(), reason: dim(reason), kind: Kind::Local }
 }
 
-fn named(operator: &Operator, way: &Way<'_>) -> Person {
+fn operator_person(operator: &Operator, way: &Way<'_>) -> Person {
     let kind = if operator.role() == OperatorRole::Runner { Kind::Runner } else { Kind::Named };
-    Person { name: operator.name.clone(), reason: dim(reason(operator, way)), kind }
+    Person { name: operator.name.clone(), reason: dim(access_reason(operator, way)), kind }
 }
 
-fn reason(operator: &Operator, way: &Way<'_>) -> String {
+/// Explains why the operator can read a secret.
+fn access_reason(operator: &Operator, way: &Way<'_>) -> String {
     match way {
         Way::Role(OperatorRole::Admin) => "an admin".to_owned(),
         Way::Role(role) => format!("{}, not limited by a team", role.word()),
@@ -66,19 +71,20 @@ fn reason(operator: &Operator, way: &Way<'_>) -> String {
     }
 }
 
-/// Says whether a value that somebody could read is still in use.
-fn former_reason(model: &Model, secret: &Secret, until_ms: i64) -> Text {
-    let ended = format!("access ended {}", time::clock_or_day(model.now_ms, until_ms));
-    let mut same_value = secret.current_version().into_iter().flat_map(|it| secret.versions_with_value_of(it));
-    if same_value.any(|version| version.created_at_ms <= until_ms) {
-        return dim(format!("{ended}; ")) + warning("could read the current value");
+/// Says when somebody's access ended, and whether the last value that they could read is still in use.
+fn former_access_note(model: &Model, secret: &Secret, until_ms: i64) -> Text {
+    let access_ended = format!("access ended {}", time::clock_or_day(model.now_ms, until_ms));
+    if let Some(current) = secret.current_version()
+        && secret.versions_with_value_of(current).any(|version| version.created_at_ms <= until_ms)
+    {
+        return dim(format!("{access_ended}; ")) + warning("could read the current value");
     }
-    let earlier = secret.versions.iter().filter(|version| version.created_at_ms <= until_ms);
-    dim(match earlier.max_by_key(|version| version.number) {
-        Some(last) if last.state() == VersionState::Destroyed => {
-            format!("{ended}; could read v{}, which is destroyed", last.number)
-        }
-        Some(last) => format!("{ended}; could read v{}, which is not current", last.number),
-        None => ended,
-    })
+
+    let readable_versions = secret.versions.iter().filter(|version| version.created_at_ms <= until_ms);
+    let Some(newest) = readable_versions.max_by_key(|version| version.number) else { return dim(access_ended) };
+    if newest.state() == VersionState::Destroyed {
+        dim(format!("{access_ended}; could read v{}, which is destroyed", newest.number))
+    } else {
+        dim(format!("{access_ended}; could read v{}, which is not current", newest.number))
+    }
 }
