@@ -36,11 +36,11 @@ impl Drop for ActiveRotation {
     }
 }
 
-pub(crate) fn has(rotation: &str) -> bool {
+pub(crate) fn contains(rotation: &str) -> bool {
     STATE.borrow().rotations.contains(rotation)
 }
 
-pub(crate) fn all() -> BTreeSet<String> {
+pub(crate) fn ids() -> BTreeSet<String> {
     STATE.borrow().rotations.clone()
 }
 

@@ -17,7 +17,7 @@ use crate::objects::AnySpec;
 /// The name of the config.
 pub(crate) const NAME: &str = "wardroom-audit";
 /// The prefix of a record's number.
-const LABEL: &str = "com.wardroom.audit.";
+const LABEL_PREFIX: &str = "com.wardroom.audit.";
 /// The number of records that are kept. Older ones are removed.
 const RECORDS_MAX: usize = 200;
 
@@ -47,7 +47,7 @@ pub(crate) fn caller() -> Caller {
 }
 
 /// Adds a record after the change. A failure is only logged, because the change is made already.
-pub fn add<'a>(engine: &'a Engine, action: &'a str, object: &'a str, detail: &'a str) -> BoxFuture<'a, ()> {
+pub fn record<'a>(engine: &'a Engine, action: &'a str, object: &'a str, detail: &'a str) -> BoxFuture<'a, ()> {
     Box::pin(async move {
         let Caller { user: actor, host: from } = caller();
         let record = AuditRecord {
@@ -85,14 +85,14 @@ async fn write(engine: &Engine, record: &AuditRecord) -> Result<(), EngineError>
 }
 
 fn append(all: &mut BTreeMap<String, String>, record: AuditRecord) {
-    let last = records(all).pop().unwrap_or_default();
+    let last = read_records(all).pop().unwrap_or_default();
     let mut record = AuditRecord { sequence: last.sequence + 1, previous: last.hash, ..record };
     record.hash = digest(&record);
     let text = json!({
         "at": record.at_ms, "by": record.actor, "from": record.from, "action": record.action, "object": record.object,
         "detail": record.detail, "previous": record.previous, "hash": record.hash,
     });
-    all.insert(format!("{LABEL}{:010}", record.sequence), text.to_string());
+    all.insert(format!("{LABEL_PREFIX}{:010}", record.sequence), text.to_string());
     while all.len() > RECORDS_MAX {
         all.pop_first();
     }
@@ -118,11 +118,11 @@ fn digest(record: &AuditRecord) -> String {
 }
 
 /// Returns the records, oldest first. If a record was altered, the next one does not contain its hash.
-pub(crate) fn records(all: &BTreeMap<String, String>) -> Vec<AuditRecord> {
+pub(crate) fn read_records(all: &BTreeMap<String, String>) -> Vec<AuditRecord> {
     let read = |(label, written): (&String, &String)| {
         let written: StoredRecord = json::read(&serde_json::from_str(written).ok()?);
         let mut record = AuditRecord {
-            sequence: label.strip_prefix(LABEL)?.parse().ok()?,
+            sequence: label.strip_prefix(LABEL_PREFIX)?.parse().ok()?,
             at_ms: written.at?,
             actor: written.by,
             from: written.from,
@@ -149,12 +149,12 @@ mod tests {
         for number in 0..RECORDS_MAX + 5 {
             append(&mut all, AuditRecord { object: number.to_string(), ..AuditRecord::default() });
         }
-        let kept = records(&all);
+        let kept = read_records(&all);
         assert_eq!((kept.len(), kept[0].object.as_str()), (RECORDS_MAX, "5"));
         assert!(kept.windows(2).all(|pair| pair[1].previous == pair[0].hash));
         let altered = all.values_mut().next().expect("there are records");
         *altered = altered.replace("\"5\"", "\"6\"");
-        let kept = records(&all);
+        let kept = read_records(&all);
         assert_ne!(kept[1].previous, kept[0].hash);
     }
 }

@@ -12,7 +12,7 @@ use wardroom_engine::{Engine, EngineError, OUTDATED};
 
 use crate::names::VersionName;
 use crate::objects::{Service, Task, change_files};
-use crate::rotation_journal::LABEL;
+use crate::rotation_journal::ROTATION_LABEL;
 use crate::snapshot::EngineObjects;
 
 /// How long Docker may take after a write to show that an update has started.
@@ -83,11 +83,11 @@ impl fmt::Display for Obstacle {
 }
 
 /// Why the service's tasks must not be replaced now.
-pub(crate) fn obstacle(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
-    match deployment(docker, service) {
+pub(crate) fn find_obstacle(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
+    match update_in_progress(docker, service) {
         Some(paused) if paused.needs_operator() => Some(paused),
         // A running update may be stuck on a task that has no node.
-        running => match placement(docker, docker.tasks_of(&service.id)).or(running) {
+        running => match placement_obstacle(docker, docker.tasks_of(&service.id)).or(running) {
             None => missing_tasks(docker, service),
             other => other,
         },
@@ -95,9 +95,9 @@ pub(crate) fn obstacle(docker: &EngineObjects, service: &Service) -> Option<Obst
 }
 
 /// What an operator should know before a rotation changes the service.
-pub(crate) fn warning(docker: &EngineObjects, service: &Service) -> Option<String> {
+pub(crate) fn rotation_warning(docker: &EngineObjects, service: &Service) -> Option<String> {
     let name = &service.spec.name;
-    match obstacle(docker, service) {
+    match find_obstacle(docker, service) {
         // These pass within moments.
         Some(Obstacle::Starting | Obstacle::OtherSecret) | None => {}
         Some(obstacle) => return Some(format!("waits for {name}, which {obstacle}")),
@@ -105,11 +105,11 @@ pub(crate) fn warning(docker: &EngineObjects, service: &Service) -> Option<Strin
     if is_failing(docker, service) {
         return Some(format!("{name} is failing; if it fails with a new version too, the rotation waits for it"));
     }
-    long_delay(service).map(|delay| format!("{name} has {delay}"))
+    describe_long_delay(service).map(|delay| format!("{name} has {delay}"))
 }
 
 /// Names an update delay that makes a rotation slow.
-pub(crate) fn long_delay(service: &Service) -> Option<String> {
+pub(crate) fn describe_long_delay(service: &Service) -> Option<String> {
     let delay_ms = service.spec.update_config.as_ref()?.delay.as_ms();
     let minutes = usize::try_from(delay_ms / 60_000).unwrap_or(usize::MAX);
     let has_several_tasks = service.spec.mode.replicas().is_none_or(|replicas| replicas > 1);
@@ -143,11 +143,11 @@ pub(crate) fn obstacle_to_undo(docker: &EngineObjects, service: &Service) -> Opt
     let running = docker.tasks_of(&service.id).filter(|task| task.is_wanted() && task.status.state == "running");
     let (replaced, earlier): (Vec<&Task>, Vec<&Task>) = running.partition(|task| has_files_of(task, service));
     // Unless the delay is long, Docker may stop another earlier task between our read and our write.
-    let earlier_min = if long_delay(service).is_some() { 1 } else { 2 };
+    let earlier_min = if describe_long_delay(service).is_some() { 1 } else { 2 };
     if replaced.is_empty() || earlier.len() >= earlier_min || is_settled(docker, service) {
         return None;
     }
-    Some(placement(docker, docker.tasks_of(&service.id)).unwrap_or(Obstacle::Starting))
+    Some(placement_obstacle(docker, docker.tasks_of(&service.id)).unwrap_or(Obstacle::Starting))
 }
 
 /// Whether the service lacks a task, and new ones have failed since the last one that works started. One failure
@@ -157,17 +157,17 @@ pub(crate) fn is_failing(docker: &EngineObjects, service: &Service) -> bool {
     let tasks = docker.tasks_of(&service.id);
     let settled = tasks.clone().filter(|task| docker.is_settled(task));
     let worked_ms = settled.map(|task| task.status.timestamp.unix_ms).max().unwrap_or(i64::MIN);
-    let failed = tasks.filter(|task| task.has_ended_by_itself() && task.status.timestamp.unix_ms > worked_ms);
-    let failures = failed.filter(|task| task.spec.runs_the_same(&service.spec.task_template)).count();
+    let failed = tasks.filter(|task| task.has_exited_or_failed() && task.status.timestamp.unix_ms > worked_ms);
+    let failures = failed.filter(|task| task.spec.runs_same_container(&service.spec.task_template)).count();
     let failures_min = if counts.settled == 0 { 1 } else { 2 };
     counts.settled < counts.wanted && failures >= failures_min
 }
 
 /// The update that a write to the service would disturb.
-pub(crate) fn deployment(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
+pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     let state = service.update_status.state.as_str();
-    if let Some(author) = author(service) {
-        let is_watched = docker.journals().any(|journal| journal.id == author && !journal.is_stuck());
+    if let Some(author) = update_author(service) {
+        let is_watched = docker.unfinished_journals().any(|journal| journal.id == author && !journal.is_stuck());
         let is_running = state == "updating" || is_update_due(docker, service);
         let is_over = !(is_watched || is_running) || is_settled(docker, service);
         return if is_over { None } else { Some(Obstacle::OtherSecret) };
@@ -184,11 +184,14 @@ pub(crate) fn deployment(docker: &EngineObjects, service: &Service) -> Option<Ob
 
 /// Whether Docker or an operator may still need the service's previous spec.
 pub(crate) fn may_roll_back(docker: &EngineObjects, service: &Service) -> bool {
-    deployment(docker, service).is_some() || (author(service).is_some() && !is_settled(docker, service))
+    update_in_progress(docker, service).is_some() || (update_author(service).is_some() && !is_settled(docker, service))
 }
 
 /// Why Docker could not replace one of these tasks.
-pub(crate) fn placement<'a>(docker: &EngineObjects, tasks: impl Iterator<Item = &'a Task>) -> Option<Obstacle> {
+pub(crate) fn placement_obstacle<'a>(
+    docker: &EngineObjects,
+    tasks: impl Iterator<Item = &'a Task>,
+) -> Option<Obstacle> {
     for task in tasks.filter(|task| task.is_wanted()) {
         if let Some(node) = docker.node_of(task) {
             if node.spec.availability == "pause" && node.is_ready() {
@@ -222,10 +225,10 @@ fn has_files_of(task: &Task, service: &Service) -> bool {
 
 /// The `author` of [`move_files`], if that was the last write to the service. Other clients drop the label or keep it,
 /// but never change it.
-pub(crate) fn author(service: &Service) -> Option<&str> {
-    let label = service.spec.labels.get(LABEL)?;
+pub(crate) fn update_author(service: &Service) -> Option<&str> {
+    let label = service.spec.labels.get(ROTATION_LABEL)?;
     let previous = service.previous_spec.as_ref()?;
-    if previous.labels.get(LABEL) == Some(label) || service.update_status.is_rollback() {
+    if previous.labels.get(ROTATION_LABEL) == Some(label) || service.update_status.is_rollback() {
         return None;
     }
     label.split(' ').next()
@@ -241,7 +244,7 @@ pub(crate) async fn move_files(
 ) -> Result<bool, EngineError> {
     let change = |spec: &mut Value| {
         change_files(spec, &next);
-        spec["Labels"][LABEL] = Value::from(format!("{author} {}", service.version.index));
+        spec["Labels"][ROTATION_LABEL] = Value::from(format!("{author} {}", service.version.index));
     };
     write(engine, service, change).await
 }

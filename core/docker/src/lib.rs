@@ -38,7 +38,7 @@ pub mod sync;
 #[cfg(test)]
 mod tests;
 
-pub use audit_log::add as record;
+pub use audit_log::record;
 pub use names::{CONFIG, is_own_label, labels_of, shown};
 pub use service_spec::reference;
 pub use stack_networks::{RemoveNetworksError, remove as remove_stack_networks};

@@ -10,7 +10,7 @@ use wardroom_engine::{Engine, EngineError};
 
 /// The name of the config.
 pub(crate) const NAME: &str = "wardroom-lost-copies";
-const LABEL: &str = "com.wardroom.lost.";
+const LABEL_PREFIX: &str = "com.wardroom.lost.";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -27,18 +27,18 @@ pub(crate) struct LostCopy {
 }
 
 impl LostCopy {
-    pub(crate) fn of(file: FileRecord, hostname: &str) -> Self {
+    pub(crate) fn new(file: FileRecord, hostname: &str) -> Self {
         let FileRecord { node_id, task_id, task_name, secret_id, secret_name, version, target, since_ms, .. } = file;
         let hostname = hostname.to_owned();
         Self { node_id, hostname, task_id, task_name, secret_id, secret_name, version, target, since_ms }
     }
 
-    pub(crate) fn place(&self) -> String {
+    pub(crate) fn location(&self) -> String {
         format!("{} on the removed node {}", self.task_name, self.hostname)
     }
 
     pub(crate) fn file_record(&self) -> FileRecord {
-        let place = self.place();
+        let place = self.location();
         let Self { node_id, hostname, task_id, task_name, secret_id, secret_name, version, target, since_ms } =
             self.clone();
         FileRecord {
@@ -57,13 +57,13 @@ impl LostCopy {
     }
 
     fn label(&self) -> String {
-        format!("{LABEL}{}", wardroom_keys::hex(&Sha256::digest(self.file_record().id())[..16]))
+        format!("{LABEL_PREFIX}{}", wardroom_keys::hex(&Sha256::digest(self.file_record().id())[..16]))
     }
 }
 
 /// The copies in the labels of the config.
 pub(crate) fn read(labels: &Labels) -> Vec<LostCopy> {
-    let own = labels.iter().filter(|(label, _)| label.starts_with(LABEL));
+    let own = labels.iter().filter(|(label, _)| label.starts_with(LABEL_PREFIX));
     own.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect()
 }
 

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 /// Prefix of the names of configs, which are not secret.
 pub const CONFIG: &str = "config/";
 /// The label that `docker stack deploy` sets on its objects.
-pub(crate) const STACK: &str = wardroom_api::teams::STACK_LABEL;
+pub(crate) const STACK_LABEL: &str = wardroom_api::teams::STACK_LABEL;
 
 /// Docker's id and name of a version. A journal stores them as a list of two.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,21 +46,23 @@ pub fn is_own_label(label: &str) -> bool {
 }
 
 /// The labels with the name of the secret and with the number of the version.
-pub(crate) const SECRET: &str = "com.wardroom.secret";
-pub(crate) const VERSION: &str = "com.wardroom.version";
+pub(crate) const SECRET_LABEL: &str = "com.wardroom.secret";
+pub(crate) const VERSION_LABEL: &str = "com.wardroom.version";
 /// The labels that assign a Docker secret to a secret and a version number.
 pub fn labels_of(secret: &str, number: u32) -> BTreeMap<String, String> {
-    [(SECRET, secret.to_owned()), (VERSION, number.to_string())].map(|(label, value)| (label.to_owned(), value)).into()
+    [(SECRET_LABEL, secret.to_owned()), (VERSION_LABEL, number.to_string())]
+        .map(|(label, value)| (label.to_owned(), value))
+        .into()
 }
 
 /// Marks versions that were removed from every service. Their values stay in Docker's store until the versions are
 /// removed.
-pub(crate) const REVOKED: &str = "com.wardroom.revoked";
+pub(crate) const REVOKED_LABEL: &str = "com.wardroom.revoked";
 /// Marks versions that Docker does not have any more, but containers do. See `snapshot::held_secrets`.
-pub(crate) const REMOVED: &str = "com.wardroom.removed";
+pub(crate) const REMOVED_LABEL: &str = "com.wardroom.removed";
 
 /// An id that depends only on the secret's name, so that it stays the same with other versions.
-pub(crate) fn id_of(name: &str) -> String {
+pub(crate) fn id_from_name(name: &str) -> String {
     let digest = Sha256::digest(name.as_bytes());
     let digit = |byte: &u8| char::from(b"0123456789abcdefghijklmnopqrstuvwxyz"[usize::from(byte % 36)]);
     digest[..25].iter().map(digit).collect()

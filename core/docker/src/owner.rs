@@ -5,7 +5,7 @@ use wardroom_engine::objects::Labels;
 
 use crate::names::shown;
 
-pub(crate) const OWNER: &str = "com.wardroom.sync";
+pub(crate) const OWNER_LABEL: &str = "com.wardroom.sync";
 
 /// A service of the swarm executor. It is known by its name, so that it can be removed and created again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,11 +33,11 @@ pub(crate) struct OwnerLabel {
 }
 
 impl OwnerLabel {
-    pub(crate) fn of(labels: &Labels) -> Option<Self> {
-        serde_json::from_str(labels.get(OWNER)?).ok()
+    pub(crate) fn from_labels(labels: &Labels) -> Option<Self> {
+        serde_json::from_str(labels.get(OWNER_LABEL)?).ok()
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("names and numbers are JSON")
     }
 }
@@ -48,7 +48,7 @@ impl Owner {
         let Self { cluster, service } = self;
         format!(
             "{} is synced by service {service} of the wardroom cluster {cluster}; change it there, or stop syncing it \
-             and release it with `wardroom --context SWARM secret update --label-rm {OWNER} {name}`",
+             and release it with `wardroom --context SWARM secret update --label-rm {OWNER_LABEL} {name}`",
             shown(name)
         )
     }

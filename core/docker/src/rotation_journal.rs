@@ -21,7 +21,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// Longer than several writes, because the clocks of two managers may differ, and an engine can be slow.
 pub(crate) const HEARTBEAT_TIMEOUT_MS: i64 = 20_000;
 
-pub(crate) const LABEL: &str = "com.wardroom.rotation";
+pub(crate) const ROTATION_LABEL: &str = "com.wardroom.rotation";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -92,8 +92,8 @@ pub(crate) struct Journal {
 
 impl Journal {
     /// The journal in the labels of a secret or config.
-    pub(crate) fn of(labels: &Labels) -> Option<Self> {
-        serde_json::from_str(labels.get(LABEL)?).ok()
+    pub(crate) fn from_labels(labels: &Labels) -> Option<Self> {
+        serde_json::from_str(labels.get(ROTATION_LABEL)?).ok()
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -105,23 +105,23 @@ impl Journal {
         self.phase == Phase::Back && StuckRollback::parse(&self.why).is_some()
     }
 
-    pub(crate) fn is_back(&self) -> bool {
+    pub(crate) fn is_rollback(&self) -> bool {
         matches!(self.phase, Phase::Back | Phase::RolledBack)
     }
 
     /// Whether a roll-back may need this version.
-    pub(crate) fn needs(&self, version: &str) -> bool {
+    pub(crate) fn may_restore(&self, version: &str) -> bool {
         let mut files = self.services.iter().flat_map(|service| service.files.values());
         !self.is_over() && (self.from.id == version || files.any(|file| file.id == version))
     }
 
     /// Docker's id of the version that a service should have. `new` is that of the rotation's new version.
-    pub(crate) fn target<'a>(&self, service: &'a RotatedService, new: &'a str) -> &'a str {
-        let old = service.files.values().next().filter(|_| self.is_back());
+    pub(crate) fn target_version_id<'a>(&self, service: &'a RotatedService, new: &'a str) -> &'a str {
+        let old = service.files.values().next().filter(|_| self.is_rollback());
         old.map_or(new, |old| &old.id)
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("names and texts are JSON")
     }
 
@@ -133,12 +133,13 @@ impl Journal {
     /// Writes the journal to the new version's labels, which affects no service. Returns false and writes nothing if
     /// another client has moved the rotation on from `before`.
     pub(crate) async fn write(&self, engine: &Engine, secret: &str, before: Phase) -> Result<bool, EngineError> {
-        let text = self.text();
+        let text = self.to_json();
         let object = format!("{}/{secret}", self.collection());
         let write = |spec: &mut Value| {
-            let is_ours = Self::of(&json::read::<AnySpec>(spec).labels).is_some_and(|written| written.phase == before);
+            let is_ours =
+                Self::from_labels(&json::read::<AnySpec>(spec).labels).is_some_and(|written| written.phase == before);
             if is_ours {
-                spec["Labels"][LABEL] = Value::from(text.as_str());
+                spec["Labels"][ROTATION_LABEL] = Value::from(text.as_str());
             }
             is_ours
         };
@@ -163,8 +164,8 @@ mod tests {
     #[test]
     fn a_version_is_stored_as_a_list_of_its_id_and_its_name() {
         let journal = crate::tests::journal(Phase::Rolling);
-        let text = journal.text();
+        let text = journal.to_json();
         assert!(text.contains(r#""from":["old","old-name"]"#), "{text}");
-        assert_eq!(Journal::of(&[(LABEL.to_owned(), text)].into()), Some(journal));
+        assert_eq!(Journal::from_labels(&[(ROTATION_LABEL.to_owned(), text)].into()), Some(journal));
     }
 }

@@ -10,11 +10,11 @@ use wardroom_api::v1::{
 use wardroom_engine::json::WithRaw;
 use wardroom_engine::settings::{self, MOUNT, NETWORK_USE, POLICIES, SETTINGS, Setting};
 
-use crate::names::{CONFIG, id_of, shown};
+use crate::names::{CONFIG, id_from_name, shown};
 use crate::objects::{self, Reference};
 
 /// The label with the parts of a spec that only its client knows. See `api::as_sent`.
-pub(crate) const AS_SENT: &str = "com.wardroom.docker.spec";
+pub(crate) const AS_SENT_LABEL: &str = "com.wardroom.docker.spec";
 
 /// Adds Docker's settings to a spec that has none of them. `grant` converts a reference, whose ids it can resolve.
 pub(crate) fn read(
@@ -148,7 +148,7 @@ pub(crate) fn write(spec: &ServiceSpec, left_out: &[&str]) -> Value {
         "EndpointSpec": { "Mode": "vip" },
     });
     let mut own = spec.clone();
-    own.labels.remove(AS_SENT);
+    own.labels.remove(AS_SENT_LABEL);
     let is_wanted = |setting: &&Setting| !left_out.iter().any(|policy| setting.field.starts_with(policy));
     settings::write(SETTINGS.iter().filter(is_wanted), &mut own, &mut written);
     let ports = run.ports.iter().map(|port| {
@@ -163,7 +163,7 @@ pub(crate) fn write(spec: &ServiceSpec, left_out: &[&str]) -> Value {
     let networks = run.networks.iter().map(|name| {
         let used = joined.clone().find(|used| used.name == *name);
         let mut written = used.map_or_else(|| json!({}), |used| settings::object(NETWORK_USE, used));
-        written["Target"] = id_of(name).into();
+        written["Target"] = id_from_name(name).into();
         written
     });
     let (configs, secrets): (Vec<&Grant>, _) =

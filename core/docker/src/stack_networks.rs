@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use wardroom_engine::objects::Summary;
 use wardroom_engine::{Engine, EngineError};
 
-use crate::names::STACK;
+use crate::names::STACK_LABEL;
 
 /// Docker refuses to remove a network until it has marked the tasks of the removed services, which takes a moment.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ pub fn remove<'a>(
 ) -> BoxFuture<'a, Result<Vec<(String, String)>, RemoveNetworksError>> {
     Box::pin(async move {
         let networks: Vec<Summary> = engine.read("/networks").await.map_err(RemoveNetworksError::List)?;
-        let is_of_stack = |network: &Summary| network.labels.get(STACK).is_some_and(|label| label == stack);
+        let is_of_stack = |network: &Summary| network.labels.get(STACK_LABEL).is_some_and(|label| label == stack);
         let mut removed = Vec::new();
         for Summary { id, name, .. } in networks.into_iter().filter(is_of_stack) {
             let deadline = Instant::now() + TIMEOUT;

@@ -11,9 +11,9 @@ use wardroom_engine::{Engine, json};
 
 use crate::names::VersionName;
 use crate::objects::change_files;
-use crate::rotation_journal::{Journal, LABEL, Phase, RotatedService};
+use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL, RotatedService};
 use crate::snapshot::{EngineObjects, SwarmSnapshot, convert};
-use crate::swarm::secrets::planned;
+use crate::swarm::secrets::plan_rotation;
 use crate::swarm::services::{GrantChanges, apply_spec_changes};
 
 /// Reads the objects as a list of the engine.
@@ -51,7 +51,7 @@ fn spec(secret: &str) -> Value {
     let file = json!({ "Name": "pw", "UID": "5", "GID": "0", "Mode": 256 });
     json!({
         "Name": "web",
-        "Labels": { LABEL: "r1" },
+        "Labels": { ROTATION_LABEL: "r1" },
         "Mode": { "Replicated": { "Replicas": 2 } },
         "TaskTemplate": {
             "ContainerSpec": {
@@ -101,7 +101,7 @@ fn versions_are_grouped_by_their_labels() {
     let ours = |number: &str, journal: Option<Journal>| {
         let mut labels = json!({ "com.wardroom.secret": "db", "com.wardroom.version": number, "team": "pay" });
         if let Some(journal) = journal {
-            labels[LABEL] = json!(journal.text());
+            labels[ROTATION_LABEL] = json!(journal.to_json());
         }
         labels
     };
@@ -176,7 +176,7 @@ fn only_services_that_have_ended_for_good_are_left_out_of_a_rotation() {
         let mut snapshot = snapshot(&spec, &Value::Null, &tasks);
         snapshot.docker.secrets = list(std::slice::from_ref(&secret));
         let secret = snapshot.secret("db").unwrap_or_else(|no| panic!("{no}"));
-        !planned(&snapshot, &secret, false).services.is_empty()
+        !plan_rotation(&snapshot, &secret, false).services.is_empty()
     };
     assert!(!is_moved(vec![task("old", "complete", "shutdown")]));
     assert!(is_moved(vec![task("old", "failed", "shutdown")]), "the old value may be the reason");
@@ -196,7 +196,7 @@ fn a_service_keeps_an_earlier_version_beside_the_current_one() {
         let mut snapshot = snapshot(spec, &Value::Null, &[task("old", "running", "running")]);
         snapshot.docker.secrets = list(&[secret("old", "1"), secret("new", "2")]);
         let secret = snapshot.secret("db").unwrap_or_else(|no| panic!("{no}"));
-        let services = planned(&snapshot, &secret, false).services;
+        let services = plan_rotation(&snapshot, &secret, false).services;
         services.into_iter().flat_map(|moved| moved.files.into_keys()).collect()
     };
     assert_eq!(moved(&spec), ["pw"], "an earlier version alone is replaced");

@@ -9,20 +9,20 @@ use wardroom_api::v1::ServiceSpec;
 use wardroom_engine::settings::POLICIES;
 
 use super::request::{is_unset, service};
-use crate::service_spec::{AS_SENT, plain, write};
+use crate::service_spec::{AS_SENT_LABEL, plain, write};
 
 /// The managers' limit for all labels of a service. Parts that do not fit are not stored.
 const LABELS_BYTES: usize = 64 * 1024;
 
 /// Stores the parts of a request that wardroom's own spec does not contain, by their path in Docker's spec.
 pub(super) fn keep(spec: &mut ServiceSpec, sent: &Value) {
-    spec.labels.remove(AS_SENT);
+    spec.labels.remove(AS_SENT_LABEL);
     let mut parts = BTreeMap::new();
     differences(&without_unset_fields(sent), &without_unset_fields(&plain(spec)), "", &mut parts);
     let text = serde_json::to_string(&parts).unwrap_or_default();
     let labels: usize = spec.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if !parts.is_empty() && labels + AS_SENT.len() + text.len() <= LABELS_BYTES {
-        spec.labels.insert(AS_SENT.to_owned(), text);
+    if !parts.is_empty() && labels + AS_SENT_LABEL.len() + text.len() <= LABELS_BYTES {
+        spec.labels.insert(AS_SENT_LABEL.to_owned(), text);
     }
 }
 
@@ -57,7 +57,8 @@ pub(super) fn spec(spec: &ServiceSpec, defaults: bool) -> Value {
 /// been changed since.
 fn restored(spec: &ServiceSpec) -> Value {
     let written = plain(spec);
-    let parts = spec.labels.get(AS_SENT).and_then(|text| serde_json::from_str::<BTreeMap<String, Value>>(text).ok());
+    let parts =
+        spec.labels.get(AS_SENT_LABEL).and_then(|text| serde_json::from_str::<BTreeMap<String, Value>>(text).ok());
     let Some(parts) = parts else { return written };
     let meaning = |written: &Value| {
         let mut spec = service(written, None);
@@ -186,7 +187,7 @@ mod tests {
         assert_eq!(returned["TaskTemplate"]["Placement"]["Constraints"], constraints);
         assert_eq!(returned["EndpointSpec"], sent()["EndpointSpec"]);
         assert_eq!(returned["Labels"], json!({ "a": "b" }));
-        spec.labels.insert(AS_SENT.to_owned(), r#"{"/Name/x":1,"":2,"/Mode":{"Global":{}}}"#.to_owned());
+        spec.labels.insert(AS_SENT_LABEL.to_owned(), r#"{"/Name/x":1,"":2,"/Mode":{"Global":{}}}"#.to_owned());
         assert_eq!(super::spec(&spec, false), plain(&spec), "an edited label changes nothing");
     }
 

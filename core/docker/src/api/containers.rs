@@ -19,9 +19,9 @@ use wardroom_engine::json::WithRaw;
 use wardroom_engine::objects::{Labels, Summary};
 use wardroom_engine::{Engine, EngineError, filters};
 
-use super::routes::{ApiResult, all, body, ok};
-use super::{ApiRequest, Body, ErrorResponse, logs, of};
-use crate::names::id_of;
+use super::routes::{ApiResult, list_all, ok, parse_body};
+use super::{ApiRequest, Body, ErrorResponse, json_response, logs};
+use crate::names::id_from_name;
 
 const TASK: &str = "com.docker.swarm.task.id";
 /// How long a list of tasks waits for the engine.
@@ -114,7 +114,7 @@ impl Container {
             ];
             let addresses = addresses.iter().filter(|(address, _)| !address.is_empty());
             let addresses: Vec<String> = addresses.map(|(address, length)| format!("{address}/{length}")).collect();
-            let network = json!({ "ID": id_of(name), "Spec": { "Name": name } });
+            let network = json!({ "ID": id_from_name(name), "Spec": { "Name": name } });
             (!addresses.is_empty()).then(|| json!({ "Network": network, "Addresses": addresses }))
         });
         let mut ports = Vec::new();
@@ -181,7 +181,7 @@ pub(super) async fn handle(
         }
         (&Method::POST, ["containers", id, "exec"]) => {
             let task_id = task_of(id, client, engine).await?;
-            let exec = WithRaw::<ExecRequest>::new(body(request)?);
+            let exec = WithRaw::<ExecRequest>::new(parse_body(request)?);
             // Only the program is recorded, because its arguments may contain a password.
             let program = exec.cmd.first().cloned().unwrap_or_default();
             // Sends the parsed body, because the engine would also read a `cmd` field that was not recorded.
@@ -213,7 +213,7 @@ pub(super) async fn handle(
                     let _ = tokio::io::copy_bidirectional(&mut client_side, &mut engine_side).await;
                 }
             });
-            let mut response = of(StatusCode::SWITCHING_PROTOCOLS, &Value::Null);
+            let mut response = json_response(StatusCode::SWITCHING_PROTOCOLS, &Value::Null);
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
             response.headers_mut().insert(UPGRADE, HeaderValue::from_static("tcp"));
             response
@@ -237,7 +237,7 @@ fn streamed(body: Incoming) -> Body {
 
 /// The containers of other teams are left out, because the engine shows their commands and variables.
 async fn tasks(client: &Client) -> Result<Vec<String>, ErrorResponse> {
-    Ok(all::<v1::Task>(client).await?.into_iter().filter(|task| !task.hidden).map(|task| task.id).collect())
+    Ok(list_all::<v1::Task>(client).await?.into_iter().filter(|task| !task.hidden).map(|task| task.id).collect())
 }
 
 /// The task of a container. Other containers of this engine are reported as missing.
@@ -270,7 +270,7 @@ mod tests {
                 { "PrivatePort": 443, "Type": "tcp" },
             ],
         })));
-        let network = json!({ "ID": id_of("app_default"), "Spec": { "Name": "app_default" } });
+        let network = json!({ "ID": id_from_name("app_default"), "Spec": { "Name": "app_default" } });
         assert_eq!(container.networks, [json!({ "Network": network, "Addresses": ["172.18.0.2/16"] })]);
         let port = json!({ "Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "host" });
         assert_eq!((container.id.as_str(), container.ports), ("c1", vec![port]));

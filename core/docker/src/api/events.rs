@@ -18,7 +18,7 @@ use wardroom_api::{Client, FeedEvent, SOURCE, WatchFeed, Word};
 use super::ApiRequest;
 use super::request::Filters;
 use super::routes::ApiResult;
-use crate::names::{CONFIG, id_of};
+use crate::names::{CONFIG, id_from_name};
 
 const TYPES: [&str; 5] = ["service", "secret", "config", "node", NETWORK];
 const NETWORK: &str = "network";
@@ -88,7 +88,7 @@ impl Actor {
         let Some(object::Kind::Cluster(cluster)) = &object.kind else { return Self::one(object).into_iter().collect() };
         let networks = cluster.networks.iter().map(|network| {
             let shown = Self { kind: NETWORK, name: network.name.clone(), version: 0, settings: BTreeMap::new() };
-            (id_of(&network.name), shown)
+            (id_from_name(&network.name), shown)
         });
         networks.collect()
     }

@@ -10,13 +10,13 @@ use jiff::Timestamp;
 use wardroom_api::v1;
 use wardroom_api::{Client, LogFeed};
 
-use super::routes::{ApiResult, one};
+use super::routes::{ApiResult, get_one};
 use super::{ApiRequest, ErrorResponse};
 
 /// Streams the output of one task until it has ended.
 pub(super) async fn of_task(request: &ApiRequest, reference: &str, client: &Client) -> ApiResult {
-    let task = one::<v1::Task>(client, reference).await?;
-    let service = one::<v1::Service>(client, &task.service_id).await?;
+    let task = get_one::<v1::Task>(client, reference).await?;
+    let service = get_one::<v1::Service>(client, &task.service_id).await?;
     read(request, task.id, true, &service, client).await
 }
 
@@ -36,7 +36,7 @@ async fn read(
     let stdout = request.is_set("stdout");
     let stderr = request.is_set("stderr");
     if !stdout && !stderr {
-        return Err(ErrorResponse::bad("Bad parameters: you must choose at least one stream"));
+        return Err(ErrorResponse::bad_request("Bad parameters: you must choose at least one stream"));
     }
     let since = request.query("since").parse::<f64>().unwrap_or(0.0);
     let message = v1::LogsRequest {

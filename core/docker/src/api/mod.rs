@@ -72,11 +72,11 @@ pub fn service_spec(spec: &ServiceSpec) -> Value {
 pub(crate) struct ErrorResponse(pub(crate) StatusCode, pub(crate) String);
 
 impl ErrorResponse {
-    pub(crate) fn bad(text: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(text: impl Into<String>) -> Self {
         Self(StatusCode::BAD_REQUEST, text.into())
     }
 
-    pub(crate) fn missing(noun: &str, reference: &str) -> Self {
+    pub(crate) fn not_found(noun: &str, reference: &str) -> Self {
         Self(StatusCode::NOT_FOUND, format!("{noun} {reference} not found"))
     }
 }
@@ -100,7 +100,7 @@ impl From<CallError> for ErrorResponse {
                 Self(StatusCode::SERVICE_UNAVAILABLE, text)
             }
             CallKind::Invalid | CallKind::Precondition => {
-                Self::bad(format!("rpc error: code = InvalidArgument desc = {text}"))
+                Self::bad_request(format!("rpc error: code = InvalidArgument desc = {text}"))
             }
             _ => Self(StatusCode::INTERNAL_SERVER_ERROR, text),
         }
@@ -136,7 +136,7 @@ impl ApiRequest {
         match read {
             Ok(read) if current.contains(&read) => Ok(()),
             Ok(_) => Err(CallError::Conflict(String::new()).into()),
-            Err(_) => Err(ErrorResponse::bad(format!("invalid {noun} version: a number is expected"))),
+            Err(_) => Err(ErrorResponse::bad_request(format!("invalid {noun} version: a number is expected"))),
         }
     }
 }
@@ -186,9 +186,9 @@ async fn respond(
         Err(error) => Err(error),
     };
     let mut response =
-        result.unwrap_or_else(|ErrorResponse(status, message)| of(status, &json!({ "message": message })));
+        result.unwrap_or_else(|ErrorResponse(status, message)| json_response(status, &json!({ "message": message })));
     if is_head {
-        *response.body_mut() = whole(Bytes::new());
+        *response.body_mut() = full_body(Bytes::new());
     }
     let headers = response.headers_mut();
     if carries_secret {
@@ -213,12 +213,12 @@ async fn read(request: Request<Incoming>) -> Result<ApiRequest, ErrorResponse> {
         path.first().and_then(|first| first.strip_prefix('v')).filter(|version| number(version).is_some())
     {
         if number(version) < number(OLDEST) {
-            return Err(ErrorResponse::bad(format!(
+            return Err(ErrorResponse::bad_request(format!(
                 "client version {version} is too old. Minimum supported API version is {OLDEST}"
             )));
         }
         if number(version) > number(VERSION) {
-            return Err(ErrorResponse::bad(format!(
+            return Err(ErrorResponse::bad_request(format!(
                 "client version {version} is too new. Maximum supported API version is {VERSION}"
             )));
         }
@@ -250,13 +250,13 @@ fn decoded(text: &str) -> String {
     percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
 }
 
-pub(crate) fn whole(bytes: Bytes) -> Body {
+pub(crate) fn full_body(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
-pub(crate) fn of(status: StatusCode, body: &Value) -> Response<Body> {
+pub(crate) fn json_response(status: StatusCode, body: &Value) -> Response<Body> {
     let text = if body.is_null() { String::new() } else { format!("{body}\n") };
-    let mut response = Response::new(whole(Bytes::from(text)));
+    let mut response = Response::new(full_body(Bytes::from(text)));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response

@@ -13,9 +13,9 @@ use wardroom_engine::json;
 use wardroom_engine::settings::{self, NETWORK, NETWORK_USE, SUBNET};
 
 use super::request::Filters;
-use super::routes::{ApiResult, all, body, find, ok};
-use super::{ApiRequest, ErrorResponse, of, response};
-use crate::names::{STACK, id_of};
+use super::routes::{ApiResult, find, list_all, ok, parse_body};
+use super::{ApiRequest, ErrorResponse, json_response, response};
+use crate::names::{STACK_LABEL, id_from_name};
 use crate::objects;
 
 const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
@@ -46,8 +46,8 @@ struct Ipam {
 }
 
 async fn known(client: &Client) -> Result<KnownNetworks, ErrorResponse> {
-    let cluster: v1::Cluster = all(client).await?.pop().unwrap_or_default();
-    Ok(networks(all(client).await?, cluster.networks))
+    let cluster: v1::Cluster = list_all(client).await?.pop().unwrap_or_default();
+    Ok(networks(list_all(client).await?, cluster.networks))
 }
 
 fn networks(services: Vec<Service>, created: Vec<ClusterNetwork>) -> KnownNetworks {
@@ -61,8 +61,8 @@ fn networks(services: Vec<Service>, created: Vec<ClusterNetwork>) -> KnownNetwor
         for NetworkUse { name, own, .. } in uses {
             let Some(mut network) = own else { continue };
             // `docker stack deploy` finds the networks of a stack by this label.
-            if let Some(stack) = spec.labels.get(STACK) {
-                network.labels.entry(STACK.to_owned()).or_insert_with(|| stack.clone());
+            if let Some(stack) = spec.labels.get(STACK_LABEL) {
+                network.labels.entry(STACK_LABEL.to_owned()).or_insert_with(|| stack.clone());
             }
             let driver = network.driver.clone();
             let network = ClusterNetwork { network: Some(network), driver, ..ClusterNetwork::default() };
@@ -76,7 +76,7 @@ fn networks(services: Vec<Service>, created: Vec<ClusterNetwork>) -> KnownNetwor
 pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiResult {
     let known = known(client).await?;
     let one = |reference: &str| {
-        let names: Vec<(String, String)> = known.keys().map(|name| (id_of(name), name.clone())).collect();
+        let names: Vec<(String, String)> = known.keys().map(|name| (id_from_name(name), name.clone())).collect();
         let (id, name) = find(names, reference, "network", |(id, name)| [id, name])?;
         super::routes::check_reference(request, reference, "network", [&id, &name]).map(|()| name)
     };
@@ -86,7 +86,8 @@ pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client)
             let filters =
                 Filters::parse(request.query("filters"), &["id", "name", "label", "driver", "scope", "type"])?;
             let listed = known.iter().filter(|(name, network)| is_meant(name, network.as_ref(), &filters));
-            listed_ids().extend(listed.clone().filter(|(_, network)| network.is_some()).map(|(name, _)| id_of(name)));
+            listed_ids()
+                .extend(listed.clone().filter(|(_, network)| network.is_some()).map(|(name, _)| id_from_name(name)));
             ok(&listed.map(|(name, network)| written(name, network.as_ref())).collect())
         }
         (&Method::GET, [reference]) => {
@@ -94,10 +95,10 @@ pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client)
             ok(&written(&name, known[&name].as_ref()))
         }
         (&Method::POST, ["create"]) => {
-            let network = read(&body(request)?);
+            let network = read(&parse_body(request)?);
             let name = network.name.clone();
             if name.is_empty() {
-                return Err(ErrorResponse::bad("a network needs a name"));
+                return Err(ErrorResponse::bad_request("a network needs a name"));
             }
             if known.contains_key(&name) {
                 let text = format!("network with name {name} already exists");
@@ -105,10 +106,10 @@ pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client)
             }
             let message = v1::UpdateClusterRequest { network_add: vec![network], ..Default::default() };
             client.call(message).await?;
-            Ok(of(StatusCode::CREATED, &json!({ "Id": id_of(&name), "Warning": "" })))
+            Ok(json_response(StatusCode::CREATED, &json!({ "Id": id_from_name(&name), "Warning": "" })))
         }
         (&Method::DELETE, [reference]) => {
-            let removed = || Ok(of(StatusCode::NO_CONTENT, &Value::Null));
+            let removed = || Ok(json_response(StatusCode::NO_CONTENT, &Value::Null));
             let name = match one(reference) {
                 Ok(name) => name,
                 Err(_) if listed_ids().remove(*reference) => return removed(),
@@ -122,11 +123,11 @@ pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client)
                 let run = service.spec.as_ref().and_then(|spec| spec.run.as_ref());
                 run.is_some_and(|run| run.networks.contains(&name))
             };
-            if let Some(service) = all(client).await?.iter().find(is_on_it) {
+            if let Some(service) = list_all(client).await?.iter().find(is_on_it) {
                 let service = service.spec.as_ref().map_or("", |spec| &spec.name);
-                return Err(ErrorResponse::bad(format!("network {name} is in use by service {service}")));
+                return Err(ErrorResponse::bad_request(format!("network {name} is in use by service {service}")));
             }
-            listed_ids().remove(&id_of(&name));
+            listed_ids().remove(&id_from_name(&name));
             let message = v1::UpdateClusterRequest { network_rm: vec![name], ..Default::default() };
             client.call(message).await?;
             removed()
@@ -151,7 +152,7 @@ fn scope(known: Option<&ClusterNetwork>) -> &'static str {
 fn is_meant(name: &str, known: Option<&ClusterNetwork>, filters: &Filters) -> bool {
     let kind = if PREDEFINED.contains(&name) { "builtin" } else { "custom" };
     let settings = known.and_then(|known| known.network.as_ref());
-    filters.any("id", |wanted| id_of(name).starts_with(wanted))
+    filters.any("id", |wanted| id_from_name(name).starts_with(wanted))
         && filters.any("name", |wanted| name.contains(wanted))
         && filters.any("driver", |wanted| wanted == driver(name, known))
         && filters.any("scope", |wanted| wanted == scope(known))
@@ -183,7 +184,7 @@ fn written(name: &str, known: Option<&ClusterNetwork>) -> Value {
     let subnets = network.subnets.iter().filter(|subnet| spec::mistakes::of_subnet(subnet).is_empty());
     let subnets = subnets.map(|subnet| settings::object(SUBNET, subnet));
     let mut written = json!({
-        "Name": name, "Id": id_of(name),
+        "Name": name, "Id": id_from_name(name),
         "Scope": scope(known), "Driver": driver(name, known), "EnableIPv6": network.ipv6,
         "Internal": network.internal, "Attachable": attachable, "Ingress": false, "ConfigOnly": false,
         "IPAM": { "Driver": "default", "Config": subnets.collect::<Vec<_>>() },
@@ -207,8 +208,8 @@ pub(super) async fn join(run: &mut RunSpec, spec: &objects::ServiceSpec, client:
     let mut uses = Vec::new();
     for network in sent {
         let target = &network.target;
-        let found = known.keys().find(|name| *name == target || id_of(name) == *target);
-        let name = found.ok_or_else(|| ErrorResponse::missing("network", target))?;
+        let found = known.keys().find(|name| *name == target || id_from_name(name) == *target);
+        let name = found.ok_or_else(|| ErrorResponse::not_found("network", target))?;
         let old = before.iter().find(|old| old.name == *name).cloned();
         let mut own = NetworkUse { name: name.clone(), ..old.unwrap_or_default() };
         settings::clear(NETWORK_USE, &mut own);
@@ -276,8 +277,11 @@ mod tests {
             options: Some(Box::new(options)),
             ..RunSpec::default()
         };
-        let spec =
-            ServiceSpec { run: Some(run), labels: [(STACK.into(), "app".into())].into(), ..ServiceSpec::default() };
+        let spec = ServiceSpec {
+            run: Some(run),
+            labels: [(STACK_LABEL.into(), "app".into())].into(),
+            ..ServiceSpec::default()
+        };
         let known = networks(vec![Service { spec: Some(spec), ..Service::default() }], Vec::new());
         assert_eq!(names(&known, r#"{"label":["com.docker.stack.namespace=app"]}"#), ["app_default"]);
         assert_eq!(names(&known, r#"{"scope":["swarm"]}"#), ["app_default"]);

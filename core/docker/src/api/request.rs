@@ -58,10 +58,12 @@ pub(super) fn check(spec: &Value) -> Result<(), ErrorResponse> {
     for (key, value) in fields {
         let is_set = |refused: &&RefusedField| refused.parent == key && !is_unset(&value[refused.name]);
         if key == "Type" && !["", "bind", "volume", "tmpfs"].contains(&value.as_str().unwrap_or_default()) {
-            return Err(ErrorResponse::bad(format!("mounts of type {value} are not supported by this cluster")));
+            return Err(ErrorResponse::bad_request(format!(
+                "mounts of type {value} are not supported by this cluster"
+            )));
         }
         if let Some(refused) = REFUSED_FIELDS.iter().find(is_set) {
-            return Err(ErrorResponse::bad(refused.reason));
+            return Err(ErrorResponse::bad_request(refused.reason));
         }
         if known(key).is_none() && !is_unset(value) {
             return Err(unsupported(key));
@@ -74,7 +76,7 @@ pub(super) fn check(spec: &Value) -> Result<(), ErrorResponse> {
 }
 
 pub(super) fn unsupported(field: &str) -> ErrorResponse {
-    ErrorResponse::bad(format!("{field} is not supported by this cluster, only by Docker Swarm"))
+    ErrorResponse::bad_request(format!("{field} is not supported by this cluster, only by Docker Swarm"))
 }
 
 /// Whether a field has no effect. Docker's command line also sends fields that the user has not set.
@@ -113,12 +115,12 @@ impl Filters {
         if query.is_empty() {
             return Ok(Self(BTreeMap::new()));
         }
-        let filters: BTreeMap<String, Value> =
-            serde_json::from_str(query).map_err(|error| ErrorResponse::bad(format!("invalid filter: {error}")))?;
+        let filters: BTreeMap<String, Value> = serde_json::from_str(query)
+            .map_err(|error| ErrorResponse::bad_request(format!("invalid filter: {error}")))?;
         let mut parsed = BTreeMap::new();
         for (name, values) in filters {
             if !known.contains(&name.as_str()) {
-                return Err(ErrorResponse::bad(format!("invalid filter '{name}'")));
+                return Err(ErrorResponse::bad_request(format!("invalid filter '{name}'")));
             }
             let values = match values {
                 Value::Object(values) => values.into_iter().map(|(value, _)| value).collect(),

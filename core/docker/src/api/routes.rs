@@ -14,8 +14,8 @@ use wardroom_engine::json;
 
 use super::request::{Filters, canonical, check, service};
 use super::{
-    ApiRequest, Body, ErrorResponse, OLDEST, VERSION, as_sent, containers, events, logs, networks, of, response,
-    secrets, swarm, whole,
+    ApiRequest, Body, ErrorResponse, OLDEST, VERSION, as_sent, containers, events, full_body, json_response, logs,
+    networks, response, secrets, swarm,
 };
 use crate::objects::{self, NodeSpec};
 
@@ -26,7 +26,7 @@ pub(super) type ApiResult = Result<Response<Body>, ErrorResponse>;
 
 #[expect(clippy::unnecessary_wraps, reason = "every route ends in it, and a route may refuse")]
 pub(super) fn ok(body: &Value) -> ApiResult {
-    Ok(of(StatusCode::OK, body))
+    Ok(json_response(StatusCode::OK, body))
 }
 
 pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option<&Engine>) -> ApiResult {
@@ -34,8 +34,8 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option
     let method = &request.method;
     match path.as_slice() {
         ["_ping"] => {
-            let mut response = of(StatusCode::OK, &Value::Null);
-            *response.body_mut() = whole(Bytes::from_static(b"OK"));
+            let mut response = json_response(StatusCode::OK, &Value::Null);
+            *response.body_mut() = full_body(Bytes::from_static(b"OK"));
             Ok(response)
         }
         ["version"] => ok(&json!({
@@ -71,14 +71,14 @@ pub(super) async fn list<T: ClusterObject>(
     Ok(objects.into_iter().filter_map(T::of).collect())
 }
 
-pub(super) async fn all<T: ClusterObject>(client: &Client) -> Result<Vec<T>, ErrorResponse> {
+pub(super) async fn list_all<T: ClusterObject>(client: &Client) -> Result<Vec<T>, ErrorResponse> {
     list(client, v1::ListRequest::default()).await
 }
 
 /// The object of one kind with this reference. The cluster refuses an ambiguous one.
-pub(super) async fn one<T: ClusterObject>(client: &Client, reference: &str) -> Result<T, ErrorResponse> {
+pub(super) async fn get_one<T: ClusterObject>(client: &Client, reference: &str) -> Result<T, ErrorResponse> {
     let selection = v1::ListRequest { references: vec![reference.to_owned()], ..Default::default() };
-    list(client, selection).await?.pop().ok_or_else(|| ErrorResponse::missing("object", reference))
+    list(client, selection).await?.pop().ok_or_else(|| ErrorResponse::not_found("object", reference))
 }
 
 /// Finds an object that the cluster cannot look up: by id, by name, or by a unique prefix of the id.
@@ -96,8 +96,10 @@ pub(super) fn find<T>(
     }
     match (found.len(), found.pop()) {
         (1, Some(one)) => Ok(one),
-        (0, _) => Err(ErrorResponse::missing(noun, reference)),
-        (several, _) => Err(ErrorResponse::bad(format!("{noun} {reference} is ambiguous ({several} matches found)"))),
+        (0, _) => Err(ErrorResponse::not_found(noun, reference)),
+        (several, _) => {
+            Err(ErrorResponse::bad_request(format!("{noun} {reference} is ambiguous ({several} matches found)")))
+        }
     }
 }
 
@@ -109,14 +111,15 @@ pub(super) fn check_reference(
     [id, name]: [&str; 2],
 ) -> Result<(), ErrorResponse> {
     if request.method.as_str() != "GET" && wardroom_api::reference::is_short_prefix(reference, id, name) {
-        return Err(ErrorResponse::missing(noun, reference));
+        return Err(ErrorResponse::not_found(noun, reference));
     }
     Ok(())
 }
 
-pub(super) fn body(request: &ApiRequest) -> Result<Value, ErrorResponse> {
+pub(super) fn parse_body(request: &ApiRequest) -> Result<Value, ErrorResponse> {
     // Omits the parser's error, which could show a part of a value.
-    let body = serde_json::from_slice(&request.body).map_err(|_| ErrorResponse::bad("the body is not valid JSON"))?;
+    let body =
+        serde_json::from_slice(&request.body).map_err(|_| ErrorResponse::bad_request("the body is not valid JSON"))?;
     Ok(canonical(body))
 }
 
@@ -126,7 +129,7 @@ async fn wanted(
     before: Option<&v1::ServiceSpec>,
     client: &Client,
 ) -> Result<v1::ServiceSpec, ErrorResponse> {
-    let sent = body(request)?;
+    let sent = parse_body(request)?;
     check(&sent)?;
     let docker: objects::ServiceSpec = json::read(&sent);
     let job = docker.mode.replicated_job.as_ref();
@@ -135,15 +138,17 @@ async fn wanted(
     let is_limit =
         |at_once| (1..completions).contains(&at_once) && before.is_none_or(|spec| u64::from(spec.replicas) != at_once);
     if job.is_some_and(|job| is_limit(job.max_concurrent)) {
-        return Err(ErrorResponse::bad("all tasks of a job run at once on this cluster; omit --max-concurrent"));
+        return Err(ErrorResponse::bad_request(
+            "all tasks of a job run at once on this cluster; omit --max-concurrent",
+        ));
     }
     let mut spec = service(&sent, before);
     networks::join(spec.run.get_or_insert_default(), &docker, client).await?;
-    let secrets: Vec<v1::Secret> = if spec.grants.is_empty() { Vec::new() } else { all(client).await? };
+    let secrets: Vec<v1::Secret> = if spec.grants.is_empty() { Vec::new() } else { list_all(client).await? };
     for grant in &mut spec.grants {
         let reference = if grant.secret_id.is_empty() { &grant.secret_name } else { &grant.secret_id };
         let found = secrets.iter().find(|it| it.id == *reference || it.name.eq_ignore_ascii_case(reference));
-        let found = found.ok_or_else(|| ErrorResponse::bad(format!("secret not found: {reference}")))?;
+        let found = found.ok_or_else(|| ErrorResponse::bad_request(format!("secret not found: {reference}")))?;
         grant.secret_id = found.id.clone();
         grant.secret_name = found.name.clone();
     }
@@ -164,12 +169,12 @@ async fn services(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiRe
             ..Default::default()
         };
         let created = client.call(message).await?;
-        return Ok(of(StatusCode::CREATED, &json!({ "ID": created.id })));
+        return Ok(json_response(StatusCode::CREATED, &json!({ "ID": created.id })));
     }
     let Some((reference, rest)) = rest.split_first() else {
         return listed(request, client).await;
     };
-    let found = one::<v1::Service>(client, reference).await?;
+    let found = get_one::<v1::Service>(client, reference).await?;
     let id = found.id.clone();
     check_reference(request, reference, "service", [&id, found.spec.as_ref().map_or("", |spec| &spec.name)])?;
     match (request.method.as_str(), rest) {
@@ -210,7 +215,7 @@ async fn update_service(
         match client.call(message).await {
             // The service has changed since the last reading, perhaps only the state of its update.
             Err(CallError::Conflict(_)) if attempts.next().is_some() => {
-                found = one(client, &found.id).await?;
+                found = get_one(client, &found.id).await?;
             }
             result => break result.map_err(Into::into).and_then(|_| ok(&json!({ "Warnings": null }))),
         }
@@ -218,7 +223,7 @@ async fn update_service(
 }
 
 async fn listed(request: &ApiRequest, client: &Client) -> ApiResult {
-    let mut services: Vec<v1::Service> = all(client).await?;
+    let mut services: Vec<v1::Service> = list_all(client).await?;
     let filters = Filters::parse(request.query("filters"), &["id", "name", "label", "mode", "runtime"])?;
     services.retain(|service| {
         let spec = service.spec.clone().unwrap_or_default();
@@ -228,8 +233,8 @@ async fn listed(request: &ApiRequest, client: &Client) -> ApiResult {
             && filters.any("mode", |wanted| wanted == spec.mode())
             && filters.labels("label", &spec.labels)
     });
-    let tasks: Vec<v1::Task> = if request.is_set("status") { all(client).await? } else { Vec::new() };
-    let nodes: Vec<v1::Node> = if request.is_set("status") { all(client).await? } else { Vec::new() };
+    let tasks: Vec<v1::Task> = if request.is_set("status") { list_all(client).await? } else { Vec::new() };
+    let nodes: Vec<v1::Node> = if request.is_set("status") { list_all(client).await? } else { Vec::new() };
     let down = nodes.iter().filter(|node| node.state() == v1::NodeState::Down);
     let down: std::collections::BTreeSet<&String> = down.map(|node| &node.id).collect();
     let listed = services.iter().map(|service| {
@@ -255,7 +260,7 @@ async fn tasks(request: &ApiRequest, rest: &[&str], client: &Client, engine: Opt
     if let [reference, "logs"] = rest {
         return logs::of_task(request, reference, client).await;
     }
-    let services = all::<v1::Service>(client).await?;
+    let services = list_all::<v1::Service>(client).await?;
     let service = |task: &v1::Task| services.iter().find(|service| service.id == task.service_id);
     let local_containers = containers::of_tasks(engine).await;
     let written = |task: &v1::Task| {
@@ -263,11 +268,11 @@ async fn tasks(request: &ApiRequest, rest: &[&str], client: &Client, engine: Opt
     };
     match rest {
         [] => {}
-        [reference] => return ok(&written(&one::<v1::Task>(client, reference).await?)),
+        [reference] => return ok(&written(&get_one::<v1::Task>(client, reference).await?)),
         _ => return Err(ErrorResponse(StatusCode::NOT_FOUND, "page not found".to_owned())),
     }
-    let nodes: Vec<v1::Node> = all(client).await?;
-    let mut all: Vec<v1::Task> = all(client).await?;
+    let nodes: Vec<v1::Node> = list_all(client).await?;
+    let mut all: Vec<v1::Task> = list_all(client).await?;
     let known = ["id", "name", "service", "node", "label", "desired-state", "runtime", "_up-to-date"];
     let filters = Filters::parse(request.query("filters"), &known)?;
     all.retain(|task| {
@@ -296,7 +301,7 @@ async fn nodes(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiResul
     let Some((reference, rest)) = rest.split_first() else {
         let filters =
             Filters::parse(request.query("filters"), &["id", "name", "role", "membership", "label", "node.label"])?;
-        let mut all = all::<v1::Node>(client).await?;
+        let mut all = list_all::<v1::Node>(client).await?;
         all.retain(|node| {
             let of_engine = node.facts.iter().filter_map(|(fact, value)| {
                 let label = fact.strip_prefix("engine.labels.")?;
@@ -311,7 +316,7 @@ async fn nodes(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiResul
         });
         return ok(&all.iter().map(written).collect());
     };
-    let node = one::<v1::Node>(client, reference).await?;
+    let node = get_one::<v1::Node>(client, reference).await?;
     check_reference(request, reference, "node", [&node.id, &node.hostname])?;
     match (request.method.as_str(), rest) {
         ("GET", []) => ok(&written(&node)),
@@ -322,8 +327,8 @@ async fn nodes(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiResul
             ok(&Value::Null)
         }
         ("POST", ["update"]) => {
-            let NodeSpec { role, availability, labels: wanted } = json::read(&body(request)?);
-            let invalid = |field: &str, value: &str| ErrorResponse::bad(format!("invalid {field}: {value:?}"));
+            let NodeSpec { role, availability, labels: wanted } = json::read(&parse_body(request)?);
+            let invalid = |field: &str, value: &str| ErrorResponse::bad_request(format!("invalid {field}: {value:?}"));
             let availability =
                 Availability::of_word(&availability).ok_or_else(|| invalid("Availability", &availability))?;
             let role = Role::of_word(&role).ok_or_else(|| invalid("Role", &role))?;

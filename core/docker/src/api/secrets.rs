@@ -14,10 +14,10 @@ use wardroom_engine::objects::Labels;
 use wardroom_keys::SecretBytes;
 
 use super::request::Filters;
-use super::routes::{ApiResult, all, body, find, ok};
-use super::{ApiRequest, ErrorResponse, of, response};
+use super::routes::{ApiResult, find, list_all, ok, parse_body};
+use super::{ApiRequest, ErrorResponse, json_response, response};
 use crate::earlier_values::{DEPLOYED, last_deployed, replaced, restored};
-use crate::names::{CONFIG, SECRET, shown};
+use crate::names::{CONFIG, SECRET_LABEL, shown};
 use crate::objects::Templating;
 
 /// The spec of a secret or config, as a client sends it.
@@ -41,7 +41,7 @@ pub(super) async fn handle(request: &ApiRequest, is_config: bool, rest: &[&str],
     if let ("POST", ["create"]) = (request.method.as_str(), rest) {
         return create(request, is_config, client).await;
     }
-    let mut all = all::<v1::Secret>(client).await?;
+    let mut all = list_all::<v1::Secret>(client).await?;
     all.retain(is_ours);
     let one = |reference: &str| {
         let found = find(all.clone(), reference, noun, |secret| [&secret.id, shown(&secret.name)])?;
@@ -67,11 +67,11 @@ pub(super) async fn handle(request: &ApiRequest, is_config: bool, rest: &[&str],
         ("DELETE", [reference]) => {
             let reference = one(reference)?.id;
             client.call(v1::RemoveSecretRequest { reference }).await?;
-            Ok(of(StatusCode::NO_CONTENT, &Value::Null))
+            Ok(json_response(StatusCode::NO_CONTENT, &Value::Null))
         }
         ("POST", [reference, "update"]) => {
             let secret = one(reference)?;
-            let spec: SentSpec = json::read_and_wipe(body(request)?);
+            let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
             let client = &client.once();
             request.check_version(noun, &response::secret_versions(&secret))?;
             let wanted = spec.labels;
@@ -132,7 +132,7 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
         Some(plan) => {
             // Docker's client shows no warning for this request.
             if let Some(version) = restored(secret, &plan).filter(|_| !secret.name.starts_with(CONFIG)) {
-                return Err(ErrorResponse::bad(format!(
+                return Err(ErrorResponse::bad_request(format!(
                     "this is the value of version {version} of secret {name}, which was replaced; to make it current \
                      again, run `wardroom secret rotate {name} FILE`",
                     name = secret.name
@@ -150,19 +150,19 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
 }
 
 async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiResult {
-    let spec: SentSpec = json::read_and_wipe(body(request)?);
+    let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
     let client = &client.once();
     let SentSpec { name, labels, data, templating } = spec;
     let prefix = if is_config { CONFIG } else { "" };
     let value = Some(v1::Value::from_bytes(decode(&data)?));
     // The labels name an existing secret, so this is a new version of it.
-    if let Some(secret_name) = labels.get(SECRET).map(|secret_name| format!("{prefix}{secret_name}"))
+    if let Some(secret_name) = labels.get(SECRET_LABEL).map(|secret_name| format!("{prefix}{secret_name}"))
         && let Some(secret) =
-            all(client).await?.into_iter().find(|it: &v1::Secret| it.name == secret_name && it.current > 0)
+            list_all(client).await?.into_iter().find(|it: &v1::Secret| it.name == secret_name && it.current > 0)
     {
         let message = v1::RotateSecretRequest { reference: secret.id.clone(), value, ..Default::default() };
         client.call(message).await?;
-        return Ok(of(StatusCode::CREATED, &json!({ "ID": secret.id })));
+        return Ok(json_response(StatusCode::CREATED, &json!({ "ID": secret.id })));
     }
     let message = v1::CreateSecretRequest {
         name: format!("{prefix}{name}"),
@@ -172,7 +172,7 @@ async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiRe
         ..Default::default()
     };
     let created = client.call(message).await?;
-    Ok(of(StatusCode::CREATED, &json!({ "ID": created.id })))
+    Ok(json_response(StatusCode::CREATED, &json!({ "ID": created.id })))
 }
 
 /// The data of a config is returned, the value of a secret never.
@@ -187,5 +187,5 @@ async fn written(secret: &v1::Secret, has_data: bool, client: &Client) -> Result
 
 fn decode(data: &SecretBytes) -> Result<Vec<u8>, ErrorResponse> {
     let decoded = STANDARD.decode(data.expose()).or_else(|_| URL_SAFE.decode(data.expose()));
-    decoded.map_err(|_| ErrorResponse::bad("Data is not valid base64"))
+    decoded.map_err(|_| ErrorResponse::bad_request("Data is not valid base64"))
 }

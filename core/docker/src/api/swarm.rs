@@ -10,7 +10,7 @@ use wardroom_engine::json;
 use wardroom_keys::SecretBytes;
 
 use super::request::{is_unset, unsupported};
-use super::routes::{ApiResult, all, body, list, ok};
+use super::routes::{ApiResult, list, list_all, ok, parse_body};
 use super::{ApiRequest, ErrorResponse, StatusCode, response};
 use crate::objects::SwarmSpec;
 
@@ -61,7 +61,7 @@ pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client)
         ("GET", ["unlockkey"]) => unlock_key(client).await,
         ("POST", ["update"]) => update(request, client).await,
         ("POST", ["init"]) => {
-            let sent = body(request)?;
+            let sent = parse_body(request)?;
             refuse_fields(&sent, &OVERLAY_FIELDS)?;
             let init: InitRequest = json::read(&sent);
             let spec = &init.spec;
@@ -80,7 +80,7 @@ pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client)
             ok(&json!(client.call_within(TIMEOUT, message).await.map_err(unavailable)?.node_id))
         }
         ("POST", ["join"]) => {
-            let sent = body(request)?;
+            let sent = parse_body(request)?;
             refuse_fields(&sent, &OVERLAY_FIELDS)?;
             let join: JoinRequest = json::read_and_wipe(sent);
             let message = v1::JoinRequest {
@@ -99,13 +99,13 @@ pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client)
             ok(&Value::Null)
         }
         ("POST", ["unlock"]) => {
-            let UnlockRequest { unlock_key } = json::read_and_wipe(body(request)?);
+            let UnlockRequest { unlock_key } = json::read_and_wipe(parse_body(request)?);
             let key = Some(v1::Confidential::new(unlock_key.expose().to_vec()));
             match client.call_within(TIMEOUT, v1::UnlockRequest { key }).await {
                 Err(error) if error.kind() == CallKind::Precondition => {
                     Err(ErrorResponse(StatusCode::CONFLICT, "swarm is not locked".to_owned()))
                 }
-                Ok(facts) if facts.locked => Err(ErrorResponse::bad(format!(
+                Ok(facts) if facts.locked => Err(ErrorResponse::bad_request(format!(
                     "still locked: {} of {} shares were entered",
                     facts.shares_have, facts.shares_need
                 ))),
@@ -130,7 +130,7 @@ fn unavailable(error: CallError) -> ErrorResponse {
 }
 
 async fn cluster(client: &Client) -> Result<v1::Cluster, ErrorResponse> {
-    all(client).await?.pop().ok_or_else(|| ErrorResponse::missing("swarm", ""))
+    list_all(client).await?.pop().ok_or_else(|| ErrorResponse::not_found("swarm", ""))
 }
 
 async fn inspect(client: &Client) -> ApiResult {
@@ -161,7 +161,7 @@ async fn unlock_key(client: &Client) -> ApiResult {
 
 /// Applies the differences of the spec and the switches in the query.
 async fn update(request: &ApiRequest, client: &Client) -> ApiResult {
-    let sent = body(request)?;
+    let sent = parse_body(request)?;
     let cluster = cluster(client).await?;
     request.check_version("swarm", &(cluster.version_index..=cluster.version_index))?;
     refuse_fields(&sent, &["/Raft/KeepOldSnapshots", "/CAConfig/ExternalCAs", "/CAConfig/SigningCACert", "/Labels"])?;

@@ -25,7 +25,7 @@ pub(crate) struct Service {
 
 impl Service {
     /// Whether a rollback would return to this Docker secret or config.
-    pub(crate) fn had_version(&self, id: &str) -> bool {
+    pub(crate) fn previous_spec_has_version(&self, id: &str) -> bool {
         self.previous_spec.as_ref().is_some_and(|spec| spec.has_version(id))
     }
 
@@ -78,7 +78,7 @@ pub(crate) struct ServiceSpec {
 
 impl ServiceSpec {
     /// The files that use one of these Docker secrets or configs, by file name.
-    pub(crate) fn files_of(&self, ids: &[String]) -> BTreeMap<String, VersionName> {
+    pub(crate) fn files_using(&self, ids: &[String]) -> BTreeMap<String, VersionName> {
         let references = self.task_template.container_spec.references();
         let files = references.map(|reference| (reference.file.name.clone(), reference.version()));
         files.filter(|(_, version)| ids.contains(&version.id)).collect()
@@ -194,7 +194,7 @@ pub(crate) struct TaskSpec {
 impl TaskSpec {
     /// Whether a task with the other spec needs no replacement. Docker has no number for that, and compares the same
     /// fields.
-    pub(crate) fn runs_the_same(&self, other: &Self) -> bool {
+    pub(crate) fn runs_same_container(&self, other: &Self) -> bool {
         self.container_spec.raw == other.container_spec.raw && self.force_update == other.force_update
     }
 }

@@ -39,7 +39,7 @@ impl Task {
     }
 
     /// A service's program that exits with 0 has not worked either.
-    pub(crate) fn has_ended_by_itself(&self) -> bool {
+    pub(crate) fn has_exited_or_failed(&self) -> bool {
         self.has_failed() || self.status.state == "complete"
     }
 

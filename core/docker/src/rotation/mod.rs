@@ -129,7 +129,7 @@ async fn read_and_advance(
     let snapshot = swarm.read().await?;
     let secrets = snapshot.docker.versioned_secrets();
     let found = secrets.values().find_map(|secret| {
-        let version = secret.stored().find(|version| version.docker.id == new.id)?;
+        let version = secret.stored_versions().find(|version| version.docker.id == new.id)?;
         Some((secret, version.journal.as_ref()?))
     });
     let Some((secret, stored)) = found.filter(|(_, stored)| stored.phase == journal.phase) else {
@@ -143,14 +143,14 @@ async fn read_and_advance(
 
 /// Whether this program may run the rotation. Waits for the next heartbeat of another program, which may have been
 /// killed a moment ago.
-pub(crate) async fn is_free(swarm: &Poller, rotation: &str) -> Result<bool, EngineError> {
+pub(crate) async fn is_abandoned(swarm: &Poller, rotation: &str) -> Result<bool, EngineError> {
     let first_ms = swarm.read().await?.docker.last_heartbeat_ms(rotation);
     loop {
         let snapshot = swarm.read().await?;
         if snapshot.docker.last_heartbeat_ms(rotation) != first_ms {
             return Ok(false);
         }
-        if !snapshot.docker.is_run_elsewhere(rotation) {
+        if !snapshot.docker.has_recent_heartbeat(rotation) {
             return Ok(true);
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -180,7 +180,7 @@ pub(crate) async fn advance(
         (Outcome::Failed(error @ MoveError::Refused { .. }), Phase::Back) => {
             let stuck = RotationError::Stuck(error);
             journal.why = stuck.to_string();
-            store(engine, new, &mut journal, before).await?;
+            store_journal(engine, new, &mut journal, before).await?;
             return Err(stuck);
         }
         (Outcome::Failed(error), Phase::Back) => {
@@ -198,13 +198,13 @@ pub(crate) async fn advance(
         Round::Changed => None,
     };
     if journal != *rotation.journal {
-        store(engine, new, &mut journal, before).await?;
+        store_journal(engine, new, &mut journal, before).await?;
     }
     Ok((round, journal))
 }
 
 /// Writes the journal, unless another client has moved the rotation on from the phase `before`.
-pub(crate) async fn store(
+pub(crate) async fn store_journal(
     engine: &Engine,
     new: &VersionName,
     journal: &mut Journal,
@@ -217,8 +217,8 @@ pub(crate) async fn store(
         return Err(RotationError::TakenOver);
     }
     match journal.phase {
-        Phase::Done => audit_log::add(engine, "rotation.done", &new.name, "").await,
-        Phase::RolledBack => audit_log::add(engine, "rotation.rollback", &new.name, "").await,
+        Phase::Done => audit_log::record(engine, "rotation.done", &new.name, "").await,
+        Phase::RolledBack => audit_log::record(engine, "rotation.rollback", &new.name, "").await,
         Phase::Rolling | Phase::Erasing | Phase::Back => {}
     }
     Ok(())
@@ -239,7 +239,7 @@ async fn move_services(
     recorded: &mut Vec<RotatedService>,
     timers: &mut Timers,
 ) -> Outcome {
-    let is_back = rotation.journal.is_back();
+    let is_back = rotation.journal.is_rollback();
     let mut has_changed = false;
     let mut waits = Vec::new();
     let mut failure = None;
@@ -320,7 +320,7 @@ async fn move_service(
     let next = |file: &str, version: &VersionName| {
         let wanted = match files.get(file) {
             Some(moved) if moved != version => version,
-            Some(_) if journal.is_back() => rotated.files.get(file).unwrap_or(&journal.from),
+            Some(_) if journal.is_rollback() => rotated.files.get(file).unwrap_or(&journal.from),
             Some(_) => new,
             None => version,
         };
@@ -329,7 +329,7 @@ async fn move_service(
     if !deployments::move_files(engine, service, &journal.id, next).await? {
         return Ok(());
     }
-    if !journal.is_back() {
+    if !journal.is_rollback() {
         if rotated.updates == 0 || !files.is_empty() {
             rotated.was_failing = deployments::is_failing(rotation.docker, service);
         }
@@ -356,18 +356,18 @@ async fn erase(
         Ok(Outcome::Finished)
     };
     let wait = |text, needs_operator| Ok(Outcome::Unfinished(Round::Waiting(Progress { text, needs_operator })));
-    if let Some(host) = docker.holder(&old.id) {
+    if let Some(host) = docker.host_with_version(&old.id) {
         if timers.erasing_since.get_or_insert_with(Instant::now).elapsed() < PROGRESS_TIMEOUT {
             return wait(format!("a container on {host} still has {}", old.name), false);
         }
         return give_up(format!("a container on {host} still has it, or the node is not responding"));
     }
-    for service in docker.services.iter().filter(|service| service.had_version(&old.id)) {
+    for service in docker.services.iter().filter(|service| service.previous_spec_has_version(&old.id)) {
         // Docker refuses the deletion if the spec has the version.
         if runs_once(docker, service) || service.spec.has_version(&old.id) {
             continue;
         }
-        if let Some(obstacle) = deployments::deployment(docker, service) {
+        if let Some(obstacle) = deployments::update_in_progress(docker, service) {
             return wait(format!("{} {obstacle}", service.spec.name), obstacle.needs_operator());
         }
         deployments::drop_previous_spec(engine, service).await?;

@@ -70,8 +70,8 @@ impl<'a> Rotation<'a> {
 
     /// The files of the spec that have to get another version, with the one that they have.
     pub(crate) fn files_to_move(self, spec: &ServiceSpec) -> BTreeMap<String, VersionName> {
-        if self.journal.is_back() {
-            return spec.files_of(&[self.new.to_owned()]);
+        if self.journal.is_rollback() {
+            return spec.files_using(&[self.new.to_owned()]);
         }
         self.secret.files_to_rotate(spec, self.journal.from_number, Some(self.new))
     }
@@ -79,15 +79,17 @@ impl<'a> Rotation<'a> {
     /// Whether the rollback of an unfinished deployment would undo the rotation.
     fn may_return(self, service: &Service) -> bool {
         let is_behind = service.previous_spec.as_ref().is_some_and(|spec| !self.files_to_move(spec).is_empty());
-        is_behind && deployments::author(service).is_none() && deployments::deployment(self.docker, service).is_some()
+        is_behind
+            && deployments::update_author(service).is_none()
+            && deployments::update_in_progress(self.docker, service).is_some()
     }
 
     pub(crate) fn is_own_update(self, service: &Service) -> bool {
-        deployments::author(service) == Some(&self.journal.id)
+        deployments::update_author(service) == Some(&self.journal.id)
     }
 
     pub(crate) fn step(self, service: &Service, rotated: &RotatedService) -> Step {
-        if self.journal.is_back() { self.step_back(service, rotated) } else { self.step_forward(service, rotated) }
+        if self.journal.is_rollback() { self.step_back(service, rotated) } else { self.step_forward(service, rotated) }
     }
 
     fn step_forward(self, service: &Service, rotated: &RotatedService) -> Step {
@@ -120,7 +122,7 @@ impl<'a> Rotation<'a> {
     }
 
     fn move_when_free(self, service: &Service) -> Step {
-        deployments::obstacle(self.docker, service).map_or(Step::Move, Step::Wait)
+        deployments::find_obstacle(self.docker, service).map_or(Step::Move, Step::Wait)
     }
 
     /// Handles the rotation's own update, which Docker has paused or rolled back, or whose tasks keep failing.
@@ -136,7 +138,7 @@ impl<'a> Rotation<'a> {
                 rotated.updates < UPDATES_MAX && (rejected.is_empty() || counts.running >= counts.wanted);
             if may_try_again && self.is_own_update(service) {
                 let tasks = self.docker.tasks_of(&service.id);
-                return deployments::placement(self.docker, tasks).map_or(Step::Move, Step::Wait);
+                return deployments::placement_obstacle(self.docker, tasks).map_or(Step::Move, Step::Wait);
             }
             if may_try_again {
                 return self.move_when_free(service);
@@ -156,17 +158,19 @@ impl<'a> Rotation<'a> {
         if deployments::is_settled(self.docker, service) && !self.may_return(service) {
             return Step::Done;
         }
-        let deployment = deployments::deployment(self.docker, service).filter(|_| !self.is_own_update(service));
+        let deployment = deployments::update_in_progress(self.docker, service).filter(|_| !self.is_own_update(service));
         let tasks = self.docker.tasks_of(&service.id);
         let unfinished = tasks.filter(|task| !task.has_container() || self.is_to_replace(service, task));
-        match (deployment, deployments::placement(self.docker, unfinished)) {
+        match (deployment, deployments::placement_obstacle(self.docker, unfinished)) {
             (Some(paused), _) if paused.needs_operator() => Step::Wait(paused),
             (_, Some(obstacle)) | (Some(obstacle), None) => Step::Wait(obstacle),
             (None, None) => {
-                let version = (!self.journal.is_back()).then_some(self.new);
+                let version = (!self.journal.is_rollback()).then_some(self.new);
                 let counts = self.docker.task_counts(&service.id, version);
                 let cause = match self.failed_tasks(service).as_slice() {
-                    [] => deployments::long_delay(service).map(|delay| format!("it has {delay}")).unwrap_or_default(),
+                    [] => deployments::describe_long_delay(service)
+                        .map(|delay| format!("it has {delay}"))
+                        .unwrap_or_default(),
                     failed => last_error(failed),
                 };
                 Step::Watch(Unfinished { settled: counts.settled, wanted: counts.wanted, cause })
@@ -190,7 +194,7 @@ impl<'a> Rotation<'a> {
         let mut failed = Vec::new();
         for task in self.docker.tasks_of(&service.id) {
             let is_recent = task.created_at.unix_ms >= service.last_update_ms();
-            if is_recent && task.has_ended_by_itself() && task.has_version(self.new) != self.journal.is_back() {
+            if is_recent && task.has_exited_or_failed() && task.has_version(self.new) != self.journal.is_rollback() {
                 failed.push(task);
             }
         }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::step::{Rotation, Step};
 use crate::names::labels_of;
-use crate::rotation_journal::{Journal, LABEL, Phase};
+use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL};
 use crate::snapshot::EngineObjects;
 use crate::tests::{journal, list};
 
@@ -18,7 +18,7 @@ fn template(secret: &str) -> Value {
 
 fn spec(secret: &str, label: &str) -> Value {
     let mode = json!({ "Replicated": { "Replicas": 2 } });
-    json!({ "Name": "web", "Labels": { LABEL: label }, "Mode": mode, "TaskTemplate": template(secret) })
+    json!({ "Name": "web", "Labels": { ROTATION_LABEL: label }, "Mode": mode, "TaskTemplate": template(secret) })
 }
 
 fn web(spec: Value, previous: Value, state: &str) -> Value {
@@ -62,7 +62,7 @@ fn after_update(phase: Phase) -> Journal {
 
 fn step_on(availability: &str, journal: &Journal, service: Value, tasks: &[Value]) -> String {
     let mut labels = labels_of("db", 2);
-    labels.insert(LABEL.to_owned(), journal.text());
+    labels.insert(ROTATION_LABEL.to_owned(), journal.to_json());
     let node = json!({
         "ID": "n1", "Spec": { "Availability": availability }, "Status": { "State": "ready" },
         "Description": { "Hostname": "w2" },

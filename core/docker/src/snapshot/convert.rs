@@ -40,7 +40,7 @@ pub(crate) fn objects(docker: &EngineObjects, is_attended: &dyn Fn(&str) -> bool
     let templates: BTreeMap<&String, _> =
         docker.services.iter().map(|own| (&own.id, &own.spec.task_template)).collect();
     let tasks = docker.tasks.iter().map(|own| {
-        let is_current = templates.get(&own.service_id).is_some_and(|template| template.runs_the_same(&own.spec));
+        let is_current = templates.get(&own.service_id).is_some_and(|template| template.runs_same_container(&own.spec));
         Task { generation: is_current.into(), ..task(own, &services, &index) }
     });
     let mut tasks: Vec<Task> = tasks.collect();
@@ -67,7 +67,7 @@ fn rotation(docker: &EngineObjects, secret: &VersionedSecret, to: &versions::Ver
     // Later changes of a service say nothing about a rotation that is done.
     let is_done = journal.phase == Phase::Done;
     let progress = journal.services.iter().map(|service| {
-        let counts = docker.task_counts(&service.id, Some(journal.target(service, &to.docker.id)));
+        let counts = docker.task_counts(&service.id, Some(journal.target_version_id(service, &to.docker.id)));
         RotationProgress {
             service_id: service.id.clone(),
             service_name: service.name.clone(),
@@ -107,7 +107,7 @@ fn message(journal: &Journal) -> String {
         Some(progress) if progress.needs_operator => {
             RotationMessage::SwarmBlocked { cause: &progress.text }.to_string()
         }
-        Some(progress) if !journal.is_back() => RotationMessage::SwarmBusy { cause: &progress.text }.to_string(),
+        Some(progress) if !journal.is_rollback() => RotationMessage::SwarmBusy { cause: &progress.text }.to_string(),
         _ => journal.why.clone(),
     }
 }

@@ -50,8 +50,10 @@ impl EngineObjects {
     }
 
     /// Of all rotations that are not over.
-    pub(crate) fn journals(&self) -> impl Iterator<Item = Journal> {
-        self.versions().filter_map(|version| Journal::of(&version.spec.labels)).filter(|journal| !journal.is_over())
+    pub(crate) fn unfinished_journals(&self) -> impl Iterator<Item = Journal> {
+        self.versions()
+            .filter_map(|version| Journal::from_labels(&version.spec.labels))
+            .filter(|journal| !journal.is_over())
     }
 
     pub(crate) fn service(&self, id: &str) -> Option<&Service> {
@@ -68,15 +70,15 @@ impl EngineObjects {
     }
 
     /// The hostname of a task's node. `None` if the node was removed.
-    pub(crate) fn host(&self, task: &Task) -> Option<&str> {
+    pub(crate) fn hostname_of(&self, task: &Task) -> Option<&str> {
         self.node_of(task).map(|node| node.description.hostname.as_str())
     }
 
     /// The host of a container that has a version. A task has its version until it has stopped, even if it should be
     /// stopped, and the state of a task on an unreachable node is unknown.
-    pub(crate) fn holder(&self, version: &str) -> Option<&str> {
+    pub(crate) fn host_with_version(&self, version: &str) -> Option<&str> {
         let task = self.tasks.iter().find(|task| task.has_version(version) && task.has_container())?;
-        Some(self.host(task).unwrap_or("a node that was removed"))
+        Some(self.hostname_of(task).unwrap_or("a node that was removed"))
     }
 
     /// With a `version`, only tasks that have it count as running or settled.
@@ -114,12 +116,13 @@ impl EngineObjects {
 
     /// When the rotation's journal was last written.
     pub(crate) fn last_heartbeat_ms(&self, rotation: &str) -> Option<i64> {
-        let has_journal = |version: &&Secret| Journal::of(&version.spec.labels).is_some_and(|own| own.id == rotation);
+        let has_journal =
+            |version: &&Secret| Journal::from_labels(&version.spec.labels).is_some_and(|own| own.id == rotation);
         self.versions().find(has_journal).map(|version| version.updated_at.unix_ms)
     }
 
     /// Whether another program has shown lately that it runs the rotation.
-    pub(crate) fn is_run_elsewhere(&self, rotation: &str) -> bool {
+    pub(crate) fn has_recent_heartbeat(&self, rotation: &str) -> bool {
         self.last_heartbeat_ms(rotation)
             .is_some_and(|last_ms| self.now_ms.saturating_sub(last_ms) < HEARTBEAT_TIMEOUT_MS)
     }
@@ -150,7 +153,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::rotation_journal::{LABEL, Phase};
+    use crate::rotation_journal::{Phase, ROTATION_LABEL};
     use crate::tests::list;
 
     #[test]
@@ -177,15 +180,16 @@ mod tests {
         let journal = crate::tests::journal(Phase::Rolling);
         let at = |now_ms| EngineObjects {
             secrets: list(&[json!({
-                "ID": "new", "UpdatedAt": "2020-01-01T00:00:00.5Z", "Spec": { "Labels": { LABEL: journal.text() } },
+                "ID": "new", "UpdatedAt": "2020-01-01T00:00:00.5Z",
+                "Spec": { "Labels": { ROTATION_LABEL: journal.to_json() } },
             })]),
             now_ms,
             ..EngineObjects::default()
         };
         let written_ms = 1_577_836_800_500;
-        assert!(at(written_ms - 3_000).is_run_elsewhere("r1"), "the clocks may differ");
-        assert!(at(written_ms + 10_000).is_run_elsewhere("r1"));
-        assert!(!at(written_ms + 10_000).is_run_elsewhere("r2"));
-        assert!(!at(written_ms + 20_000).is_run_elsewhere("r1"));
+        assert!(at(written_ms - 3_000).has_recent_heartbeat("r1"), "the clocks may differ");
+        assert!(at(written_ms + 10_000).has_recent_heartbeat("r1"));
+        assert!(!at(written_ms + 10_000).has_recent_heartbeat("r2"));
+        assert!(!at(written_ms + 20_000).has_recent_heartbeat("r1"));
     }
 }

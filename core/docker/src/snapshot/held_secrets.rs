@@ -7,18 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::v1::{Object, object};
 
 use super::EngineObjects;
-use crate::names::{REMOVED, REVOKED};
+use crate::names::{REMOVED_LABEL, REVOKED_LABEL};
 use crate::objects::{self, SecretSpec, Service, Task};
 
 /// The secrets that Docker has removed although containers have them, as if Docker had listed them.
-pub(super) fn removed(docker: &EngineObjects) -> Vec<objects::Secret> {
+pub(super) fn removed_secrets(docker: &EngineObjects) -> Vec<objects::Secret> {
     let known: BTreeSet<&str> = docker.secrets.iter().map(|secret| secret.id.as_str()).collect();
     let mut removed = BTreeMap::new();
     let tasks = docker.tasks.iter().filter(|task| task.has_container());
     for reference in tasks.flat_map(|task| &task.spec.container_spec.secrets) {
         let id = &reference.secret_id;
         if !known.contains(id.as_str()) {
-            let labels = [REVOKED, REMOVED].map(|label| (label.to_owned(), String::new())).into();
+            let labels = [REVOKED_LABEL, REMOVED_LABEL].map(|label| (label.to_owned(), String::new())).into();
             let spec = SecretSpec { name: reference.secret_name.clone(), labels, ..SecretSpec::default() };
             removed.insert(id, objects::Secret { id: id.clone(), spec, ..objects::Secret::default() });
         }
@@ -27,8 +27,8 @@ pub(super) fn removed(docker: &EngineObjects) -> Vec<objects::Secret> {
 }
 
 /// Marks the files that should be gone, with the reason why their container still runs.
-pub(super) fn mark(objects: &mut [Object], docker: &EngineObjects) {
-    let revoked = docker.versions().filter(|version| version.spec.labels.contains_key(REVOKED));
+pub(super) fn mark_pending_erasures(objects: &mut [Object], docker: &EngineObjects) {
+    let revoked = docker.versions().filter(|version| version.spec.labels.contains_key(REVOKED_LABEL));
     let revoked: BTreeSet<&str> = revoked.map(|version| version.id.as_str()).collect();
     let has_one = |task: &&Task| revoked.iter().any(|version| task.has_version(version));
     let tasks: BTreeMap<&str, &Task> =
@@ -41,13 +41,13 @@ pub(super) fn mark(objects: &mut [Object], docker: &EngineObjects) {
             references.find(|own| own.file.name == file_record.target && revoked.contains(own.version_id()))
         {
             file_record.erasure_pending = true;
-            file_record.message = reason(docker, task, reference.version_id());
+            file_record.message = why_still_running(docker, task, reference.version_id());
         }
     }
 }
 
 /// Why a container still runs with a version that its service should not have.
-pub(crate) fn reason(docker: &EngineObjects, task: &Task, version: &str) -> String {
+pub(crate) fn why_still_running(docker: &EngineObjects, task: &Task, version: &str) -> String {
     if docker.node_of(task).is_none_or(|node| !node.is_ready()) {
         return "its node is not responding".to_owned();
     }
@@ -77,7 +77,7 @@ pub(crate) fn holders(docker: &EngineObjects, versions: &[String]) -> Option<(Ve
     let holders: Vec<_> = tasks.filter_map(|task| Some((task, service_that_keeps(docker, task)?))).collect();
     let (_, first_service) = holders.first()?;
     let names = holders.iter().map(|(task, service)| {
-        let host = docker.host(task).unwrap_or(&task.node_id);
+        let host = docker.hostname_of(task).unwrap_or(&task.node_id);
         let slot = task.slot.map_or_else(|| task.node_id.clone(), |slot| slot.to_string());
         format!("{}.{slot} on {host}", service.spec.name)
     });
@@ -111,13 +111,13 @@ mod tests {
             tasks: list(tasks),
             ..EngineObjects::default()
         };
-        docker.secrets = removed(&docker);
+        docker.secrets = removed_secrets(&docker);
         docker
     }
 
     fn found(docker: &EngineObjects) -> (Vec<Secret>, Vec<FileRecord>) {
         let mut objects = convert::objects(docker, &|_| false);
-        mark(&mut objects, docker);
+        mark_pending_erasures(&mut objects, docker);
         let mut secrets = Vec::new();
         let mut file_records = Vec::new();
         for object in objects {

@@ -107,12 +107,15 @@ impl Poller {
             tasks: json::read(&tasks),
             secrets,
             configs,
-            audit_records: audit_logs.first().map(|config| audit_log::records(&config.spec.labels)).unwrap_or_default(),
+            audit_records: audit_logs
+                .first()
+                .map(|config| audit_log::read_records(&config.spec.labels))
+                .unwrap_or_default(),
             lost_copies: lost.first().map(|config| lost_copies::read(&config.spec.labels)).unwrap_or_default(),
             now_ms: engine.now_ms(),
         };
         versions::restore_revocations(&mut docker);
-        let removed = held_secrets::removed(&docker);
+        let removed = held_secrets::removed_secrets(&docker);
         docker.secrets.extend(removed);
         Ok(docker)
     }
@@ -122,13 +125,15 @@ impl Poller {
         let _reading = self.read_lock.lock().await;
         let before = self.latest.borrow().clone();
         // Taken before the read, so that a rotation that ends during it does not count as unattended.
-        let active = active_rotations::all();
+        let active = active_rotations::ids();
         let snapshot = match Box::pin(self.read_objects()).await {
             Ok(docker) => {
                 let mut objects = convert::objects(&docker, &|rotation| {
-                    active.contains(rotation) || active_rotations::has(rotation) || docker.is_run_elsewhere(rotation)
+                    active.contains(rotation)
+                        || active_rotations::contains(rotation)
+                        || docker.has_recent_heartbeat(rotation)
                 });
-                held_secrets::mark(&mut objects, &docker);
+                held_secrets::mark_pending_erasures(&mut objects, &docker);
                 objects.extend(docker.lost_copies.iter().map(|copy| copy.file_record().into()));
                 let keyed = objects.into_iter().filter_map(|object| {
                     let key = object.key()?;

@@ -7,10 +7,12 @@ use wardroom_api::audit::Event;
 use wardroom_engine::objects::Labels;
 
 use super::EngineObjects;
-use crate::names::{REMOVED, REVOKED, SECRET, VERSION, VersionName, collection, id_of, shown};
+use crate::names::{
+    REMOVED_LABEL, REVOKED_LABEL, SECRET_LABEL, VERSION_LABEL, VersionName, collection, id_from_name, shown,
+};
 use crate::objects::{Secret, ServiceSpec};
 use crate::owner::{Owner, OwnerLabel};
-use crate::rotation_journal::{Journal, LABEL};
+use crate::rotation_journal::{Journal, ROTATION_LABEL};
 
 /// One of Docker's secrets or configs.
 #[derive(Clone)]
@@ -32,7 +34,7 @@ impl Version {
     }
 
     pub(crate) fn is_revoked(&self) -> bool {
-        self.labels().contains_key(REVOKED)
+        self.labels().contains_key(REVOKED_LABEL)
     }
 }
 
@@ -54,18 +56,18 @@ impl VersionedSecret {
     /// The newest stored version whose rotation was not rolled back, even if it is revoked.
     pub(crate) fn latest(&self) -> Option<&Version> {
         let is_candidate = |version: &&Version| match &version.journal {
-            Some(journal) => !journal.is_back(),
+            Some(journal) => !journal.is_rollback(),
             None => !version.is_unusable || version.is_revoked(),
         };
-        self.stored().filter(is_candidate).last()
+        self.stored_versions().filter(is_candidate).last()
     }
 
     /// The versions that Docker still has.
-    pub(crate) fn stored(&self) -> impl Iterator<Item = &Version> {
-        self.versions.iter().filter(|version| !version.labels().contains_key(REMOVED))
+    pub(crate) fn stored_versions(&self) -> impl Iterator<Item = &Version> {
+        self.versions.iter().filter(|version| !version.labels().contains_key(REMOVED_LABEL))
     }
 
-    pub(crate) fn ids(&self) -> Vec<String> {
+    pub(crate) fn version_ids(&self) -> Vec<String> {
         self.versions.iter().map(|version| version.docker.id.clone()).collect()
     }
 
@@ -76,7 +78,7 @@ impl VersionedSecret {
 
     /// The version to which a rotation is under way, with its journal.
     pub(crate) fn running_rotation(&self) -> Option<(&Version, &Journal)> {
-        let mut journals = self.stored().filter_map(|version| Some((version, version.journal.as_ref()?)));
+        let mut journals = self.stored_versions().filter_map(|version| Some((version, version.journal.as_ref()?)));
         journals.find(|(_, journal)| !journal.is_over() && !journal.is_stuck())
     }
 
@@ -89,11 +91,11 @@ impl VersionedSecret {
         new: Option<&str>,
     ) -> BTreeMap<String, VersionName> {
         let previous = self.versions.iter().filter(|version| version.number == from);
-        let files = spec.files_of(&previous.map(|version| version.docker.id.clone()).collect::<Vec<_>>());
+        let files = spec.files_using(&previous.map(|version| version.docker.id.clone()).collect::<Vec<_>>());
         if !files.is_empty() || new.is_some_and(|new| spec.has_version(new)) {
             return files;
         }
-        spec.files_of(&self.ids())
+        spec.files_using(&self.version_ids())
     }
 
     /// The path of its versions in Docker's API.
@@ -103,7 +105,7 @@ impl VersionedSecret {
 
     /// The service that syncs the secret from a wardroom cluster.
     pub(crate) fn owner(&self) -> Option<Owner> {
-        self.stored().find_map(|version| Some(OwnerLabel::of(version.labels())?.owner))
+        self.stored_versions().find_map(|version| Some(OwnerLabel::from_labels(version.labels())?.owner))
     }
 
     pub(crate) fn next_number(&self) -> u32 {
@@ -111,7 +113,7 @@ impl VersionedSecret {
     }
 
     /// Docker's name for another version: `db_v3` for `db` and for `db_v1`.
-    pub(crate) fn name_of(&self, number: u32) -> String {
+    pub(crate) fn docker_name_for(&self, number: u32) -> String {
         format!("{}_v{number}", split(shown(&self.name)).0)
     }
 }
@@ -126,7 +128,7 @@ pub(crate) fn restore_revocations(docker: &mut EngineObjects) {
     }
     for version in docker.secrets.iter_mut().chain(&mut docker.configs) {
         if revoked.contains(version.id.as_str()) {
-            version.spec.labels.insert(REVOKED.to_owned(), String::new());
+            version.spec.labels.insert(REVOKED_LABEL.to_owned(), String::new());
         }
     }
 }
@@ -142,16 +144,17 @@ pub(crate) fn group(objects: &[Secret], prefix: &str) -> BTreeMap<String, Versio
     let mut secrets: BTreeMap<String, VersionedSecret> = BTreeMap::new();
     for docker in objects {
         let labels = &docker.spec.labels;
-        let name = format!("{prefix}{}", labels.get(SECRET).unwrap_or(&docker.spec.name));
-        let number = labels.get(VERSION).and_then(|number| number.parse().ok());
-        let journal = Journal::of(labels);
+        let name = format!("{prefix}{}", labels.get(SECRET_LABEL).unwrap_or(&docker.spec.name));
+        let number = labels.get(VERSION_LABEL).and_then(|number| number.parse().ok());
+        let journal = Journal::from_labels(labels);
         let version = Version {
             docker: docker.clone(),
             number: number.or(split(&docker.spec.name).1).unwrap_or(1),
-            is_unusable: labels.contains_key(REVOKED) || (labels.contains_key(LABEL) && journal.is_none()),
+            is_unusable: labels.contains_key(REVOKED_LABEL)
+                || (labels.contains_key(ROTATION_LABEL) && journal.is_none()),
             journal,
         };
-        let new = || VersionedSecret { id: id_of(&name), name: name.clone(), versions: Vec::new() };
+        let new = || VersionedSecret { id: id_from_name(&name), name: name.clone(), versions: Vec::new() };
         secrets.entry(name.clone()).or_insert_with(new).versions.push(version);
     }
     for secret in secrets.values_mut() {

@@ -88,7 +88,7 @@ impl Swarm {
             token: Some(v1::Confidential::new(token.expose().to_vec())),
             facts: Some(v1::JoinTokenInfo { role: role.into(), ..Default::default() }),
             address,
-            index: self.index().await,
+            index: self.read_index().await,
         })
     }
 
@@ -120,11 +120,11 @@ impl Swarm {
             let action = if availability.is_some() { "node.availability" } else { "node.role" };
             let action = if changes.is_empty() { "node.labels" } else { action };
             self.audit(action, &hostname, &changes.join(", ")).await;
-            self.index().await
+            self.read_index().await
         };
         let plan = request.plan_only.then(|| match request.availability() {
             v1::Availability::Drain => plan_node_removal(&snapshot, &id, false),
-            _ => snapshot.plan_of(&hostname, true),
+            _ => snapshot.single_step_plan(&hostname, true),
         });
         Ok(v1::UpdateNodeResponse { id, hostname, index, plan })
     }
@@ -137,7 +137,7 @@ impl Swarm {
         if !request.plan_only {
             let files = snapshot.of_kind(v1::Kind::FileRecord).cloned().filter_map(v1::FileRecord::of);
             let files = files.filter(|file| file.node_id == id && !file.secret_name.starts_with(CONFIG));
-            let lost: Vec<LostCopy> = files.map(|file| LostCopy::of(file, &node.description.hostname)).collect();
+            let lost: Vec<LostCopy> = files.map(|file| LostCopy::new(file, &node.description.hostname)).collect();
             // First, because Docker forgets the tasks with their node.
             lost_copies::add(&self.engine, &lost).await?;
             if let Err(error) = self.engine.delete(&format!("/nodes/{id}?force={}", request.force)).await {
@@ -150,7 +150,7 @@ impl Swarm {
             self.audit("node.rm", &node.description.hostname, "").await;
         }
         let plan = request.plan_only.then(|| plan_node_removal(&snapshot, &id, true));
-        let index = self.index().await;
+        let index = self.read_index().await;
         Ok(v1::RemoveNodeResponse { id, index, plan })
     }
 
@@ -216,7 +216,7 @@ impl Swarm {
             let names: Vec<&str> = wanted().filter_map(|(path, _)| path.split('/').next_back()).collect();
             self.audit("cluster.update", "the swarm", &names.join(", ")).await;
         }
-        Ok(v1::UpdateClusterResponse { index: self.index().await, plan: None })
+        Ok(v1::UpdateClusterResponse { index: self.read_index().await, plan: None })
     }
 
     /// Docker shows the new root once every node has a certificate from it.
@@ -225,7 +225,7 @@ impl Swarm {
         if request.plan_only {
             return Ok(v1::RotateRootResponse {
                 index: snapshot.index,
-                plan: Some(snapshot.plan_of("every node's certificate", true)),
+                plan: Some(snapshot.single_step_plan("every node's certificate", true)),
                 ..Default::default()
             });
         }
@@ -240,7 +240,11 @@ impl Swarm {
         };
         self.engine.edit("swarm", change).await?;
         self.audit("root.rotate", "the swarm", "").await;
-        Ok(v1::RotateRootResponse { fingerprint: NEW_ROOT.to_owned(), index: self.index().await, ..Default::default() })
+        Ok(v1::RotateRootResponse {
+            fingerprint: NEW_ROOT.to_owned(),
+            index: self.read_index().await,
+            ..Default::default()
+        })
     }
 
     /// Docker's managers need the new key at once, without a confirmation.
@@ -256,17 +260,17 @@ impl Swarm {
         if request.plan_only {
             return Ok(v1::RotateUnlockKeyResponse {
                 index: snapshot.index,
-                plan: Some(snapshot.plan_of("the unlock key", true)),
+                plan: Some(snapshot.single_step_plan("the unlock key", true)),
                 epoch: 0,
             });
         }
         self.update_with_switch("rotateManagerUnlockKey").await?;
         self.audit("unlock-key.rotate", "the swarm", "").await;
-        Ok(v1::RotateUnlockKeyResponse { index: self.index().await, ..Default::default() })
+        Ok(v1::RotateUnlockKeyResponse { index: self.read_index().await, ..Default::default() })
     }
 
     pub(super) async fn keep_unlock_key(&self, _: v1::KeepUnlockKeyRequest) -> CallResult<v1::KeepUnlockKeyResponse> {
-        Ok(v1::KeepUnlockKeyResponse { index: self.index().await, order: 0 })
+        Ok(v1::KeepUnlockKeyResponse { index: self.read_index().await, order: 0 })
     }
 
     pub(super) async fn get_unlock_key(
@@ -282,7 +286,7 @@ impl Swarm {
         }
         Ok(v1::GetUnlockKeyResponse {
             key: (!key.is_empty()).then(|| v1::Confidential::new(key.expose().to_vec())),
-            index: self.index().await,
+            index: self.read_index().await,
             ..Default::default()
         })
     }

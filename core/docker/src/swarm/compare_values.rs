@@ -52,7 +52,7 @@ pub(super) fn deployed(secret: &VersionedSecret) -> u32 {
     // Only a rotation writes a journal. The journals of earlier releases came without this label.
     let journal = current.journal.as_ref();
     let is_deployed = |version: &&Version| version.journal.is_none() && (!version.is_unusable || version.is_revoked());
-    let before = || secret.stored().filter(is_deployed).last();
+    let before = || secret.stored_versions().filter(is_deployed).last();
     match (label, journal) {
         (Some(number), _) => number,
         (None, None) => current.number,
@@ -69,7 +69,7 @@ pub(super) async fn check(
     let current = secret.current().map_or(u32::MAX, |current| current.number);
     let deployed = deployed(secret);
     let mut changed_back = None;
-    for version in secret.stored().filter(|version| version.number < current || version.is_revoked()) {
+    for version in secret.stored_versions().filter(|version| version.number < current || version.is_revoked()) {
         if !has_value(engine, secret, version, value).await? {
             continue;
         }
@@ -78,7 +78,7 @@ pub(super) async fn check(
         }
         changed_back = Some(warning(ValueCheck::DeployedBefore { version: version.number }));
     }
-    let is_known = deployed == 0 || secret.stored().any(|version| version.number == deployed);
+    let is_known = deployed == 0 || secret.stored_versions().any(|version| version.number == deployed);
     Ok(if is_known { changed_back } else { Some(warning(ValueCheck::NotComparable { version: deployed })) })
 }
 
@@ -91,17 +91,17 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::names::{REVOKED, VERSION};
-    use crate::rotation_journal::{Journal, LABEL, Phase};
+    use crate::names::{REVOKED_LABEL, VERSION_LABEL};
+    use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL};
     use crate::snapshot::versions::group;
     use crate::tests::{journal, list};
 
     /// A version that a rotation from `from` has created, or `docker stack deploy`.
     fn version(number: u32, from: Option<u32>, label: Option<&str>) -> Value {
-        let mut labels = json!({ "com.wardroom.secret": "db", VERSION: number.to_string() });
+        let mut labels = json!({ "com.wardroom.secret": "db", VERSION_LABEL: number.to_string() });
         if let Some(from_number) = from {
             let journal = Journal { from_number, ..journal(Phase::Done) };
-            labels[LABEL] = json!(journal.text());
+            labels[ROTATION_LABEL] = json!(journal.to_json());
         }
         if let Some(label) = label {
             labels[DEPLOYED] = json!(label);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     fn revoked(mut version: Value) -> Value {
-        version["Spec"]["Labels"][REVOKED] = json!("");
+        version["Spec"]["Labels"][REVOKED_LABEL] = json!("");
         version
     }
 

@@ -146,7 +146,7 @@ impl SwarmSnapshot {
     }
 
     /// A plan with one step, which replaces the tasks of its subject if anything is changed.
-    fn plan_of(&self, subject: &str, is_changed: bool) -> v1::Plan {
+    fn single_step_plan(&self, subject: &str, is_changed: bool) -> v1::Plan {
         self.plan(vec![v1::PlanStep {
             action: if is_changed { PlanAction::Restart } else { PlanAction::Keep }.into(),
             subject: subject.to_owned(),
@@ -161,7 +161,7 @@ impl Swarm {
     }
 
     /// The index at which the change is visible.
-    async fn index(&self) -> u64 {
+    async fn read_index(&self) -> u64 {
         self.poller.read().await.map_or(0, |snapshot| snapshot.index)
     }
 
@@ -178,7 +178,7 @@ impl Swarm {
     fn spawn_rotation(&self, active: ActiveRotation, new: VersionName, journal: Journal) {
         let swarm = self.clone();
         tokio::spawn(async move {
-            let was_cancelled = journal.is_back();
+            let was_cancelled = journal.is_rollback();
             match swarm.run_rotation(&new, journal).await {
                 Ok(journal) => {
                     let is_done = journal.phase == Phase::Done;
@@ -197,12 +197,12 @@ impl Swarm {
                 }
             }
             drop(active);
-            swarm.index().await;
+            swarm.read_index().await;
         });
     }
 
     pub(crate) async fn audit(&self, action: &str, object: &str, detail: &str) {
-        audit_log::add(&self.engine, action, object, detail).await;
+        audit_log::record(&self.engine, action, object, detail).await;
     }
 
     async fn audit_event(&self, event: Event<'_>) {

@@ -9,19 +9,19 @@ use wardroom_api::plural::plural;
 use wardroom_api::v1::{CheckLevel, Plan, PlanAction, PlanCheck, PlanStep};
 use wardroom_keys::hex;
 
-use crate::names::STACK;
+use crate::names::STACK_LABEL;
 use crate::objects::Task;
 use crate::rotation_journal::RotatedService;
 use crate::snapshot::versions::VersionedSecret;
 use crate::snapshot::{EngineObjects, SwarmSnapshot, runs_once};
 
-pub(crate) struct Planned {
+pub(crate) struct PlannedChange {
     pub(crate) plan: Plan,
     /// The services that the change affects.
     pub(crate) services: Vec<RotatedService>,
 }
 
-impl Planned {
+impl PlannedChange {
     pub(crate) fn block(&mut self, text: String) {
         self.plan.checks.push(PlanCheck { level: CheckLevel::Blocked.into(), text });
         self.plan.runnable = false;
@@ -75,7 +75,7 @@ pub(crate) fn plan_replacement(
     action: PlanAction,
     detail: &str,
     next_deployment: &str,
-) -> Planned {
+) -> PlannedChange {
     let mut steps = Vec::new();
     let mut services = Vec::new();
     let mut warned = Warned::default();
@@ -83,7 +83,7 @@ pub(crate) fn plan_replacement(
     basis.update(ids.concat());
     for service in &snapshot.docker.services {
         let name = service.spec.name.clone();
-        let files = service.spec.files_of(ids);
+        let files = service.spec.files_using(ids);
         if files.is_empty() {
             continue;
         }
@@ -108,7 +108,7 @@ pub(crate) fn plan_replacement(
         if !container.image.contains("@sha256:") {
             warned.lack_digest.push(name.clone());
         }
-        warned.stacks.extend(service.spec.labels.get(STACK).cloned());
+        warned.stacks.extend(service.spec.labels.get(STACK_LABEL).cloned());
         services.push(RotatedService::new(service, files));
     }
     let warnings = [
@@ -124,7 +124,7 @@ pub(crate) fn plan_replacement(
         text: format!("{}: {text}", names.join(", ")),
     });
     let basis = hex(&basis.finalize()[..8]);
-    Planned { plan: Plan { basis, checks: checks.collect(), ..snapshot.plan(steps) }, services }
+    PlannedChange { plan: Plan { basis, checks: checks.collect(), ..snapshot.plan(steps) }, services }
 }
 
 /// Plans the drain or removal of a node: the tasks that stop there, and the secrets that its containers may keep.

@@ -46,7 +46,7 @@ impl Swarm {
         Ok(v1::PruneVersionsResponse {
             plan: Some(snapshot.plan(steps)),
             destroyed: unneeded.into_iter().map(|version| version.docker.spec.name).collect(),
-            index: self.index().await,
+            index: self.read_index().await,
         })
     }
 }
@@ -58,7 +58,7 @@ fn old_versions<'a>(
     request: &v1::PruneVersionsRequest,
 ) -> Vec<(&'a Version, Option<String>)> {
     let current = secret.current().map_or(0, |version| version.number);
-    let old: Vec<&Version> = secret.stored().filter(|version| version.number != current).collect();
+    let old: Vec<&Version> = secret.stored_versions().filter(|version| version.number != current).collect();
     let keep = usize::try_from(request.keep.unwrap_or(0)).unwrap_or(usize::MAX);
     let reason = |position: usize, version: &Version| {
         // A version is old since the next one was created. The engine tells its time only to the second.
@@ -93,7 +93,7 @@ fn reason_to_keep(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version: &
             owner.service
         ));
     }
-    if let Some(journal) = secret.journals().find(|journal| journal.needs(&version.docker.id)) {
+    if let Some(journal) = secret.journals().find(|journal| journal.may_restore(&version.docker.id)) {
         return Some(format!("rotation {} may return to it", journal.id));
     }
     if let Some(service) = users(snapshot, &ids).first() {
@@ -105,7 +105,7 @@ fn reason_to_keep(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version: &
     if let Some(service) = previous.filter(|_| !version.is_revoked()) {
         return Some(format!("a rollback of service {} would return to it", service.spec.name));
     }
-    snapshot.docker.holder(&version.docker.id).map(|host| format!("a container on {host} still has it"))
+    snapshot.docker.host_with_version(&version.docker.id).map(|host| format!("a container on {host} still has it"))
 }
 
 #[cfg(test)]
@@ -113,14 +113,14 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::names::{REVOKED, labels_of};
+    use crate::names::{REVOKED_LABEL, labels_of};
     use crate::snapshot::EngineObjects;
     use crate::tests::list;
 
     fn version(number: u32, is_revoked: bool) -> Value {
         let mut labels = json!(labels_of("db", number));
         if is_revoked {
-            labels[REVOKED] = json!("");
+            labels[REVOKED_LABEL] = json!("");
         }
         let spec = json!({ "Name": format!("db_v{number}"), "Labels": labels });
         json!({ "ID": number.to_string(), "CreatedAt": "2020-01-01T00:00:00.9Z", "Spec": spec })

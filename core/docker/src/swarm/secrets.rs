@@ -13,15 +13,15 @@ use wardroom_api::v1::{self, PlanAction, RotationAction, value};
 use wardroom_engine::json;
 use wardroom_keys::{OsRandom, Placeholder, Random, SecretBytes, hex, password};
 
-use super::plan::{Planned, plan_replacement, rotated_services, users};
+use super::plan::{PlannedChange, plan_replacement, rotated_services, users};
 use super::{CallResult, Swarm, check_basis, compare_values, missing, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
 use crate::earlier_values::DEPLOYED;
-use crate::names::{CONFIG, REVOKED, VersionName, collection, is_own_label, labels_of, shown};
+use crate::names::{CONFIG, REVOKED_LABEL, VersionName, collection, is_own_label, labels_of, shown};
 use crate::objects::{Created, change_files};
 use crate::owner::OwnerLabel;
-use crate::rotation::{self, is_free};
-use crate::rotation_journal::{Journal, LABEL, Phase, RotatedService};
+use crate::rotation::{self, is_abandoned};
+use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL, RotatedService};
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{EngineObjects, SwarmSnapshot, held_secrets};
 use crate::{audit_log, deployments};
@@ -59,7 +59,7 @@ pub(crate) struct NewVersion<'a> {
 
 impl Swarm {
     /// Creates a secret or config in Docker. Returns its id.
-    pub(crate) async fn store(
+    pub(crate) async fn create_docker_secret(
         &self,
         secret_name: &str,
         name: &str,
@@ -80,7 +80,7 @@ impl Swarm {
         let name = request.name;
         // Checks wardroom's name, because the versions of a rotated secret have other names in Docker.
         let known = self.snapshot().await?.secret(&name).ok();
-        if known.as_ref().is_some_and(|secret| secret.stored().next().is_some()) {
+        if known.as_ref().is_some_and(|secret| secret.stored_versions().next().is_some()) {
             return Err(Status::already_exists(format!("secret {name} already exists")));
         }
         let has_schedule = request.schedule.is_some() || request.max_age_ms > 0 || !request.rotate_hours.is_empty();
@@ -97,7 +97,7 @@ impl Swarm {
             "" => Value::Null,
             driver => json!({ "Name": driver }),
         };
-        let version_id = self.store(&name, shown(&name), &value, labels, &templating).await?;
+        let version_id = self.create_docker_secret(&name, shown(&name), &value, labels, &templating).await?;
         self.audit("secret.create", &name, "").await;
         let snapshot = self.snapshot().await?;
         Ok(v1::CreateSecretResponse { id: snapshot.secret(&name)?.id, version_id, index: snapshot.index })
@@ -109,7 +109,7 @@ impl Swarm {
     ) -> CallResult<v1::RotateSecretResponse> {
         let snapshot = self.snapshot().await?;
         let secret = snapshot.secret(&request.reference)?;
-        let mut planned = planned(&snapshot, &secret, request.erase_old);
+        let mut planned = plan_rotation(&snapshot, &secret, request.erase_old);
         if let Some(value::Source::Earlier(number)) = request.value.as_ref().and_then(|value| value.source.as_ref()) {
             request.value = Some(v1::Value::from_bytes(earlier_data(&secret, *number)?));
         }
@@ -127,7 +127,7 @@ impl Swarm {
             request.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
         }
         check_basis(&request.plan_basis, &planned.plan)?;
-        let (version, version_name) = next(&snapshot.docker, &secret, 0);
+        let (version, version_name) = next_version(&snapshot.docker, &secret, 0);
         if request.plan_only {
             return Ok(v1::RotateSecretResponse {
                 index: snapshot.index,
@@ -143,7 +143,7 @@ impl Swarm {
         let (active, new, journal) = self.begin_rotation(&secret, new, planned.services, request.erase_old).await?;
         let rotation_id = journal.id.clone();
         self.spawn_rotation(active, new, journal);
-        let index = self.index().await;
+        let index = self.read_index().await;
         Ok(v1::RotateSecretResponse { plan: Some(planned.plan), rotation_id, version, version_name, index })
     }
 
@@ -182,12 +182,12 @@ impl Swarm {
         all.retain(|label, _| !is_own_label(label));
         all.extend(new.labels);
         all.extend(labels_of(shown(&secret.name), new.number));
-        all.insert(LABEL.to_owned(), journal.text());
+        all.insert(ROTATION_LABEL.to_owned(), journal.to_json());
         all.insert(DEPLOYED.to_owned(), compare_values::deployed(secret).to_string());
         // Registered before the journal is visible, because a rotation that no process runs counts as unattended.
         let active = ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;
         let templating = &current.docker.spec.templating;
-        let id = self.store(&secret.name, &new.name, new.value, all, templating).await?;
+        let id = self.create_docker_secret(&secret.name, &new.name, new.value, all, templating).await?;
         self.audit_event(Event::RotatedOnSwarm { secret: &secret.name, from: &journal.from.name, to: &new.name }).await;
         Ok((active, VersionName { id, name: new.name }, journal))
     }
@@ -207,7 +207,7 @@ impl Swarm {
                 return Err(missing("version", &format!("{}@{}", secret.name, request.version)));
             }
         }
-        let ids = secret.ids();
+        let ids = secret.version_ids();
         let planned = revoked(&snapshot, &all_versions, &ids, request.version == 0);
         check_basis(&request.plan_basis, &planned.plan)?;
         if !request.plan_only {
@@ -216,7 +216,7 @@ impl Swarm {
             if let Some((version, journal)) = all_versions.running_rotation().filter(|_| request.version == 0) {
                 let why = "the secret was revoked".to_owned();
                 let mut ended = Journal { phase: Phase::RolledBack, why, ..journal.clone() };
-                let stored = rotation::store(&self.engine, &version.name(), &mut ended, journal.phase).await;
+                let stored = rotation::store_journal(&self.engine, &version.name(), &mut ended, journal.phase).await;
                 stored.map_err(|error| Status::aborted(format!("{error}; try again")))?;
             }
             for rotated in &planned.services {
@@ -227,9 +227,9 @@ impl Swarm {
                 // restore the version.
                 self.engine.edit(&object, |_| true).await?;
             }
-            for version in secret.stored() {
+            for version in secret.stored_versions() {
                 let revoke = |spec: &mut Value| {
-                    spec["Labels"][REVOKED] = json!(Timestamp::now().to_string());
+                    spec["Labels"][REVOKED_LABEL] = json!(Timestamp::now().to_string());
                     true
                 };
                 self.engine.edit(&secret.path_of(version), revoke).await?;
@@ -237,7 +237,7 @@ impl Swarm {
             let versions = secret.versions.iter().map(|it| (it.docker.spec.name.as_str(), it.docker.id.as_str()));
             self.audit_event(Event::RevokedOnSwarm { secret: &secret.name, versions: versions.collect() }).await;
         }
-        Ok(v1::RevokeSecretResponse { plan: Some(planned.plan), index: self.index().await, order: 0 })
+        Ok(v1::RevokeSecretResponse { plan: Some(planned.plan), index: self.read_index().await, order: 0 })
     }
 
     /// Removes all versions or none. Docker refuses to remove a version that a service uses, which would stop the
@@ -246,7 +246,7 @@ impl Swarm {
         let snapshot = self.snapshot().await?;
         let secret = snapshot.secret(&request.reference)?;
         let name = &secret.name;
-        let ids = secret.ids();
+        let ids = secret.version_ids();
         let users = users(&snapshot, &ids);
         if !users.is_empty() {
             let noun = plural(users.len(), "service");
@@ -261,11 +261,11 @@ impl Swarm {
                 tasks.join(", ")
             )));
         }
-        for version in secret.stored() {
+        for version in secret.stored_versions() {
             self.engine.delete(&format!("/{}", secret.path_of(version))).await?;
         }
         self.audit("secret.remove", name, "").await;
-        Ok(v1::RemoveSecretResponse { id: secret.id, index: self.index().await })
+        Ok(v1::RemoveSecretResponse { id: secret.id, index: self.read_index().await })
     }
 
     pub(super) async fn read_config(&self, request: v1::ReadConfigRequest) -> CallResult<v1::ReadConfigResponse> {
@@ -291,12 +291,12 @@ impl Swarm {
             return Err(unsupported_by_docker("schedules, sources, leases or retention of old versions"));
         }
         let secret = self.snapshot().await?.secret(&request.reference)?;
-        for version in secret.stored() {
+        for version in secret.stored_versions() {
             let object = secret.path_of(version);
             self.engine.edit(&object, |spec| relabel(spec, &request.label_add, &request.label_rm)).await?;
         }
         self.audit("secret.update", &secret.name, "labels").await;
-        Ok(v1::UpdateSecretResponse { id: secret.id, index: self.index().await })
+        Ok(v1::UpdateSecretResponse { id: secret.id, index: self.read_index().await })
     }
 
     pub(super) async fn steer_rotation(
@@ -316,10 +316,10 @@ impl Swarm {
         });
         let (secret, version, mut journal) = found.ok_or_else(|| missing("running rotation", &request.reference))?;
         let is_same_way = request.action() == RotationAction::Resume || journal.phase == Phase::Back;
-        if let Some(label) = OwnerLabel::of(version.labels()).filter(|_| is_same_way) {
+        if let Some(label) = OwnerLabel::from_labels(version.labels()).filter(|_| is_same_way) {
             return Err(Status::failed_precondition(label.owner.refusal(&secret.name)));
         }
-        if is_same_way && !active_rotations::has(&journal.id) && !is_free(&self.poller, &journal.id).await? {
+        if is_same_way && !active_rotations::contains(&journal.id) && !is_abandoned(&self.poller, &journal.id).await? {
             let text = "another process is running this rotation; wait until it finishes, or cancel it";
             return Err(Status::failed_precondition(text));
         }
@@ -360,10 +360,10 @@ impl Swarm {
                     }
                 };
                 swarm.spawn_rotation(active, name, journal);
-                swarm.index().await;
+                swarm.read_index().await;
             });
         }
-        Ok(v1::SteerRotationResponse { rotation_id, index: self.index().await })
+        Ok(v1::SteerRotationResponse { rotation_id, index: self.read_index().await })
     }
 }
 
@@ -379,24 +379,24 @@ fn earlier_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<u8>> {
     if !secret.name.starts_with(CONFIG) {
         return Err(unsupported_by_docker(ROLLBACK));
     }
-    let is_kept = |version: &&Version| version.number == number && !version.labels().contains_key(REVOKED);
-    let version = secret.stored().find(is_kept);
+    let is_kept = |version: &&Version| version.number == number && !version.labels().contains_key(REVOKED_LABEL);
+    let version = secret.stored_versions().find(is_kept);
     let version = version.ok_or_else(|| missing("kept version", &format!("{}@{number}", secret.name)))?;
     STANDARD.decode(&version.docker.spec.config_data).map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Number and name of the next version, from `least` on. Skips names that other secrets in the swarm already have.
-pub(crate) fn next(docker: &EngineObjects, secret: &VersionedSecret, least: u32) -> (u32, String) {
+pub(crate) fn next_version(docker: &EngineObjects, secret: &VersionedSecret, least: u32) -> (u32, String) {
     let is_free = |name: &str| {
         let mut others = docker.versions().map(|version| &version.spec.name);
         !others.any(|other| other.eq_ignore_ascii_case(name))
     };
-    let mut names = (secret.next_number().max(least)..).map(|number| (number, secret.name_of(number)));
+    let mut names = (secret.next_number().max(least)..).map(|number| (number, secret.docker_name_for(number)));
     names.find(|(_, name)| is_free(name)).unwrap_or_default()
 }
 
 /// Plans which services get the new version.
-pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases_old: bool) -> Planned {
+pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases_old: bool) -> PlannedChange {
     let effect = if erases_old {
         "fails if the old version is `external`, and restores it if it has a `file`"
     } else {
@@ -405,13 +405,13 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
     let next_deployment = format!(
         "the next `docker stack deploy` {effect}; write `external: true` and `name: {}` in the stack file, or use \
          `wardroom stack deploy`, which keeps the new version",
-        next(&snapshot.docker, secret, 0).1
+        next_version(&snapshot.docker, secret, 0).1
     );
     let detail = "with the new version in the same files";
-    let mut planned = plan_replacement(snapshot, &secret.ids(), PlanAction::Restart, detail, &next_deployment);
+    let mut planned = plan_replacement(snapshot, &secret.version_ids(), PlanAction::Restart, detail, &next_deployment);
     planned.services = rotated_services(&snapshot.docker, secret);
     for service in planned.services.iter().filter_map(|rotated| snapshot.docker.service(&rotated.id)) {
-        if let Some(text) = deployments::warning(&snapshot.docker, service) {
+        if let Some(text) = deployments::rotation_warning(&snapshot.docker, service) {
             planned.plan.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
         }
     }
@@ -432,7 +432,7 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
 
 /// Plans a revocation. That of a single version is blocked during a rotation, which could restore the version or fail
 /// because it is missing.
-fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String], is_whole: bool) -> Planned {
+fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String], is_whole: bool) -> PlannedChange {
     let next_deployment = "the next `docker stack deploy` restores the revoked value; `wardroom stack deploy` does not";
     let mut planned = plan_replacement(snapshot, ids, PlanAction::Cut, "without the secret", next_deployment);
     if let Some(owner) = secret.owner() {
@@ -440,7 +440,7 @@ fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String], i
     }
     let concerns = |version: &Version| {
         let journal = version.journal.as_ref().filter(|journal| !journal.is_over() && !journal.is_stuck())?;
-        ids.iter().any(|id| *id == version.docker.id || journal.needs(id)).then(|| journal.id.clone())
+        ids.iter().any(|id| *id == version.docker.id || journal.may_restore(id)).then(|| journal.id.clone())
     };
     if let Some(rotation) = secret.versions.iter().find_map(concerns).filter(|_| !is_whole) {
         planned.block(format!(

@@ -43,8 +43,8 @@ impl Swarm {
         // Checked first, so that an unsupported change changes nothing.
         let is_spec_changed = apply_spec_changes(&mut service.spec.raw.clone(), &before, &after)?;
         if request.plan_only {
-            let plan =
-                snapshot.plan_of(&name, is_spec_changed || !changed.removed.is_empty() || !changed.new.is_empty());
+            let plan = snapshot
+                .single_step_plan(&name, is_spec_changed || !changed.removed.is_empty() || !changed.new.is_empty());
             return Ok(v1::UpdateServiceResponse { id, index: snapshot.index, plan: Some(plan) });
         }
         let change = |spec: &mut Value| {
@@ -53,7 +53,7 @@ impl Swarm {
         };
         self.engine.edit_version(&format!("services/{id}"), request.expected, change).await?;
         self.audit("service.update", &name, "").await;
-        Ok(v1::UpdateServiceResponse { id, index: self.index().await, plan: None })
+        Ok(v1::UpdateServiceResponse { id, index: self.read_index().await, plan: None })
     }
 
     pub(super) async fn update_grants(&self, request: v1::UpdateGrantsRequest) -> CallResult<v1::UpdateGrantsResponse> {
@@ -77,7 +77,7 @@ impl Swarm {
                 self.audit("service.update", &service.spec.name, "secrets").await;
             }
         }
-        Ok(v1::UpdateGrantsResponse { plan: Some(snapshot.plan(steps)), index: self.index().await })
+        Ok(v1::UpdateGrantsResponse { plan: Some(snapshot.plan(steps)), index: self.read_index().await })
     }
 
     pub(super) async fn remove_service(
@@ -89,7 +89,7 @@ impl Swarm {
         let id = service.id.clone();
         self.engine.delete(&format!("/services/{id}")).await?;
         self.audit("service.remove", &service.spec.name, "").await;
-        Ok(v1::RemoveServiceResponse { id, index: self.index().await })
+        Ok(v1::RemoveServiceResponse { id, index: self.read_index().await })
     }
 
     pub(super) async fn rollback_service(
@@ -100,14 +100,14 @@ impl Swarm {
         let service = snapshot.service(&request.reference)?;
         let id = service.id.clone();
         let name = service.spec.name.clone();
-        let mut plan = snapshot.plan_of(&name, true);
+        let mut plan = snapshot.single_step_plan(&name, true);
         plan.checks = check_rollback(&snapshot, service)?;
         if !request.plan_only {
             let path = format!("/services/{id}/update?version={}&rollback=previous", service.version.index);
             self.engine.post(&path, &service.spec.raw).await?;
             self.audit("service.rollback", &name, "").await;
         }
-        Ok(v1::RollbackServiceResponse { id, index: self.index().await, plan: Some(plan) })
+        Ok(v1::RollbackServiceResponse { id, index: self.read_index().await, plan: Some(plan) })
     }
 }
 
@@ -132,7 +132,8 @@ fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Resul
             ))
         };
         let secrets = snapshot.docker.versioned_secrets();
-        let found = secrets.values().find_map(|secret| Some((secret, secret.stored().find(|it| it.docker.id == id)?)));
+        let found =
+            secrets.values().find_map(|secret| Some((secret, secret.stored_versions().find(|it| it.docker.id == id)?)));
         let (secret, version) = found.ok_or_else(|| refusal("was removed"))?;
         if version.is_revoked() {
             return Err(refusal("is revoked"));
@@ -140,7 +141,7 @@ fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Resul
         if secret.current().is_some_and(|current| current.docker.id == id) {
             continue;
         }
-        let is_rotation = |journal: &Journal| journal.from_number >= version.number && !journal.is_back();
+        let is_rotation = |journal: &Journal| journal.from_number >= version.number && !journal.is_rollback();
         if !secret.name.starts_with(CONFIG) && secret.journals().any(is_rotation) {
             return Err(refusal("was replaced by a rotation"));
         }
@@ -198,7 +199,7 @@ impl GrantChanges {
         let is_gone = |file: &str, id: &str| {
             let mut removed = self.removed.iter().filter(|grant| grant.target == file);
             removed.any(|grant| {
-                snapshot.secret(&grant.secret_name).is_ok_and(|secret| secret.ids().iter().any(|own| own == id))
+                snapshot.secret(&grant.secret_name).is_ok_and(|secret| secret.version_ids().iter().any(|own| own == id))
             })
         };
         let is_changed = change_files(spec, &|file, version| (!is_gone(file, &version.id)).then(|| version.clone()));
@@ -274,8 +275,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::names::{REVOKED, labels_of};
-    use crate::rotation_journal::{LABEL, Phase};
+    use crate::names::{REVOKED_LABEL, labels_of};
+    use crate::rotation_journal::{Phase, ROTATION_LABEL};
     use crate::snapshot::EngineObjects;
     use crate::tests::{journal, list};
 
@@ -332,11 +333,14 @@ mod tests {
             ..Default::default()
         };
         for (secrets, expected) in [
-            (vec![plain(1), secret(2, LABEL, &journal(Phase::Done).text())], Err("which was replaced by a rotation")),
-            (vec![secret(1, REVOKED, ""), plain(2)], Err("which is revoked")),
+            (
+                vec![plain(1), secret(2, ROTATION_LABEL, &journal(Phase::Done).to_json())],
+                Err("which was replaced by a rotation"),
+            ),
+            (vec![secret(1, REVOKED_LABEL, ""), plain(2)], Err("which is revoked")),
             (vec![plain(2)], Err("which was removed")),
             (vec![plain(1), plain(2)], Ok(1)),
-            (vec![plain(1), secret(2, LABEL, &journal(Phase::RolledBack).text())], Ok(0)),
+            (vec![plain(1), secret(2, ROTATION_LABEL, &journal(Phase::RolledBack).to_json())], Ok(0)),
         ] {
             match (check_rollback(&snapshot(secrets), &service), expected) {
                 (Ok(warnings), Ok(count)) => assert_eq!(warnings.len(), count),
@@ -345,7 +349,7 @@ mod tests {
             }
         }
         let pinned = v1::Grant { secret_name: "db".into(), pinned: 1, ..Default::default() };
-        let granted = GrantChanges::between(&snapshot(vec![secret(1, REVOKED, ""), plain(2)]), &[], &[pinned]);
+        let granted = GrantChanges::between(&snapshot(vec![secret(1, REVOKED_LABEL, ""), plain(2)]), &[], &[pinned]);
         assert!(granted.is_err_and(|error| error.message().contains("version 1 of db is revoked")));
     }
 }

@@ -31,7 +31,7 @@ impl Swarm {
         let step = |copy: &LostCopy| PlanStep {
             action: PlanAction::WriteOff.into(),
             subject: format!("{} v{}", copy.secret_name, copy.version),
-            detail: copy.place(),
+            detail: copy.location(),
         };
         let mut plan = snapshot.plan(copies.iter().map(step).collect());
         let text = "nothing is erased: wardroom only stops reporting these copies".to_owned();
@@ -41,10 +41,10 @@ impl Swarm {
             let reason = if reason.is_empty() { "no reason given" } else { reason };
             for copy in &copies {
                 let versions = Versions::one(&copy.secret_name, copy.version);
-                self.audit_event(Event::WrittenOff { versions, place: &copy.place(), reason }).await;
+                self.audit_event(Event::WrittenOff { versions, place: &copy.location(), reason }).await;
             }
         }
         let written_off = plan.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect();
-        Ok(v1::WriteOffCopiesResponse { plan: Some(plan), written_off, index: self.index().await })
+        Ok(v1::WriteOffCopiesResponse { plan: Some(plan), written_off, index: self.read_index().await })
     }
 }

@@ -1,7 +1,7 @@
 //! Decides whether a service may sync a secret or config of some name, before it writes that one.
 
 use super::SyncedFile;
-use crate::names::{CONFIG, REMOVED, SECRET, shown};
+use crate::names::{CONFIG, REMOVED_LABEL, SECRET_LABEL, shown};
 use crate::owner::Owner;
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
@@ -55,15 +55,17 @@ pub(super) fn check(
     }
     // Docker ignores the case of names.
     let objects = if is_config { &docker.configs } else { &docker.secrets };
-    let stored = objects.iter().filter(|object| !object.spec.labels.contains_key(REMOVED));
+    let stored = objects.iter().filter(|object| !object.spec.labels.contains_key(REMOVED_LABEL));
     for object in stored.filter(|object| object.spec.name.eq_ignore_ascii_case(plain)) {
-        let secret = object.spec.labels.get(SECRET).unwrap_or(&object.spec.name);
+        let secret = object.spec.labels.get(SECRET_LABEL).unwrap_or(&object.spec.name);
         if secret != plain {
             return taken(secret);
         }
     }
     let Some(secret) = secret else { return Ok(()) };
-    if let Some(driver) = secret.stored().map(|version| &version.docker.spec.driver.name).find(|it| !it.is_empty()) {
+    if let Some(driver) =
+        secret.stored_versions().map(|version| &version.docker.spec.driver.name).find(|it| !it.is_empty())
+    {
         return Err(Refusal::Driver { name: plain.to_owned(), driver: driver.clone() });
     }
     match secret.owner() {

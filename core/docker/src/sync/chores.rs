@@ -45,13 +45,14 @@ pub(super) fn of<'a>(
 
     let mut chores = Vec::new();
     for service in &docker.services {
-        let used: Vec<&Version> = secret.stored().filter(|it| service.spec.has_version(&it.docker.id)).collect();
+        let used: Vec<&Version> =
+            secret.stored_versions().filter(|it| service.spec.has_version(&it.docker.id)).collect();
         if used.is_empty() || runs_once(docker, service) {
             continue;
         }
         // An earlier version beside the current one is meant, for example to check older signatures.
         let is_behind = current.is_some_and(|current| used.iter().all(|version| version.number != current.number));
-        let is_due = is_behind && !is_rotating && deployments::obstacle(docker, service).is_none();
+        let is_due = is_behind && !is_rotating && deployments::find_obstacle(docker, service).is_none();
         let from = used.iter().filter(|version| is_due || is_revoked(version));
         let from: BTreeSet<String> = from.map(|version| version.docker.id.clone()).collect();
         if !from.is_empty() {
@@ -64,13 +65,13 @@ pub(super) fn of<'a>(
 
     let latest = secret.latest().map(|latest| latest.number);
     // The first name goes last, so that it is missing for as short a time as possible.
-    let mut versions: Vec<&Version> = secret.stored().collect();
+    let mut versions: Vec<&Version> = secret.stored_versions().collect();
     versions.sort_by_key(|version| version.docker.spec.name == shown(&secret.name));
     for version in versions {
         let is_unwanted = is_revoked(version) || (!is_rotating && is_obsolete(secret, version, current, copies));
         // It is what makes the earlier versions revoked, so it goes last.
         let is_pending = |other: &Version| other.number < version.number && !copies.is_revoked(other);
-        let must_wait = is_all_revoked && Some(version.number) == latest && secret.stored().any(is_pending);
+        let must_wait = is_all_revoked && Some(version.number) == latest && secret.stored_versions().any(is_pending);
         if is_unwanted && !must_wait {
             chores.extend(deletion(docker, version, is_revoked(version)));
         }
@@ -96,7 +97,8 @@ fn deletion<'a>(docker: &'a EngineObjects, version: &'a Version, is_revoked: boo
     if docker.services.iter().any(|service| service.spec.has_version(id)) {
         return Vec::new();
     }
-    let had_it = docker.services.iter().filter(|service| service.had_version(id) && !runs_once(docker, service));
+    let had_it =
+        docker.services.iter().filter(|service| service.previous_spec_has_version(id) && !runs_once(docker, service));
     let had_it: Vec<&Service> = had_it.collect();
     if had_it.is_empty() {
         return vec![Chore::Delete(version)];

@@ -9,7 +9,7 @@ use wardroom_api::{LostSwarmNode, v1};
 
 use super::SyncedFile;
 use crate::deployments;
-use crate::names::REMOVED;
+use crate::names::REMOVED_LABEL;
 use crate::objects::{Node, Reference, Service, Task};
 use crate::owner::{Owner, OwnerLabel, ValueId};
 use crate::snapshot::versions::{Version, VersionedSecret};
@@ -93,7 +93,7 @@ impl Copies {
 
     pub(super) fn observe(&mut self, docker: &EngineObjects, owner: &Owner) {
         for object in docker.versions() {
-            let label = OwnerLabel::of(&object.spec.labels).filter(|label| label.owner == *owner);
+            let label = OwnerLabel::from_labels(&object.spec.labels).filter(|label| label.owner == *owner);
             if let Some(label) = label.filter(|label| !label.values.is_empty()) {
                 self.contents.insert(object.id.clone(), label.values);
             }
@@ -121,7 +121,7 @@ impl Copies {
 
     /// The ids of the secrets whose values in the file are not in all versions of it. Those are being synced.
     pub(super) fn new_secrets(&self, secret: Option<&VersionedSecret>, file: &SyncedFile) -> Vec<String> {
-        let versions: Vec<&Version> = secret.into_iter().flat_map(VersionedSecret::stored).collect();
+        let versions: Vec<&Version> = secret.into_iter().flat_map(VersionedSecret::stored_versions).collect();
         let is_new = |value: &&ValueId| versions.iter().any(|version| !self.values_of(version).contains(value));
         let mut new: Vec<&ValueId> = file.values.iter().filter(is_new).collect();
         if new.is_empty() {
@@ -157,7 +157,8 @@ impl Copies {
         }
         let mut values = Vec::new();
         for (value, ids) in ids_by_value {
-            let stored = docker.versions().filter(|it| ids.contains(&it.id) && !it.spec.labels.contains_key(REMOVED));
+            let stored =
+                docker.versions().filter(|it| ids.contains(&it.id) && !it.spec.labels.contains_key(REMOVED_LABEL));
             let mut names: Vec<String> = stored.map(|object| object.spec.name.clone()).collect();
             names.sort();
             let services = self.services(docker, value, &ids);
@@ -202,7 +203,7 @@ impl Copies {
             users.entry(name).or_default().push(task);
         }
         let service = |(name, tasks): (&str, Vec<&Task>)| {
-            let hostnames: BTreeSet<&str> = tasks.iter().filter_map(|task| docker.host(task)).collect();
+            let hostnames: BTreeSet<&str> = tasks.iter().filter_map(|task| docker.hostname_of(task)).collect();
             let reverts = ids.iter().filter_map(|id| self.reverted_at_ms.get(&(name.to_owned(), id.clone())));
             let problem = match docker.services.iter().find(|service| service.spec.name == name) {
                 Some(service) if self.revoked.contains(value) => why_kept(docker, service, &tasks, ids),
@@ -244,8 +245,8 @@ impl Copies {
                  {name}`, or deploy it with `wardroom stack deploy`"
             ));
         }
-        if is_in_spec || deployments::obstacle(docker, service).is_some_and(|obstacle| obstacle.needs_operator()) {
-            return deployments::warning(docker, service);
+        if is_in_spec || deployments::find_obstacle(docker, service).is_some_and(|obstacle| obstacle.needs_operator()) {
+            return deployments::rotation_warning(docker, service);
         }
         let is_paused = service.update_status.state == "paused";
         is_paused
@@ -271,7 +272,7 @@ fn recorded_holders(value: &ValueId, copy: &v1::SwarmCopy) -> Vec<Holder> {
 
 /// Whether the service starts tasks with the object, now or after the rollback of an unfinished update.
 fn may_use(docker: &EngineObjects, service: &Service, id: &str) -> bool {
-    let may_return = service.had_version(id) && !runs_once(docker, service);
+    let may_return = service.previous_spec_has_version(id) && !runs_once(docker, service);
     service.spec.has_version(id) || (may_return && deployments::may_roll_back(docker, service))
 }
 
@@ -281,7 +282,7 @@ fn why_kept(docker: &EngineObjects, service: &Service, containers: &[&Task], ids
         return Some(format!("{} runs once, and a change would run it again; remove it", service.spec.name));
     }
     let task = containers.iter().find(|task| task.should_run())?;
-    Some(held_secrets::reason(docker, task, ids.iter().find(|id| task.has_version(id))?))
+    Some(held_secrets::why_still_running(docker, task, ids.iter().find(|id| task.has_version(id))?))
 }
 
 fn is_reachable(docker: &EngineObjects, task: &Task) -> bool {

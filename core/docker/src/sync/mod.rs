@@ -203,14 +203,14 @@ impl SwarmSync {
         let snapshot = self.swarm.poller.read().await.map_err(SyncError::Read)?;
         let docker = &snapshot.docker;
         self.copies.observe(docker, &self.owner);
-        let running: BTreeSet<String> = docker.journals().map(|journal| journal.id).collect();
+        let running: BTreeSet<String> = docker.unfinished_journals().map(|journal| journal.id).collect();
         self.timers.retain(|rotation, _| running.contains(rotation));
         let secrets = docker.versioned_secrets();
         let mut status = SyncStatus::default();
         let mut has_changed = false;
         let mut unwritten = Vec::new();
         for file in files {
-            let secret = secrets.get(&file.name).filter(|secret| secret.stored().next().is_some());
+            let secret = secrets.get(&file.name).filter(|secret| secret.stored_versions().next().is_some());
             let progress = match self.sync_file(docker, secret, file).await {
                 Ok(SecretState::InSync) => continue,
                 Ok(SecretState::Refused(reason)) => {

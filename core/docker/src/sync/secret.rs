@@ -88,9 +88,9 @@ impl SwarmSync {
 
     /// Why the rotation was rolled back, if it was about the file's content.
     fn rollback_reason(&self, secret: &VersionedSecret, rotation: &str, file: &SyncedFile) -> Option<String> {
-        let versions = secret.stored().filter(|version| self.copies.values_of(version) == file.values);
+        let versions = secret.stored_versions().filter(|version| self.copies.values_of(version) == file.values);
         let mut journals = versions.filter_map(|version| version.journal.as_ref());
-        journals.find(|journal| journal.id == rotation && journal.is_back()).map(|journal| journal.why.clone())
+        journals.find(|journal| journal.id == rotation && journal.is_rollback()).map(|journal| journal.why.clone())
     }
 
     async fn keep_in_sync(

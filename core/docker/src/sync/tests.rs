@@ -9,8 +9,8 @@ use super::admission::{self, Refusal};
 use super::chores::{self, Chore};
 use super::copies::Copies;
 use crate::names::labels_of;
-use crate::owner::{OWNER, Owner, OwnerLabel, ValueId};
-use crate::rotation_journal::{LABEL, Phase};
+use crate::owner::{OWNER_LABEL, Owner, OwnerLabel, ValueId};
+use crate::rotation_journal::{Phase, ROTATION_LABEL};
 use crate::snapshot::EngineObjects;
 use crate::tests::{journal, list};
 
@@ -22,7 +22,7 @@ fn owner() -> Owner {
 fn version(number: u32) -> Value {
     let mut labels = labels_of("db", number);
     let values = vec![ValueId { secret_id: "s".into(), version: number }];
-    labels.insert(OWNER.to_owned(), OwnerLabel { owner: owner(), values }.text());
+    labels.insert(OWNER_LABEL.to_owned(), OwnerLabel { owner: owner(), values }.to_json());
     let name = if number == 1 { "db".to_owned() } else { format!("db_v{number}") };
     json!({ "ID": format!("v{number}"), "Spec": { "Name": name, "Labels": labels } })
 }
@@ -78,7 +78,7 @@ fn a_service_with_only_an_earlier_version_is_moved_forward() {
     job["Spec"]["Mode"] = json!({ "ReplicatedJob": {} });
     assert_eq!(chores(&versions, &[job, web(&[2])], &[], true), [""; 0], "it would run again");
     let mut rolling = version(2);
-    rolling["Spec"]["Labels"][LABEL] = json!(journal(Phase::Rolling).text());
+    rolling["Spec"]["Labels"][ROTATION_LABEL] = json!(journal(Phase::Rolling).to_json());
     assert_eq!(chores(&[version(1), rolling], &[web(&[1])], &[], true), [""; 0], "the rotation moves it");
 }
 
@@ -97,7 +97,7 @@ fn an_earlier_version_is_deleted_only_if_that_takes_nothing_from_anybody() {
     }
     let taken_over = |number| {
         let mut version = version(number);
-        version["Spec"]["Labels"][OWNER] = json!(OwnerLabel { owner: owner(), values: Vec::new() }.text());
+        version["Spec"]["Labels"][OWNER_LABEL] = json!(OwnerLabel { owner: owner(), values: Vec::new() }.to_json());
         version
     };
     assert_eq!(chores(&[taken_over(1), taken_over(2), version(3)], &[], &[], true), ["delete db"]);
@@ -199,5 +199,5 @@ fn only_free_names_and_own_secrets_are_synced_unless_they_are_taken_over() {
 #[test]
 fn the_label_keeps_its_form() {
     let label = OwnerLabel { owner: owner(), values: vec![ValueId { secret_id: "s".into(), version: 2 }] };
-    assert_eq!(label.text(), r#"{"cluster":"c1","service":"sync","values":[{"secret_id":"s","version":2}]}"#);
+    assert_eq!(label.to_json(), r#"{"cluster":"c1","service":"sync","values":[{"secret_id":"s","version":2}]}"#);
 }

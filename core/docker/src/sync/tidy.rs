@@ -44,7 +44,7 @@ impl SwarmSync {
                 deleted.push(version.docker.spec.name.as_str());
             }
         }
-        let mut names = secret.stored().map(|version| version.docker.spec.name.as_str());
+        let mut names = secret.stored_versions().map(|version| version.docker.spec.name.as_str());
         let has_first_name = names.any(|name| name == first_name) && !deleted.contains(&first_name);
         // Stack files use the first name, and a deployment fails while it is missing.
         if let (false, Some(file), Some(current)) = (has_first_name, file, current) {
@@ -73,7 +73,8 @@ impl SwarmSync {
                 // If Docker has rolled the last move back, the next one would fail too.
                 let last_moved = self.moved_specs.get(&(service.id.clone(), to.id.clone()));
                 let has_failed = service.was_rolled_back_by_docker() && last_moved == Some(&service.spec.raw);
-                let is_revoke = secret.stored().any(|it| from.contains(&it.docker.id) && self.copies.is_revoked(it));
+                let is_revoke =
+                    secret.stored_versions().any(|it| from.contains(&it.docker.id) && self.copies.is_revoked(it));
                 if has_failed && !is_revoke {
                     return Ok(false);
                 }

@@ -8,7 +8,7 @@ use super::secret::{SecretError, SecretState, Stage};
 use super::{Progress, SwarmSync, SyncedFile, admission};
 use crate::names::{labels_of, shown};
 use crate::objects::AnySpec;
-use crate::owner::{OWNER, OwnerLabel, ValueId};
+use crate::owner::{OWNER_LABEL, OwnerLabel, ValueId};
 use crate::rotation::step::Rotation;
 use crate::rotation::{self, RotationError, Round};
 use crate::rotation_journal::{Journal, Phase};
@@ -16,7 +16,7 @@ use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::swarm::compare_values;
 use crate::swarm::plan::rotated_services;
-use crate::swarm::secrets::{NewVersion, next};
+use crate::swarm::secrets::{NewVersion, next_version};
 
 impl SwarmSync {
     /// Takes the next step of the secret's rotation: forwards, unless its value is no longer wanted. Returns `None` if
@@ -32,10 +32,10 @@ impl SwarmSync {
         let new = version.name();
         let values = self.copies.values_of(version);
         let is_wanted = file.map_or(!self.copies.is_revoked(version), |file| file.values == values);
-        let from = secret.stored().find(|from| from.docker.id == journal.from.id);
+        let from = secret.stored_versions().find(|from| from.docker.id == journal.from.id);
         let can_return = from.is_some_and(|from| !self.copies.is_revoked(from));
         if let Some(mut redirected) = redirect(journal, is_wanted, can_return) {
-            rotation::store(&engine, &new, &mut redirected, journal.phase).await?;
+            rotation::store_journal(&engine, &new, &mut redirected, journal.phase).await?;
             return Ok(Some(SecretState::Changed));
         }
         if self.tidy(docker, secret, secret.current(), None).await? {
@@ -51,7 +51,7 @@ impl SwarmSync {
             }
             Err(error) => return Err(error.into()),
         };
-        if journal.is_back() {
+        if journal.is_rollback() {
             let text = format!("{} is being rolled back ({}): {}", new.name, journal.why, progress.text);
             progress = Progress { text, ..progress };
         }
@@ -95,7 +95,7 @@ impl SwarmSync {
             return Ok(SecretState::Changed);
         };
         let mut has_marked = false;
-        for version in secret.stored().filter(|version| !version.labels().contains_key(OWNER)) {
+        for version in secret.stored_versions().filter(|version| !version.labels().contains_key(OWNER_LABEL)) {
             has_marked |= self.mark(secret, version, self.copies.values_of(version)).await?;
         }
         // A rotation that was begun before the take-over is continued in the next round.
@@ -104,14 +104,14 @@ impl SwarmSync {
         }
         if compare_values::is_current(&self.swarm.engine, secret, &file.bytes).await? {
             let current = secret.current().map(|current| current.number);
-            for version in secret.stored().filter(|version| Some(version.number) == current) {
+            for version in secret.stored_versions().filter(|version| Some(version.number) == current) {
                 has_marked |= self.mark(secret, version, &file.values).await?;
             }
             self.note(file, Stage::Written, None);
             return Ok(if has_marked { SecretState::Changed } else { SecretState::InSync });
         }
-        let (number, name) = next(docker, secret, number);
-        let labels = [(OWNER.to_owned(), self.label(&file.values))].into();
+        let (number, name) = next_version(docker, secret, number);
+        let labels = [(OWNER_LABEL.to_owned(), self.label(&file.values))].into();
         let new = NewVersion { number, name, value: &file.bytes, labels };
         let (.., journal) = self.swarm.begin_rotation(secret, new, rotated_services(docker, secret), false).await?;
         self.note(file, Stage::Written, Some(journal.id));
@@ -122,26 +122,26 @@ impl SwarmSync {
     pub(super) async fn create(&self, file: &SyncedFile, number: u32, templating: &Value) -> Result<(), Status> {
         let name = shown(&file.name);
         let mut labels = labels_of(name, number);
-        labels.insert(OWNER.to_owned(), self.label(&file.values));
-        self.swarm.store(&file.name, name, &file.bytes, labels, templating).await?;
+        labels.insert(OWNER_LABEL.to_owned(), self.label(&file.values));
+        self.swarm.create_docker_secret(&file.name, name, &file.bytes, labels, templating).await?;
         self.swarm.audit("secret.create", &file.name, "").await;
         Ok(())
     }
 
     fn label(&self, values: &[ValueId]) -> String {
-        OwnerLabel { owner: self.owner.clone(), values: values.to_vec() }.text()
+        OwnerLabel { owner: self.owner.clone(), values: values.to_vec() }.to_json()
     }
 
     /// Marks a version as this service's, with what it contains. Returns whether that has changed it. Fails if another
     /// service has been faster.
     async fn mark(&self, secret: &VersionedSecret, version: &Version, values: &[ValueId]) -> Result<bool, SecretError> {
         let text = self.label(values);
-        if version.labels().get(OWNER) == Some(&text) {
+        if version.labels().get(OWNER_LABEL) == Some(&text) {
             return Ok(false);
         }
         let mark = |spec: &mut Value| {
-            let label = OwnerLabel::of(&json::read::<AnySpec>(spec).labels);
-            spec["Labels"][OWNER] = Value::from(text.as_str());
+            let label = OwnerLabel::from_labels(&json::read::<AnySpec>(spec).labels);
+            spec["Labels"][OWNER_LABEL] = Value::from(text.as_str());
             label.is_none_or(|label| label.owner == self.owner)
         };
         let is_marked = self.swarm.engine.edit(&secret.path_of(version), mark).await?;
