@@ -1,5 +1,5 @@
-//! Lists the rotations that this process is carrying out, and waits until there are none. A rotation stops when its
-//! process exits.
+//! Tracks the rotations that this process is running. A rotation stops when its process exits, so the command line
+//! waits for them first.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -9,20 +9,29 @@ use tokio::sync::watch;
 
 #[derive(Default)]
 struct State {
-    rotations: BTreeSet<String>,
-    /// The failures of rotations that are over.
+    rotation_ids: BTreeSet<String>,
+    /// The error messages of rotations that have ended. They are kept until [`idle`] returns them.
     failures: Vec<String>,
 }
 
 static STATE: LazyLock<watch::Sender<State>> = LazyLock::new(watch::Sender::default);
 
-/// Registers a rotation as running in this process until it is dropped.
-pub(crate) struct ActiveRotation(String);
+/// Registers a rotation as running in this process, until this guard is dropped.
+pub(crate) struct ActiveRotation {
+    id: String,
+}
 
 impl ActiveRotation {
-    /// Returns `None` if this process already runs the rotation.
-    pub(crate) fn begin(rotation: &str) -> Option<Self> {
-        STATE.send_if_modified(|state| state.rotations.insert(rotation.to_owned())).then(|| Self(rotation.to_owned()))
+    /// Registers the rotation. Returns `None` if this process is already running it.
+    pub(crate) fn begin(rotation_id: &str) -> Option<Self> {
+        let is_new = STATE.send_if_modified(|state| state.rotation_ids.insert(rotation_id.to_owned()));
+        if is_new { Some(Self { id: rotation_id.to_owned() }) } else { None }
+    }
+}
+
+impl Drop for ActiveRotation {
+    fn drop(&mut self) {
+        STATE.send_if_modified(|state| state.rotation_ids.remove(&self.id));
     }
 }
 
@@ -30,29 +39,27 @@ pub(crate) fn record_failure(failure: String) {
     STATE.send_modify(|state| state.failures.push(failure));
 }
 
-impl Drop for ActiveRotation {
-    fn drop(&mut self) {
-        STATE.send_if_modified(|state| state.rotations.remove(&self.0));
-    }
+/// Whether this process is running the rotation.
+pub(crate) fn contains(rotation_id: &str) -> bool {
+    STATE.borrow().rotation_ids.contains(rotation_id)
 }
 
-pub(crate) fn contains(rotation: &str) -> bool {
-    STATE.borrow().rotations.contains(rotation)
-}
-
+/// Returns the ids of all rotations that this process is running.
 pub(crate) fn ids() -> BTreeSet<String> {
-    STATE.borrow().rotations.clone()
+    STATE.borrow().rotation_ids.clone()
 }
 
+/// Whether this process is running any rotation.
 pub fn is_busy() -> bool {
-    !STATE.borrow().rotations.is_empty()
+    !STATE.borrow().rotation_ids.is_empty()
 }
 
-/// Waits until this process runs no rotation. Returns the failures.
+/// Waits until this process is running no rotation. Returns the error messages of those that have failed.
+// RENAME: wait_until_idle
 pub fn idle() -> BoxFuture<'static, Vec<String>> {
     Box::pin(async move {
-        // Never fails, because the sender is static.
-        let _ = STATE.subscribe().wait_for(|state| state.rotations.is_empty()).await;
+        // Waiting cannot fail, because the static sender is never dropped.
+        let _ = STATE.subscribe().wait_for(|state| state.rotation_ids.is_empty()).await;
         let mut failures = Vec::new();
         STATE.send_modify(|state| failures.append(&mut state.failures));
         failures

@@ -1,12 +1,12 @@
-//! Records wardroom's own changes in the labels of a config, because Docker keeps no audit log. No service uses the
-//! config. Every manager has a copy. Any client that may change the swarm may also change the records.
+//! Records wardroom's own changes in the labels of a config, because Docker keeps no audit log. No service uses that
+//! config, and Docker replicates it to every manager. Any client that may change the Swarm can also change the records.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
 use jiff::Timestamp;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 use wardroom_api::v1::AuditRecord;
 use wardroom_engine::{Engine, EngineError, json};
@@ -14,14 +14,14 @@ use wardroom_keys::hex;
 
 use crate::objects::AnySpec;
 
-/// The name of the config.
+/// The name of the config whose labels contain the records.
 pub(crate) const NAME: &str = "wardroom-audit";
-/// The prefix of a record's number.
+/// The name of a record's label is this prefix, followed by the record's sequence number.
 const LABEL_PREFIX: &str = "com.wardroom.audit.";
 /// The number of records that are kept. Older ones are removed.
 const RECORDS_MAX: usize = 200;
 
-/// A record in its label. Its hash is computed again.
+/// A record as it is stored in its label. The stored hash is ignored and computed again, so that changes are detected.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct StoredRecord {
@@ -35,7 +35,7 @@ struct StoredRecord {
     previous: String,
 }
 
-/// The user of this program, and its host.
+/// The user who runs this process, and the machine that it runs on.
 pub(crate) struct Caller {
     pub(crate) user: String,
     pub(crate) host: String,
@@ -46,7 +46,7 @@ pub(crate) fn caller() -> Caller {
     Caller { user: user.unwrap_or_else(|| "root".to_owned()), host: wardroom_api::hostname().unwrap_or_default() }
 }
 
-/// Adds a record after the change. A failure is only logged, because the change is made already.
+/// Adds an audit record for a change that has been made. A failure is only logged, because the change stands anyway.
 pub fn record<'a>(engine: &'a Engine, action: &'a str, object: &'a str, detail: &'a str) -> BoxFuture<'a, ()> {
     Box::pin(async move {
         let Caller { user: actor, host: from } = caller();
@@ -60,45 +60,51 @@ pub fn record<'a>(engine: &'a Engine, action: &'a str, object: &'a str, detail: 
             detail: detail.to_owned(),
             ..AuditRecord::default()
         };
-        let mut written = write(engine, &record).await;
-        if written.as_ref().is_err_and(EngineError::is_not_found) {
-            // Docker requires data in a config. An error is ignored, because another client may have created it
-            // meanwhile.
+        let mut result = write_record(engine, &record).await;
+        if result.as_ref().is_err_and(EngineError::is_not_found) {
+            // Docker requires some data in a config. An error is ignored, because another client may have created the
+            // config in the meantime.
             let config = json!({ "Name": NAME, "Data": "QQ==", "Labels": {} });
             let _ = engine.post("/configs/create", &config).await;
-            written = write(engine, &record).await;
+            result = write_record(engine, &record).await;
         }
-        if let Err(error) = written {
+        if let Err(error) = result {
             tracing::warn!(action, object, why = error.to_string(), "the change was made, but could not be recorded");
         }
     })
 }
 
-async fn write(engine: &Engine, record: &AuditRecord) -> Result<(), EngineError> {
-    let change = |spec: &mut Value| {
-        let mut all = json::read::<AnySpec>(spec).labels;
-        append(&mut all, record.clone());
-        spec["Labels"] = json!(all);
+/// Appends the record to the labels of the audit config, which must exist.
+async fn write_record(engine: &Engine, record: &AuditRecord) -> Result<(), EngineError> {
+    let path = format!("configs/{NAME}");
+    let edit = engine.edit(&path, |spec| {
+        let mut labels = json::read::<AnySpec>(spec).labels;
+        append(&mut labels, record.clone());
+        spec["Labels"] = json!(labels);
         true
-    };
-    engine.edit(&format!("configs/{NAME}"), change).await.map(drop)
+    });
+    edit.await?;
+    Ok(())
 }
 
-fn append(all: &mut BTreeMap<String, String>, record: AuditRecord) {
-    let last = read_records(all).pop().unwrap_or_default();
-    let mut record = AuditRecord { sequence: last.sequence + 1, previous: last.hash, ..record };
+/// Adds the record to the labels, chained to the previous record by its hash, and removes the oldest records if there
+/// are too many.
+fn append(labels: &mut BTreeMap<String, String>, record: AuditRecord) {
+    let previous = read_records(labels).pop().unwrap_or_default();
+    let mut record = AuditRecord { sequence: previous.sequence + 1, previous: previous.hash, ..record };
     record.hash = digest(&record);
-    let text = json!({
+
+    let stored_record = json!({
         "at": record.at_ms, "by": record.actor, "from": record.from, "action": record.action, "object": record.object,
         "detail": record.detail, "previous": record.previous, "hash": record.hash,
     });
-    all.insert(format!("{LABEL_PREFIX}{:010}", record.sequence), text.to_string());
-    while all.len() > RECORDS_MAX {
-        all.pop_first();
+    labels.insert(format!("{LABEL_PREFIX}{:010}", record.sequence), stored_record.to_string());
+    while labels.len() > RECORDS_MAX {
+        labels.pop_first();
     }
 }
 
-/// Digest of all fields of a record except its own hash.
+/// Hashes the stored fields of a record, except its own hash.
 fn digest(record: &AuditRecord) -> String {
     let mut digest = Sha256::new();
     for part in [
@@ -117,26 +123,28 @@ fn digest(record: &AuditRecord) -> String {
     hex(&digest.finalize())
 }
 
-/// Returns the records, oldest first. If a record was altered, the next one does not contain its hash.
-pub(crate) fn read_records(all: &BTreeMap<String, String>) -> Vec<AuditRecord> {
-    let read = |(label, written): (&String, &String)| {
-        let written: StoredRecord = json::read(&serde_json::from_str(written).ok()?);
-        let mut record = AuditRecord {
-            sequence: label.strip_prefix(LABEL_PREFIX)?.parse().ok()?,
-            at_ms: written.at?,
-            actor: written.by,
-            from: written.from,
-            action: written.action,
-            object: written.object,
-            outcome: "ok".to_owned(),
-            detail: written.detail,
-            previous: written.previous,
-            ..AuditRecord::default()
-        };
-        record.hash = digest(&record);
-        Some(record)
+/// Reads the records from the labels of the audit config, oldest first. If a record was altered, its hash differs from
+/// the `previous` field of the next record.
+pub(crate) fn read_records(labels: &BTreeMap<String, String>) -> Vec<AuditRecord> {
+    labels.iter().filter_map(|(name, value)| parse_record(name, value)).collect()
+}
+
+fn parse_record(label_name: &str, label_value: &str) -> Option<AuditRecord> {
+    let stored_record: StoredRecord = json::read(&serde_json::from_str(label_value).ok()?);
+    let mut record = AuditRecord {
+        sequence: label_name.strip_prefix(LABEL_PREFIX)?.parse().ok()?,
+        at_ms: stored_record.at?,
+        actor: stored_record.by,
+        from: stored_record.from,
+        action: stored_record.action,
+        object: stored_record.object,
+        outcome: "ok".to_owned(),
+        detail: stored_record.detail,
+        previous: stored_record.previous,
+        ..AuditRecord::default()
     };
-    all.iter().filter_map(read).collect()
+    record.hash = digest(&record);
+    Some(record)
 }
 
 #[cfg(test)]
@@ -145,16 +153,16 @@ mod tests {
 
     #[test]
     fn each_record_has_the_previous_hash_and_the_oldest_are_removed() {
-        let mut all = BTreeMap::new();
+        let mut labels = BTreeMap::new();
         for number in 0..RECORDS_MAX + 5 {
-            append(&mut all, AuditRecord { object: number.to_string(), ..AuditRecord::default() });
+            append(&mut labels, AuditRecord { object: number.to_string(), ..AuditRecord::default() });
         }
-        let kept = read_records(&all);
-        assert_eq!((kept.len(), kept[0].object.as_str()), (RECORDS_MAX, "5"));
-        assert!(kept.windows(2).all(|pair| pair[1].previous == pair[0].hash));
-        let altered = all.values_mut().next().expect("there are records");
+        let records = read_records(&labels);
+        assert_eq!((records.len(), records[0].object.as_str()), (RECORDS_MAX, "5"));
+        assert!(records.windows(2).all(|pair| pair[1].previous == pair[0].hash));
+        let altered = labels.values_mut().next().expect("there are records");
         *altered = altered.replace("\"5\"", "\"6\"");
-        let kept = read_records(&all);
-        assert_ne!(kept[1].previous, kept[0].hash);
+        let records = read_records(&labels);
+        assert_ne!(records[1].previous, records[0].hash);
     }
 }

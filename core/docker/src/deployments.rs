@@ -1,8 +1,8 @@
 //! Decides whether wardroom may change a service of a Docker Swarm, and marks the changes that it makes.
 //!
 //! Docker has one update status and one previous spec for each service, and every write replaces both. A write during
-//! somebody's deployment would therefore resume it if it is paused, and take away the spec that its rollback returns
-//! to. So wardroom waits for every update that it has not started itself. Only a revoke does not wait.
+//! somebody's deployment would therefore resume it if it is paused, and overwrite the spec that its rollback needs. So
+//! wardroom waits for every update that it has not started itself. Only a revocation does not wait.
 
 use std::fmt;
 
@@ -16,40 +16,44 @@ use crate::rotation_journal::ROTATION_LABEL;
 use crate::snapshot::EngineObjects;
 
 /// How long Docker may take after a write to show that an update has started.
-const START_MS: i64 = 3_000;
-/// How long a task may lack a node, because the task that it replaces may still have its port.
-const PLACING_MS: i64 = 15_000;
+const UPDATE_START_MS: i64 = 3_000;
+/// How long a task may wait for a node before that counts as a problem. The task that it replaces may still be using
+/// its port.
+const SCHEDULING_GRACE_MS: i64 = 15_000;
 
-/// Why wardroom waits for a service. `Display` writes what follows the service's name in a sentence.
+/// Why wardroom waits before it changes a service. `Display` writes the rest of a sentence that starts with the
+/// service's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle {
     Deployment,
     Rollback,
     PausedDeployment,
     PausedRollback,
-    /// It is new, or has lost a task. An update could stop the only one that works.
+    /// The service is new or has lost a task. An update could stop its only working task.
     Starting,
-    /// Its new tasks fail, so an update that stops a task first could leave it without any.
+    /// The service's new tasks fail, so an update that first stops a task could leave it without any.
     FailingTasks,
-    /// wardroom's own update for another secret. Two at once would make it unknown which value has failed.
+    /// wardroom is updating the service for another secret. With two new values at once, it could not tell which of
+    /// them has caused a failure.
     OtherSecret,
-    /// Docker starts no task there, so the service may lose the one that it has.
+    /// A task runs on a paused node. Docker starts no tasks there, so the service could lose that task.
     PausedNode {
         hostname: String,
     },
+    /// Docker finds no node for one of the tasks.
     NoNode {
         reason: String,
     },
-    /// Its tasks end before their program runs, for example without their image.
+    /// The tasks end before their program runs, for example because the image is missing.
     Rejected {
         reason: String,
     },
-    /// It is unknown whether the new version works, because the service fails with either.
+    /// The service fails with both the old and the new version, so it is unknown whether the new version works.
     FailedBefore,
 }
 
 impl Obstacle {
-    /// Whether it lasts until somebody acts.
+    /// Whether the obstacle remains until an operator does something about it.
     pub(crate) fn needs_operator(&self) -> bool {
         !matches!(self, Self::Deployment | Self::Rollback | Self::Starting | Self::OtherSecret)
     }
@@ -82,23 +86,31 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// Why the service's tasks must not be replaced now.
+/// Returns the reason why the service's tasks must not be replaced now, if there is one.
 pub(crate) fn find_obstacle(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
-    match update_in_progress(docker, service) {
-        Some(paused) if paused.needs_operator() => Some(paused),
-        // A running update may be stuck on a task that has no node.
-        running => match placement_obstacle(docker, docker.tasks_of(&service.id)).or(running) {
-            None => missing_tasks(docker, service),
-            other => other,
-        },
+    let update = update_in_progress(docker, service);
+    let placement = placement_obstacle(docker, docker.tasks_of(&service.id));
+    if let Some(obstacle) = most_urgent(update, placement) {
+        return Some(obstacle);
+    }
+    missing_tasks_obstacle(docker, service)
+}
+
+/// Chooses which of a service's two obstacles to report. A paused update comes first. A placement problem comes before
+/// a running update, because that update may be stuck on it.
+pub(crate) fn most_urgent(update: Option<Obstacle>, placement: Option<Obstacle>) -> Option<Obstacle> {
+    match (update, placement) {
+        (Some(update), _) if update.needs_operator() => Some(update),
+        (_, Some(placement)) => Some(placement),
+        (update, None) => update,
     }
 }
 
-/// What an operator should know before a rotation changes the service.
+/// Returns a warning for the operator if a rotation would have to wait for the service, or would be slow.
 pub(crate) fn rotation_warning(docker: &EngineObjects, service: &Service) -> Option<String> {
     let name = &service.spec.name;
     match find_obstacle(docker, service) {
-        // These pass within moments.
+        // These two obstacles usually disappear within seconds.
         Some(Obstacle::Starting | Obstacle::OtherSecret) | None => {}
         Some(obstacle) => return Some(format!("waits for {name}, which {obstacle}")),
     }
@@ -108,86 +120,108 @@ pub(crate) fn rotation_warning(docker: &EngineObjects, service: &Service) -> Opt
     describe_long_delay(service).map(|delay| format!("{name} has {delay}"))
 }
 
-/// Names an update delay that makes a rotation slow.
+/// Describes the service's delay between the updates of two tasks, if it is a minute or more.
 pub(crate) fn describe_long_delay(service: &Service) -> Option<String> {
     let delay_ms = service.spec.update_config.as_ref()?.delay.as_ms();
     let minutes = usize::try_from(delay_ms / 60_000).unwrap_or(usize::MAX);
     let has_several_tasks = service.spec.mode.replicas().is_none_or(|replicas| replicas > 1);
-    (minutes > 0 && has_several_tasks).then(|| format!("an update delay of {}", counted(minutes, "minute")))
+    if minutes == 0 || !has_several_tasks {
+        return None;
+    }
+    Some(format!("an update delay of {}", counted(minutes, "minute")))
 }
 
-/// A failing service is updated if it has no working task to lose, because its old value may be the cause.
-fn missing_tasks(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
+/// Returns an obstacle if the service has too few working tasks to be updated safely.
+fn missing_tasks_obstacle(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     let counts = docker.task_counts(&service.id, None);
     if counts.settled >= counts.wanted {
-        None
-    } else if !is_failing(docker, service) {
-        Some(Obstacle::Starting)
-    } else if counts.settled == 0 || starts_first(service) {
-        None
-    } else {
-        Some(Obstacle::FailingTasks)
+        return None;
     }
+    if !is_failing(docker, service) {
+        return Some(Obstacle::Starting);
+    }
+
+    // The old value may be the cause of the failures, so the service is updated unless that could stop a working task.
+    let could_lose_working_task = counts.settled > 0 && !starts_new_task_first(service);
+    if could_lose_working_task { Some(Obstacle::FailingTasks) } else { None }
 }
 
-fn starts_first(service: &Service) -> bool {
+/// Whether an update of the service starts each new task before it stops the old one.
+fn starts_new_task_first(service: &Service) -> bool {
     service.spec.update_config.as_ref().is_some_and(|config| config.order == "start-first")
 }
 
-/// Why wardroom must let its own update of the service go on before it undoes it. Docker would at once stop a task that
-/// it has just replaced, even if that is the only one that runs.
+/// Returns the reason why wardroom cannot undo its own running update of the service yet, if there is one.
+///
+/// When an update is undone, Docker immediately stops a task that the update has just started. That must wait if it
+/// could be the only running task.
 pub(crate) fn obstacle_to_undo(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
-    if service.update_status.state != "updating" || starts_first(service) {
+    if service.update_status.state != "updating" || starts_new_task_first(service) {
         return None;
     }
-    let running = docker.tasks_of(&service.id).filter(|task| task.is_wanted() && task.status.state == "running");
-    let (replaced, earlier): (Vec<&Task>, Vec<&Task>) = running.partition(|task| has_files_of(task, service));
-    // Unless the delay is long, Docker may stop another earlier task between our read and our write.
-    let earlier_min = if describe_long_delay(service).is_some() { 1 } else { 2 };
-    if replaced.is_empty() || earlier.len() >= earlier_min || is_settled(docker, service) {
+
+    let running_tasks = docker.tasks_of(&service.id).filter(|task| task.is_wanted() && task.is_running());
+    let (new_tasks, old_tasks): (Vec<&Task>, Vec<&Task>) =
+        running_tasks.partition(|task| has_current_files(task, service));
+    // Unless the update delay is long, Docker may stop one more old task between wardroom's read and its write.
+    let old_tasks_min = if describe_long_delay(service).is_some() { 1 } else { 2 };
+    if new_tasks.is_empty() || old_tasks.len() >= old_tasks_min || is_settled(docker, service) {
         return None;
     }
     Some(placement_obstacle(docker, docker.tasks_of(&service.id)).unwrap_or(Obstacle::Starting))
 }
 
-/// Whether the service lacks a task, and new ones have failed since the last one that works started. One failure
-/// beside working tasks may be chance.
+/// Whether the service has too few working tasks, and tasks with its current spec have failed since the newest working
+/// task started.
 pub(crate) fn is_failing(docker: &EngineObjects, service: &Service) -> bool {
     let counts = docker.task_counts(&service.id, None);
-    let tasks = docker.tasks_of(&service.id);
-    let settled = tasks.clone().filter(|task| docker.is_settled(task));
-    let worked_ms = settled.map(|task| task.status.timestamp.unix_ms).max().unwrap_or(i64::MIN);
-    let failed = tasks.filter(|task| task.has_exited_or_failed() && task.status.timestamp.unix_ms > worked_ms);
-    let failures = failed.filter(|task| task.spec.runs_same_container(&service.spec.task_template)).count();
+    let settled_tasks = docker.tasks_of(&service.id).filter(|task| docker.is_settled(task));
+    let last_success_ms = settled_tasks.map(|task| task.status.timestamp.unix_ms).max().unwrap_or(i64::MIN);
+    let failures = docker
+        .tasks_of(&service.id)
+        .filter(|task| task.has_exited_or_failed() && task.status.timestamp.unix_ms > last_success_ms)
+        .filter(|task| task.spec.runs_same_container(&service.spec.task_template))
+        .count();
+
+    // While other tasks work, a single failure may be a coincidence.
     let failures_min = if counts.settled == 0 { 1 } else { 2 };
     counts.settled < counts.wanted && failures >= failures_min
 }
 
-/// The update that a write to the service would disturb.
+/// Returns the running or paused update that a write to the service would disturb, if there is one.
 pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     let state = service.update_status.state.as_str();
     if let Some(author) = update_author(service) {
-        let is_watched = docker.unfinished_journals().any(|journal| journal.id == author && !journal.is_stuck());
-        let is_running = state == "updating" || is_update_due(docker, service);
-        let is_over = !(is_watched || is_running) || is_settled(docker, service);
-        return if is_over { None } else { Some(Obstacle::OtherSecret) };
+        // wardroom's own update counts until the service has settled, as long as Docker or a rotation is working on it.
+        let has_running_rotation =
+            docker.unfinished_journals().any(|journal| journal.id == author && !journal.is_stuck());
+        let is_updating = state == "updating" || is_update_about_to_start(docker, service);
+        if (has_running_rotation || is_updating) && !is_settled(docker, service) {
+            return Some(Obstacle::OtherSecret);
+        }
+        return None;
     }
+
     match state {
         "updating" => Some(Obstacle::Deployment),
         "paused" => Some(Obstacle::PausedDeployment),
         "rollback_started" => Some(Obstacle::Rollback),
         "rollback_paused" => Some(Obstacle::PausedRollback),
-        _ if is_update_due(docker, service) => Some(Obstacle::Deployment),
+        _ if is_update_about_to_start(docker, service) => Some(Obstacle::Deployment),
         _ => None,
     }
 }
 
-/// Whether Docker or an operator may still need the service's previous spec.
+/// Whether the service's last update is unfinished, so that Docker or an operator may still need its previous spec.
 pub(crate) fn may_roll_back(docker: &EngineObjects, service: &Service) -> bool {
-    update_in_progress(docker, service).is_some() || (update_author(service).is_some() && !is_settled(docker, service))
+    if update_in_progress(docker, service).is_some() {
+        return true;
+    }
+    let was_updated_by_wardroom = update_author(service).is_some();
+    was_updated_by_wardroom && !is_settled(docker, service)
 }
 
-/// Why Docker could not replace one of these tasks.
+/// Returns an obstacle if Docker could not replace one of these tasks, because its node is paused or it has no node.
 pub(crate) fn placement_obstacle<'a>(
     docker: &EngineObjects,
     tasks: impl Iterator<Item = &'a Task>,
@@ -197,71 +231,86 @@ pub(crate) fn placement_obstacle<'a>(
             if node.spec.availability == "pause" && node.is_ready() {
                 return Some(Obstacle::PausedNode { hostname: node.description.hostname.clone() });
             }
-        } else if !task.status.error.is_empty() && docker.now_ms - task.created_at.unix_ms > PLACING_MS {
+        } else if !task.status.error.is_empty() && docker.now_ms - task.created_at.unix_ms > SCHEDULING_GRACE_MS {
             return Some(Obstacle::NoNode { reason: task.status.error.clone() });
         }
     }
     None
 }
 
-/// Whether the last write has changed the tasks, although Docker shows no update yet.
-fn is_update_due(docker: &EngineObjects, service: &Service) -> bool {
-    let Some(previous) = &service.previous_spec else { return false };
+/// Whether a client has just changed the service's task template, and Docker does not show the update yet.
+fn is_update_about_to_start(docker: &EngineObjects, service: &Service) -> bool {
+    let Some(previous_spec) = &service.previous_spec else { return false };
     service.update_status.state.is_empty()
-        && docker.now_ms - service.updated_at.unix_ms < START_MS
-        && previous.raw["TaskTemplate"] != service.spec.raw["TaskTemplate"]
+        && docker.now_ms - service.updated_at.unix_ms < UPDATE_START_MS
+        && previous_spec.raw["TaskTemplate"] != service.spec.raw["TaskTemplate"]
 }
 
-/// Whether the service has all its tasks, with the files of its spec, and each has run for the monitor time.
+/// Whether the service has all its tasks, each has the files of the current spec, and each has run for the monitor
+/// time.
 pub(crate) fn is_settled(docker: &EngineObjects, service: &Service) -> bool {
     let counts = docker.task_counts(&service.id, None);
-    let mut wanted = docker.tasks_of(&service.id).filter(|task| task.is_wanted());
-    counts.settled >= counts.wanted && wanted.all(|task| has_files_of(task, service))
+    let mut wanted_tasks = docker.tasks_of(&service.id).filter(|task| task.is_wanted());
+    counts.settled >= counts.wanted && wanted_tasks.all(|task| has_current_files(task, service))
 }
 
-fn has_files_of(task: &Task, service: &Service) -> bool {
+/// Whether the task has exactly the secrets and configs that are in the service's current spec.
+fn has_current_files(task: &Task, service: &Service) -> bool {
     task.spec.container_spec.version_ids() == service.spec.version_ids()
 }
 
-/// The `author` of [`move_files`], if that was the last write to the service. Other clients drop the label or keep it,
-/// but never change it.
+/// If the last write to the service was made by [`update_files`], returns the author that it has recorded.
+///
+/// That function changes a label with every write. Other clients keep or drop the label, but never change it.
 pub(crate) fn update_author(service: &Service) -> Option<&str> {
     let label = service.spec.labels.get(ROTATION_LABEL)?;
-    let previous = service.previous_spec.as_ref()?;
-    if previous.labels.get(ROTATION_LABEL) == Some(label) || service.update_status.is_rollback() {
+    let previous_spec = service.previous_spec.as_ref()?;
+    if previous_spec.labels.get(ROTATION_LABEL) == Some(label) || service.update_status.is_rollback() {
         return None;
     }
     label.split(' ').next()
 }
 
-/// Gives the service's files the versions that `next` returns for their names and present versions. Like the next
-/// function, it writes nothing and returns false if the service was changed or removed since it was read.
-pub(crate) async fn move_files(
+/// Changes the versions in the service's files, and records `author` in a label of the service.
+///
+/// `choose_version` receives the name and version of each file, and returns the version that the file should have, or
+/// `None` to remove the file. Returns false without writing if the service was changed or removed since it was read.
+pub(crate) async fn update_files(
     engine: &Engine,
     service: &Service,
     author: &str,
-    next: impl Fn(&str, &VersionName) -> Option<VersionName>,
+    choose_version: impl Fn(&str, &VersionName) -> Option<VersionName>,
 ) -> Result<bool, EngineError> {
-    let change = |spec: &mut Value| {
-        change_files(spec, &next);
+    write_if_unchanged(engine, service, |spec| {
+        change_files(spec, &choose_version);
+        // The index makes the label differ from the previous one, even if the author is the same.
         spec["Labels"][ROTATION_LABEL] = Value::from(format!("{author} {}", service.version.index));
-    };
-    write(engine, service, change).await
+    })
+    .await
 }
 
-/// Makes the service's spec its previous spec too, which restarts no task. A rollback to a spec with a deleted secret
-/// would take the service down.
+/// Writes the service's spec unchanged, which overwrites its previous spec and restarts no task. This is needed before
+/// a secret is deleted, because a rollback to a spec with a deleted secret would take the service down.
+///
+/// Returns false without writing if the service was changed or removed since it was read.
 pub(crate) async fn drop_previous_spec(engine: &Engine, service: &Service) -> Result<bool, EngineError> {
-    write(engine, service, |_| {}).await
+    write_if_unchanged(engine, service, |_| {}).await
 }
 
-async fn write(engine: &Engine, service: &Service, change: impl Fn(&mut Value)) -> Result<bool, EngineError> {
-    let change = |spec: &mut Value| {
+/// Applies `change` to the service's spec and writes it. Returns false without writing if the service was changed or
+/// removed since it was read.
+async fn write_if_unchanged(
+    engine: &Engine,
+    service: &Service,
+    change: impl Fn(&mut Value),
+) -> Result<bool, EngineError> {
+    let path = format!("services/{}", service.id);
+    let edit = engine.edit_version(&path, Some(service.version.index), |spec| {
         change(spec);
         true
-    };
-    match engine.edit_version(&format!("services/{}", service.id), Some(service.version.index), change).await {
+    });
+    match edit.await {
         Err(error) if error.is_not_found() || error.mentions(OUTDATED) => Ok(false),
-        written => written,
+        result => result,
     }
 }

@@ -1,26 +1,32 @@
-//! Tells whether a value that is sent again was replaced in the meantime. The file of a stack is often deployed without
-//! a change, and must not restore a value that somebody has rotated, for example because it leaked.
+//! Detects whether a value that a stack deploys again has been replaced in the meantime.
+//!
+//! A stack is often deployed with unchanged secret files. Such a file must not restore a value that somebody has
+//! rotated since, for example because it leaked.
 
 use wardroom_api::ValueCheck;
 use wardroom_api::v1::{Plan, Secret, VersionState};
 
-/// The label with the number of the version that got its value from the stack's file last. A rotation passes it on.
+/// The label that records which version last got its value from the stack's file. A rotation keeps this label.
+// RENAME: DEPLOYED_LABEL
 pub const DEPLOYED: &str = "com.wardroom.stack.version";
 
-/// Why a file that is deployed again must not give its value to the secret.
+/// Why the value in a stack's file must not become the secret's current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replaced {
     /// The file still has the value of this version, which was replaced since the last deployment.
     Since(u32),
-    /// The last value from the file was that of this deleted version, so it is unknown whether the file has changed.
+    /// This version got the file's last deployed value, but was deleted. So it is unknown whether the file has changed.
     Unknown(u32),
 }
 
-/// `plan` is that of a rotation to the file's value, which is not the current one.
+/// Checks whether deploying a stack's file could undo a rotation. `plan` is the plan of a rotation to the file's value,
+/// which differs from the current value.
+// RENAME: check_replaced
 pub fn replaced(secret: &Secret, plan: &Plan) -> Option<Replaced> {
-    // With an earlier value than the last one, the file was changed back.
-    let since = used_before(secret, plan).filter(|number| *number >= last_deployed(secret));
-    if let Some(version) = since {
+    // A value from before the last deployment is accepted, because somebody has changed the file back on purpose.
+    if let Some(version) = version_with_same_value(secret, plan)
+        && version >= last_deployed(secret)
+    {
         return Some(Replaced::Since(version));
     }
     for check in value_checks(plan) {
@@ -28,19 +34,23 @@ pub fn replaced(secret: &Secret, plan: &Plan) -> Option<Replaced> {
             return Some(Replaced::Unknown(version));
         }
     }
-    forgotten(secret).map(Replaced::Unknown)
+    unlisted_deployed_version(secret).map(Replaced::Unknown)
 }
 
-/// The version with the file's last value, if a wardroom cluster has dropped it from the list, as it does with the
-/// oldest destroyed ones. The secrets of a Docker Swarm have no index, and their plans tell it.
-fn forgotten(secret: &Secret) -> Option<u32> {
+/// Returns the version that was last deployed from the file, if a wardroom cluster no longer lists it. A cluster drops
+/// the oldest destroyed versions from its list.
+fn unlisted_deployed_version(secret: &Secret) -> Option<u32> {
+    // The secrets of a Docker Swarm have no index. For them, the plan reports a deleted version.
+    let is_in_wardroom_cluster = secret.version_index > 0;
     let number = last_deployed(secret).max(1);
-    (secret.version_index > 0 && secret.version(number).is_none()).then_some(number)
+    if is_in_wardroom_cluster && secret.version(number).is_none() { Some(number) } else { None }
 }
 
-/// The earlier version whose value becomes current again, because the file was changed back to it.
+/// If the stack's file was changed back to the value of a version from before the last deployment, returns that
+/// version.
+// RENAME: restored_version
 pub fn restored(secret: &Secret, plan: &Plan) -> Option<u32> {
-    if let Some(version) = used_before(secret, plan)
+    if let Some(version) = version_with_same_value(secret, plan)
         && version < last_deployed(secret)
     {
         return Some(version);
@@ -51,24 +61,28 @@ pub fn restored(secret: &Secret, plan: &Plan) -> Option<u32> {
     })
 }
 
-/// Ignores a version that was rolled back, so that its deployment can be tried again.
-fn used_before(secret: &Secret, plan: &Plan) -> Option<u32> {
+/// Returns the earlier version that has the same value as the planned rotation. A version that was rolled back is
+/// ignored, so that its deployment can be tried again.
+fn version_with_same_value(secret: &Secret, plan: &Plan) -> Option<u32> {
     let number = value_checks(plan).find_map(|check| match check {
         ValueCheck::UsedBefore { version } => Some(version),
         _ => None,
     })?;
-    let mut versions = secret.versions.iter();
-    let has_failed = versions.any(|version| version.number == number && version.state() == VersionState::Failed);
-    (!has_failed).then_some(number)
+    let was_rolled_back =
+        secret.versions.iter().any(|version| version.number == number && version.state() == VersionState::Failed);
+    if was_rolled_back { None } else { Some(number) }
 }
 
+/// Returns the plan's checks that compare the new value with earlier values.
 fn value_checks(plan: &Plan) -> impl Iterator<Item = ValueCheck<'_>> {
     plan.checks.iter().filter_map(|check| ValueCheck::parse(&check.text))
 }
 
-/// The number in the label of a wardroom cluster's secret, or 0.
+/// Returns the version that last got its value from the stack's file, or 0 if the secret has no label that says so.
+// RENAME: last_deployed_version
 pub fn last_deployed(secret: &Secret) -> u32 {
-    secret.labels.get(DEPLOYED).and_then(|number| number.parse().ok()).unwrap_or(0)
+    let Some(label) = secret.labels.get(DEPLOYED) else { return 0 };
+    label.parse().unwrap_or(0)
 }
 
 #[cfg(test)]

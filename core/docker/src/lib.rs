@@ -6,17 +6,18 @@
 //! Docker's clients -> api -> wardroom's API
 //! ```
 //!
-//! - `swarm` is wardroom's API on a Docker Swarm. `snapshot` reads the swarm, and `audit_log` records changes in it.
-//!   `lost_copies` records the files on its removed nodes.
-//! - `rotation` moves a swarm's services to a new version, `rotation_journal` stores its progress, and
-//!   [`active_rotations`] lists those of this process. `deployments` decides when a service may be changed.
-//! - [`sync`] keeps the secrets of a wardroom cluster in a swarm, with the same calls. `owner` marks those.
-//! - [`read_values`] and `stack_networks` serve single commands on a swarm.
-//! - [`api`] is Docker's API on a wardroom cluster.
-//! - Both directions use `objects` (Docker's JSON as structs), `service_spec` (its conversion), `names` (names and
-//!   labels) and [`earlier_values`].
+//! - `swarm` implements wardroom's API on a Docker Swarm. `snapshot` reads the Swarm, `audit_log` records wardroom's
+//!   changes in it, and `lost_copies` records the files that remain on removed nodes.
+//! - `rotation` moves a Swarm's services to a new version, and `rotation_journal` stores its progress.
+//!   [`active_rotations`] lists the rotations that this process runs. `deployments` decides when a service may be
+//!   changed.
+//! - [`sync`] syncs the secrets of a wardroom cluster into a Swarm, and `owner` labels the synced secrets.
+//! - [`read_values`] and `stack_networks` each support one command on a Swarm.
+//! - [`api`] implements Docker's API on a wardroom cluster.
+//! - Both directions use `objects` (Docker's JSON as structs), `service_spec` (the conversion of specs), `names` (names
+//!   and labels) and [`earlier_values`].
 //!
-//! Docker sends no receipts, so versions are never reported as confirmed, only as running.
+//! Docker sends no receipts, so a delivery is never reported as verified. wardroom knows only that a task is running.
 
 pub mod active_rotations;
 pub mod api;

@@ -1,17 +1,18 @@
-//! Records the files of the containers on a removed node, because Docker forgets its tasks although they may still run.
-//! Each file is a label of a config that no service uses, until it is written off.
+//! Records the files in the containers of a removed node. Docker forgets the node's tasks, although they may still run.
+//! Each file is stored as a label of a config that no service uses, until an operator writes the copy off.
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 use wardroom_api::v1::{FileRecord, UnconfirmedCopy};
 use wardroom_engine::objects::Labels;
 use wardroom_engine::{Engine, EngineError};
 
-/// The name of the config.
+/// The name of the config whose labels contain the lost copies.
 pub(crate) const NAME: &str = "wardroom-lost-copies";
 const LABEL_PREFIX: &str = "com.wardroom.lost.";
 
+/// A secret's file in a container on a node that was removed from the Swarm.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LostCopy {
@@ -33,10 +34,12 @@ impl LostCopy {
         Self { node_id, hostname, task_id, task_name, secret_id, secret_name, version, target, since_ms }
     }
 
+    /// Describes for the operator where the copy is.
     pub(crate) fn location(&self) -> String {
         format!("{} on the removed node {}", self.task_name, self.hostname)
     }
 
+    /// Converts the copy into a file record whose erasure will never be confirmed.
     pub(crate) fn file_record(&self) -> FileRecord {
         let place = self.location();
         let Self { node_id, hostname, task_id, task_name, secret_id, secret_name, version, target, since_ms } =
@@ -56,42 +59,54 @@ impl LostCopy {
         }
     }
 
+    /// Returns the name of the label that stores this copy. The same file always gets the same name.
     fn label(&self) -> String {
         format!("{LABEL_PREFIX}{}", wardroom_keys::hex(&Sha256::digest(self.file_record().id())[..16]))
     }
 }
 
-/// The copies in the labels of the config.
+/// Reads the lost copies from the labels of their config.
 pub(crate) fn read(labels: &Labels) -> Vec<LostCopy> {
-    let own = labels.iter().filter(|(label, _)| label.starts_with(LABEL_PREFIX));
-    own.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect()
+    labels
+        .iter()
+        .filter(|(name, _)| name.starts_with(LABEL_PREFIX))
+        .filter_map(|(_, value)| serde_json::from_str(value).ok())
+        .collect()
 }
 
+/// Records the copies in Docker, and creates the config for them if necessary.
 pub(crate) async fn add(engine: &Engine, copies: &[LostCopy]) -> Result<(), EngineError> {
     if copies.is_empty() {
         return Ok(());
     }
-    // Docker requires data in a config. It may exist already, and any other error shows in the next request.
+    // Docker requires some data in a config. An error is ignored: either the config exists already, or the next request
+    // fails too.
     let _ = engine.post("/configs/create", &json!({ "Name": NAME, "Data": "QQ==", "Labels": {} })).await;
-    let change = |spec: &mut Value| {
+
+    let path = format!("configs/{NAME}");
+    let edit = engine.edit(&path, |spec| {
         for copy in copies {
             spec["Labels"][copy.label()] = json!(json!(copy).to_string());
         }
         true
-    };
-    engine.edit(&format!("configs/{NAME}"), change).await.map(drop)
+    });
+    edit.await?;
+    Ok(())
 }
 
+/// Deletes the records of the copies from Docker.
 pub(crate) async fn remove(engine: &Engine, copies: &[LostCopy]) -> Result<(), EngineError> {
     if copies.is_empty() {
         return Ok(());
     }
-    let change = |spec: &mut Value| {
+    let path = format!("configs/{NAME}");
+    let edit = engine.edit(&path, |spec| {
         let Some(labels) = spec["Labels"].as_object_mut() else { return false };
         for copy in copies {
             labels.remove(&copy.label());
         }
         true
-    };
-    engine.edit(&format!("configs/{NAME}"), change).await.map(drop)
+    });
+    edit.await?;
+    Ok(())
 }

@@ -1,16 +1,17 @@
-//! The names, ids and labels by which wardroom's objects and Docker's correspond.
+//! Defines the names, ids and labels that map wardroom's objects to Docker's.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Prefix of the names of configs, which are not secret.
+/// wardroom stores a config as a secret whose name has this prefix. The content of a config is not confidential.
+// RENAME: CONFIG_PREFIX
 pub const CONFIG: &str = "config/";
 /// The label that `docker stack deploy` sets on its objects.
 pub(crate) const STACK_LABEL: &str = wardroom_api::teams::STACK_LABEL;
 
-/// Docker's id and name of a version. A journal stores them as a list of two.
+/// Docker's id and name of a version. A journal stores them as a JSON array of two strings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "[String; 2]", into = "[String; 2]")]
 pub(crate) struct VersionName {
@@ -30,40 +31,43 @@ impl From<VersionName> for [String; 2] {
     }
 }
 
-/// The name of a secret or config for users, without the prefix.
+/// Returns the name of a secret or config as users and Docker see it, which is without the prefix for configs.
+// RENAME: display_name
 pub fn shown(name: &str) -> &str {
     name.strip_prefix(CONFIG).unwrap_or(name)
 }
 
-/// The path in Docker's API of the objects that hold a secret or config of this name.
+/// Returns the collection in Docker's API that contains the versions of the secret or config with this name.
 pub(crate) fn collection(name: &str) -> &'static str {
     if name.starts_with(CONFIG) { "configs" } else { "secrets" }
 }
 
-/// Whether a label only serves wardroom itself, so that users do not see it.
+/// Whether the label is only for wardroom's own use, and is therefore hidden from users.
+// RENAME: is_internal_label
 pub fn is_own_label(label: &str) -> bool {
     label.starts_with("com.wardroom.")
 }
 
-/// The labels with the name of the secret and with the number of the version.
+/// The label with the name of the secret that a Docker object is a version of.
 pub(crate) const SECRET_LABEL: &str = "com.wardroom.secret";
+/// The label with the version number of a Docker object.
 pub(crate) const VERSION_LABEL: &str = "com.wardroom.version";
-/// The labels that assign a Docker secret to a secret and a version number.
-pub fn labels_of(secret: &str, number: u32) -> BTreeMap<String, String> {
-    [(SECRET_LABEL, secret.to_owned()), (VERSION_LABEL, number.to_string())]
-        .map(|(label, value)| (label.to_owned(), value))
-        .into()
+
+/// Returns the labels that make a Docker secret or config the version `number` of the secret `secret_name`.
+// RENAME: version_labels
+pub fn labels_of(secret_name: &str, number: u32) -> BTreeMap<String, String> {
+    BTreeMap::from([(SECRET_LABEL.to_owned(), secret_name.to_owned()), (VERSION_LABEL.to_owned(), number.to_string())])
 }
 
-/// Marks versions that were removed from every service. Their values stay in Docker's store until the versions are
-/// removed.
+/// Marks a revoked version, which was removed from the services. Its value stays in Docker's store until the version is
+/// deleted.
 pub(crate) const REVOKED_LABEL: &str = "com.wardroom.revoked";
-/// Marks versions that Docker does not have any more, but containers do. See `snapshot::held_secrets`.
+/// Marks a version that Docker has deleted, but that containers still have. See `snapshot::held_secrets`.
 pub(crate) const REMOVED_LABEL: &str = "com.wardroom.removed";
 
-/// An id that depends only on the secret's name, so that it stays the same with other versions.
+/// Derives an id in Docker's format from a name. A secret therefore keeps its id when its versions change.
 pub(crate) fn id_from_name(name: &str) -> String {
+    const DIGITS: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyz";
     let digest = Sha256::digest(name.as_bytes());
-    let digit = |byte: &u8| char::from(b"0123456789abcdefghijklmnopqrstuvwxyz"[usize::from(byte % 36)]);
-    digest[..25].iter().map(digit).collect()
+    digest[..25].iter().map(|byte| char::from(DIGITS[usize::from(byte % 36)])).collect()
 }

@@ -7,28 +7,29 @@ use crate::names::shown;
 
 pub(crate) const OWNER_LABEL: &str = "com.wardroom.sync";
 
-/// A service of the swarm executor. It is known by its name, so that it can be removed and created again.
+/// The wardroom service that syncs a secret into the Swarm. It is identified by its name, so that it still owns its
+/// secrets after it has been removed and created again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Owner {
-    /// The id of its cluster.
+    /// The id of the wardroom cluster that runs the service.
     pub cluster: String,
     pub service: String,
 }
 
-/// A version of a secret in that cluster.
+/// Identifies one version of a secret in the wardroom cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ValueId {
     pub secret_id: String,
     pub version: u32,
 }
 
-/// The label of each version. The names of its fields are stored, and other releases read them.
+/// The label on each synced version. The field names must not change, because other releases read the stored JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct OwnerLabel {
     #[serde(flatten)]
     pub(crate) owner: Owner,
-    /// What the version contains: one value, or a template and the values that it inserts. Empty if it was taken over
-    /// with another value.
+    /// The values that the version contains: a single value, or a template and the values that were inserted into it.
+    /// Empty if the version existed before a take-over, and its value did not come from the cluster.
     pub(crate) values: Vec<ValueId>,
 }
 
@@ -43,7 +44,7 @@ impl OwnerLabel {
 }
 
 impl Owner {
-    /// Why nobody else changes the secret or config with this name, and how to end that.
+    /// Returns the error message for any other client that tries to change the synced secret or config `name`.
     pub(crate) fn refusal(&self, name: &str) -> String {
         let Self { cluster, service } = self;
         format!(

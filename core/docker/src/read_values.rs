@@ -1,6 +1,7 @@
-//! Reads the values of Docker secrets through a temporary service that gets them as files. Docker's API does not return
-//! values, only containers can read them. The service runs on the engine's own node, without a log, and is removed
-//! afterwards. Only done if the operator has allowed it.
+//! Reads the values of Docker secrets through a temporary service that gets them as files.
+//!
+//! Docker's API never returns a value; only containers can read one. The service runs on the engine's own node, has no
+//! log, and is removed afterwards. The caller must have the operator's permission for this.
 
 use std::time::Duration;
 
@@ -8,17 +9,17 @@ use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::Method;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 use wardroom_engine::{Engine, EngineError, ProgramOutput, filters, json};
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex};
 
 use crate::objects::{Created, Service, Task};
 
-/// Long enough to pull an image.
+/// How long the temporary service may take to start. That includes pulling its image.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// For one value.
+/// How long reading one value may take.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Prefix of the temporary service's name.
 const NAME_PREFIX: &str = "wardroom-reads-";
@@ -39,7 +40,7 @@ pub enum ReadValuesError {
     Remove { service: String, source: EngineError },
 }
 
-/// Why a command in the container has given no output.
+/// Why a command in the container has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ExecError {
     #[error(transparent)]
@@ -56,7 +57,8 @@ struct ExecState {
     exit_code: Option<i64>,
 }
 
-/// Returns the values of Docker's secrets, by ids and names, in the same order. `image` needs only `cat`.
+/// Reads the values of Docker's secrets, and returns them in the same order. Each item of `secrets` is an id and a
+/// name. The only program that `image` must contain is `cat`.
 pub fn read<'a>(
     engine: &'a Engine,
     image: &'a str,
@@ -64,72 +66,84 @@ pub fn read<'a>(
 ) -> BoxFuture<'a, Result<Vec<SecretBytes>, ReadValuesError>> {
     Box::pin(async move {
         remove_stale_services(engine).await?;
+
         let mut random = [0; 6];
         OsRandom.fill(&mut random);
         let name = format!("{NAME_PREFIX}{}", hex(&random));
-        let node = engine.info().await?.swarm.node_id;
-        let references = secrets.iter().enumerate().map(|(position, (id, name))| {
-            let file = json!({ "Name": position.to_string(), "UID": "0", "GID": "0", "Mode": 0o400 });
-            json!({ "SecretID": id, "SecretName": name, "File": file })
-        });
-        let spec = json!({
-            "Name": name,
-            "TaskTemplate": {
-                // `cat` waits for input that never comes, which keeps the container running.
-                "ContainerSpec": {
-                    "Image": image, "Command": ["cat"], "OpenStdin": true, "User": "0", "StopSignal": "SIGKILL",
-                    "Secrets": references.collect::<Vec<_>>(),
-                },
-                "RestartPolicy": { "Condition": "none" },
-                "Placement": { "Constraints": [format!("node.id=={node}")] },
-                "LogDriver": { "Name": "none" },
-            },
-            "Mode": { "Replicated": { "Replicas": 1 } },
-        });
+        let node_id = engine.info().await?.swarm.node_id;
+        let spec = reader_spec(&name, image, &node_id, secrets);
         let Created { id } = json::read(&engine.post("/services/create", &spec).await?);
-        let read = tokio::select! {
-            read = in_container(engine, &id, secrets) => read,
+
+        let values = tokio::select! {
+            values = read_from_service(engine, &id, secrets) => values,
             _ = tokio::signal::ctrl_c() => Err(ReadValuesError::Interrupted),
         };
-        let removed = engine.delete(&format!("/services/{id}")).await;
-        removed.map_err(|source| ReadValuesError::Remove { service: name, source })?;
-        read
+        // The service has all the values, so it is removed even if reading has failed.
+        let removal = engine.delete(&format!("/services/{id}")).await;
+        removal.map_err(|source| ReadValuesError::Remove { service: name, source })?;
+        values
     })
 }
 
-/// Removes services that an earlier, killed program has left behind.
+/// Returns the spec of the temporary service. Each secret becomes a file that is named after its position in `secrets`.
+fn reader_spec(name: &str, image: &str, node_id: &str, secrets: &[(String, String)]) -> Value {
+    let references = secrets.iter().enumerate().map(|(position, (secret_id, secret_name))| {
+        let file = json!({ "Name": position.to_string(), "UID": "0", "GID": "0", "Mode": 0o400 });
+        json!({ "SecretID": secret_id, "SecretName": secret_name, "File": file })
+    });
+    json!({
+        "Name": name,
+        "TaskTemplate": {
+            // `cat` waits for input that never comes, which keeps the container running.
+            "ContainerSpec": {
+                "Image": image, "Command": ["cat"], "OpenStdin": true, "User": "0", "StopSignal": "SIGKILL",
+                "Secrets": references.collect::<Vec<_>>(),
+            },
+            "RestartPolicy": { "Condition": "none" },
+            "Placement": { "Constraints": [format!("node.id=={node_id}")] },
+            "LogDriver": { "Name": "none" },
+        },
+        "Mode": { "Replicated": { "Replicas": 1 } },
+    })
+}
+
+/// Removes the temporary services that were left behind when an earlier wardroom process was killed.
 async fn remove_stale_services(engine: &Engine) -> Result<(), EngineError> {
     let services: Vec<Service> = engine.read("/services").await?;
-    let old_ms = engine.now_ms() - i64::try_from(2 * START_TIMEOUT.as_millis()).unwrap_or(i64::MAX);
+    let stale_before_ms = engine.now_ms() - i64::try_from(2 * START_TIMEOUT.as_millis()).unwrap_or(i64::MAX);
     for service in services {
-        if service.spec.name.starts_with(NAME_PREFIX) && service.created_at.unix_ms < old_ms {
+        if service.spec.name.starts_with(NAME_PREFIX) && service.created_at.unix_ms < stale_before_ms {
             engine.delete(&format!("/services/{}", service.id)).await?;
         }
     }
     Ok(())
 }
 
-async fn in_container(
+/// Waits for the container of the temporary service, and reads the file of each secret from it.
+async fn read_from_service(
     engine: &Engine,
-    service: &str,
+    service_id: &str,
     secrets: &[(String, String)],
 ) -> Result<Vec<SecretBytes>, ReadValuesError> {
-    let container = container(engine, service).await?;
+    let container_id = wait_for_container(engine, service_id).await?;
     let mut values = Vec::new();
     for (position, (_, name)) in secrets.iter().enumerate() {
         let path = format!("/run/secrets/{position}");
-        let value = tokio::time::timeout(READ_TIMEOUT, cat(engine, &container, &path)).await;
-        let value = value.unwrap_or_else(|_elapsed| Err(EngineError::Timeout.into()));
+        let value = match tokio::time::timeout(READ_TIMEOUT, read_file(engine, &container_id, &path)).await {
+            Ok(result) => result,
+            Err(_elapsed) => Err(EngineError::Timeout.into()),
+        };
         values.push(value.map_err(|source| ReadValuesError::Read { secret: name.clone(), source })?);
     }
     Ok(values)
 }
 
-async fn container(engine: &Engine, service: &str) -> Result<String, ReadValuesError> {
+/// Waits until the service's only task is running, and returns the id of its container.
+async fn wait_for_container(engine: &Engine, service_id: &str) -> Result<String, ReadValuesError> {
     let deadline = Instant::now() + START_TIMEOUT;
-    let tasks = format!("/tasks?{}", filters(&[("service", &[service])]));
+    let path = format!("/tasks?{}", filters(&[("service", &[service_id])]));
     loop {
-        let tasks: Vec<Task> = engine.read(&tasks).await?;
+        let tasks: Vec<Task> = engine.read(&path).await?;
         let status = tasks.into_iter().next().unwrap_or_default().status;
         let task_error = status.error;
         match status.state.as_str() {
@@ -141,25 +155,30 @@ async fn container(engine: &Engine, service: &str) -> Result<String, ReadValuesE
     }
 }
 
-async fn cat(engine: &Engine, container: &str, path: &str) -> Result<SecretBytes, ExecError> {
+/// Reads a file in a container by running `cat` there.
+async fn read_file(engine: &Engine, container_id: &str, path: &str) -> Result<SecretBytes, ExecError> {
     let command = json!({ "AttachStdout": true, "AttachStderr": true, "Cmd": ["cat", path] });
-    let created = engine.post(&format!("/containers/{container}/exec"), &command).await?;
-    let id = json::read::<wardroom_engine::objects::Created>(&created).id;
+    let created = engine.post(&format!("/containers/{container_id}/exec"), &command).await?;
+    let exec_id = json::read::<wardroom_engine::objects::Created>(&created).id;
+
     let start = json!({ "Detach": false, "Tty": false }).to_string().into_bytes();
-    let response = engine.pass(Method::POST, &format!("/exec/{id}/start"), Vec::new(), start).await?;
-    let framed = SecretBytes::new(response.into_body().collect().await.map_err(EngineError::from)?.to_bytes().into());
-    let ended: ExecState = engine.read(&format!("/exec/{id}/json")).await?;
-    // With room for all of it, no copy of a part stays in memory.
-    let mut output = Vec::with_capacity(framed.expose().len());
-    let mut errors = Vec::new();
-    let mut written = ProgramOutput::new(framed.expose(), false);
-    while let Some((is_error, piece)) = written.next().await {
-        if is_error { &mut errors } else { &mut output }.extend_from_slice(piece.expose());
+    let response = engine.pass(Method::POST, &format!("/exec/{exec_id}/start"), Vec::new(), start).await?;
+    let frames = SecretBytes::new(response.into_body().collect().await.map_err(EngineError::from)?.to_bytes().into());
+    let exec_state: ExecState = engine.read(&format!("/exec/{exec_id}/json")).await?;
+
+    // The buffer is allocated at its full size, because growing it would leave copies of the value in freed memory.
+    let mut stdout = Vec::with_capacity(frames.expose().len());
+    let mut stderr = Vec::new();
+    let mut output = ProgramOutput::new(frames.expose(), false);
+    while let Some((is_stderr, chunk)) = output.next().await {
+        let buffer = if is_stderr { &mut stderr } else { &mut stdout };
+        buffer.extend_from_slice(chunk.expose());
     }
-    let output = SecretBytes::new(output);
-    let errors = SecretBytes::new(errors);
-    if ended.exit_code != Some(0) {
-        return Err(ExecError::Failed { stderr: String::from_utf8_lossy(errors.expose()).trim().to_owned() });
+    let stdout = SecretBytes::new(stdout);
+    let stderr = SecretBytes::new(stderr);
+
+    if exec_state.exit_code != Some(0) {
+        return Err(ExecError::Failed { stderr: String::from_utf8_lossy(stderr.expose()).trim().to_owned() });
     }
-    Ok(output)
+    Ok(stdout)
 }

@@ -1,7 +1,8 @@
-//! Stores a rotation's progress in a label of the new secret, so that any client can continue it or roll it back. A
-//! service's labels would not do, because Docker rolls them back with the service. A client that runs the rotation
-//! writes the label again every few seconds, and Docker records the time of each write, so that others see that it
-//! runs.
+//! Stores a rotation's progress in a label of the new version, so that any client can continue it or roll it back.
+//!
+//! The labels of a service would not work for this, because Docker rolls them back with the service. The client that
+//! runs a rotation also rewrites the label every few seconds as a heartbeat. Docker records the time of each write, so
+//! other clients can see that the rotation is running.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,82 +17,92 @@ use wardroom_engine::{Engine, EngineError, json};
 use crate::names::VersionName;
 use crate::objects::{AnySpec, Service};
 
-/// The time between two writes that show that a program runs the rotation.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
-/// Longer than several writes, because the clocks of two managers may differ, and an engine can be slow.
+/// A rotation without a heartbeat for this long counts as abandoned. The time spans several heartbeats, because the
+/// clocks of two managers may differ, and an engine can be slow.
 pub(crate) const HEARTBEAT_TIMEOUT_MS: i64 = 20_000;
 
+/// On a secret or config, this label contains the journal. On a service, it records who made wardroom's last update.
 pub(crate) const ROTATION_LABEL: &str = "com.wardroom.rotation";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Phase {
+    /// The services are being moved to the new version.
     Rolling,
-    /// Every service has the new version, and the previous one is being removed. From here on, there is no roll-back.
+    /// Every service has the new version, and the previous one is being deleted. A rollback is no longer possible.
     Erasing,
     Done,
-    /// The services get their previous version back.
+    /// The services are being moved back to their previous version.
     Back,
     RolledBack,
 }
 
-/// A service that a rotation changes.
+/// The journal's entry for one service that the rotation changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RotatedService {
     pub(crate) id: String,
     pub(crate) name: String,
-    /// The previous version of each file, by file name, for a roll-back.
+    /// The version that each file had before the rotation, by file name. A rollback restores these versions.
     pub(crate) files: BTreeMap<String, VersionName>,
-    /// How often the rotation has updated it since somebody else last did.
+    /// How many times the rotation has updated the service since another client last did.
     #[serde(default)]
     pub(crate) updates: u32,
-    /// Whether it was failing when it got the new version.
+    /// Whether the service was already failing when it got the new version.
     #[serde(default)]
     pub(crate) was_failing: bool,
-    /// Whether all its tasks have run with the new version for the monitor time.
+    /// Whether all tasks of the service have run with the new version for the monitor time.
     #[serde(default)]
     pub(crate) has_settled: bool,
 }
 
 impl RotatedService {
     pub(crate) fn new(service: &Service, files: BTreeMap<String, VersionName>) -> Self {
-        let (id, name) = (service.id.clone(), service.spec.name.clone());
-        Self { id, name, files, updates: 0, was_failing: false, has_settled: false }
+        Self {
+            id: service.id.clone(),
+            name: service.spec.name.clone(),
+            files,
+            updates: 0,
+            was_failing: false,
+            has_settled: false,
+        }
     }
 }
 
 /// What a rotation waits for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// Such as `web is being deployed`. May be empty.
+    /// A description for the operator, such as `web is being deployed`. May be empty.
     pub text: String,
-    /// Whether nothing more happens until somebody acts.
+    /// Whether the rotation cannot continue until an operator does something.
     pub needs_operator: bool,
 }
 
-/// The progress of one rotation. The names of its fields are stored, and other releases read them.
+/// The progress of one rotation. The field names must not change, because other releases read the stored JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Journal {
     pub(crate) id: String,
-    /// The previous version.
+    /// The version that was current before the rotation.
     pub(crate) from: VersionName,
     pub(crate) from_number: u32,
     pub(crate) services: Vec<RotatedService>,
     pub(crate) phase: Phase,
-    /// Whether to remove the previous version once no container has it.
+    /// Whether to delete the previous version once no container has it.
     pub(crate) erases: bool,
+    /// Why the rotation is rolled back, or why the previous version was not deleted. Empty if nothing went wrong.
     pub(crate) why: String,
+    /// Who started the rotation, as `user@host`.
     pub(crate) by: String,
     pub(crate) began_ms: i64,
     pub(crate) ended_ms: i64,
     pub(crate) is_config: bool,
-    /// The result of the last round, for other clients.
+    /// What the rotation was waiting for after its last round, so that other clients can show it.
     #[serde(default)]
     pub(crate) waiting: Option<Progress>,
 }
 
 impl Journal {
-    /// The journal in the labels of a secret or config.
+    /// Reads the journal from the labels of a secret or config. Returns `None` if it is missing or cannot be parsed.
     pub(crate) fn from_labels(labels: &Labels) -> Option<Self> {
         serde_json::from_str(labels.get(ROTATION_LABEL)?).ok()
     }
@@ -100,59 +111,77 @@ impl Journal {
         matches!(self.phase, Phase::Done | Phase::RolledBack)
     }
 
-    /// Whether the rotation cannot continue. Later rotations do not wait for it.
+    /// Whether Docker has refused to roll a service back. Later rotations do not wait for such a rotation.
     pub(crate) fn is_stuck(&self) -> bool {
         self.phase == Phase::Back && StuckRollback::parse(&self.why).is_some()
     }
 
+    /// Whether the rotation is neither over nor stuck.
+    pub(crate) fn is_running(&self) -> bool {
+        !self.is_over() && !self.is_stuck()
+    }
+
+    /// Whether the rotation is being rolled back, or has been.
     pub(crate) fn is_rollback(&self) -> bool {
         matches!(self.phase, Phase::Back | Phase::RolledBack)
     }
 
-    /// Whether a roll-back may need this version.
-    pub(crate) fn may_restore(&self, version: &str) -> bool {
-        let mut files = self.services.iter().flat_map(|service| service.files.values());
-        !self.is_over() && (self.from.id == version || files.any(|file| file.id == version))
+    /// Whether the rotation is unfinished, and its rollback would return a service to this version.
+    pub(crate) fn may_restore(&self, version_id: &str) -> bool {
+        if self.is_over() {
+            return false;
+        }
+        let mut previous_versions = self.services.iter().flat_map(|service| service.files.values());
+        self.from.id == version_id || previous_versions.any(|version| version.id == version_id)
     }
 
-    /// Docker's id of the version that a service should have. `new` is that of the rotation's new version.
-    pub(crate) fn target_version_id<'a>(&self, service: &'a RotatedService, new: &'a str) -> &'a str {
-        let old = service.files.values().next().filter(|_| self.is_rollback());
-        old.map_or(new, |old| &old.id)
+    /// Returns Docker's id of the version that the service should have: `new_id`, or in a rollback its previous
+    /// version.
+    pub(crate) fn target_version_id<'a>(&self, service: &'a RotatedService, new_id: &'a str) -> &'a str {
+        match service.files.values().next() {
+            Some(previous_version) if self.is_rollback() => &previous_version.id,
+            _ => new_id,
+        }
     }
 
     pub(crate) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("names and texts are JSON")
     }
 
-    /// The path of such objects in Docker's API.
+    /// Returns the collection in Docker's API that contains the rotated object.
     pub(crate) fn collection(&self) -> &'static str {
         if self.is_config { "configs" } else { "secrets" }
     }
 
-    /// Writes the journal to the new version's labels, which affects no service. Returns false and writes nothing if
-    /// another client has moved the rotation on from `before`.
-    pub(crate) async fn write(&self, engine: &Engine, secret: &str, before: Phase) -> Result<bool, EngineError> {
-        let text = self.to_json();
-        let object = format!("{}/{secret}", self.collection());
-        let write = |spec: &mut Value| {
-            let is_ours =
-                Self::from_labels(&json::read::<AnySpec>(spec).labels).is_some_and(|written| written.phase == before);
-            if is_ours {
-                spec["Labels"][ROTATION_LABEL] = Value::from(text.as_str());
+    /// Writes the journal to the labels of the version `version_id`, which affects no service. Returns false without
+    /// writing if the stored journal is no longer in `expected_phase`, because another client has changed it.
+    pub(crate) async fn write(
+        &self,
+        engine: &Engine,
+        version_id: &str,
+        expected_phase: Phase,
+    ) -> Result<bool, EngineError> {
+        let label = self.to_json();
+        let path = format!("{}/{version_id}", self.collection());
+        let edit = engine.edit(&path, |spec| {
+            let stored_journal = Self::from_labels(&json::read::<AnySpec>(spec).labels);
+            let has_expected_phase = stored_journal.is_some_and(|journal| journal.phase == expected_phase);
+            if has_expected_phase {
+                spec["Labels"][ROTATION_LABEL] = Value::from(label.as_str());
             }
-            is_ours
-        };
-        engine.edit(&object, write).await
+            has_expected_phase
+        });
+        edit.await
     }
 
-    /// Shows without end that this program runs the rotation. The caller stops it with the rotation.
-    pub(crate) async fn send_heartbeats(engine: &Engine, collection: &str, secret: &str) -> Infallible {
-        let object = format!("{collection}/{secret}");
+    /// Rewrites the new version's labels at intervals, to show other clients that this process is running the rotation.
+    /// Never returns; the caller drops the future when the rotation ends.
+    pub(crate) async fn send_heartbeats(engine: &Engine, collection: &str, version_id: &str) -> Infallible {
+        let path = format!("{collection}/{version_id}");
         loop {
             tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-            // The next write follows soon. The rotation itself reports an engine that does not respond.
-            let _ = engine.edit(&object, |_| true).await;
+            // An error is ignored: another heartbeat follows, and the rotation itself reports an unreachable engine.
+            let _ = engine.edit(&path, |_| true).await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Removes the networks of a stack, which `docker stack deploy` has created.
+//! Removes the networks that `docker stack deploy` has created for a stack.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use wardroom_engine::{Engine, EngineError};
 
 use crate::names::STACK_LABEL;
 
-/// Docker refuses to remove a network until it has marked the tasks of the removed services, which takes a moment.
+/// How long to retry. For a moment after the services are removed, Docker still considers their networks to be in use.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -21,27 +21,36 @@ pub enum RemoveNetworksError {
     Remove { name: String, source: EngineError },
 }
 
-/// Returns the ids and names of the removed networks.
+/// Removes the networks that have the stack's label. Returns the id and name of each.
 pub fn remove<'a>(
     engine: &'a Engine,
     stack: &'a str,
 ) -> BoxFuture<'a, Result<Vec<(String, String)>, RemoveNetworksError>> {
     Box::pin(async move {
         let networks: Vec<Summary> = engine.read("/networks").await.map_err(RemoveNetworksError::List)?;
-        let is_of_stack = |network: &Summary| network.labels.get(STACK_LABEL).is_some_and(|label| label == stack);
-        let mut removed = Vec::new();
-        for Summary { id, name, .. } in networks.into_iter().filter(is_of_stack) {
-            let deadline = Instant::now() + TIMEOUT;
-            loop {
-                match engine.delete(&format!("/networks/{id}")).await {
-                    Ok(()) => break removed.push((id, name)),
-                    Err(error) if error.is_not_found() => break removed.push((id, name)),
-                    Err(error) if error.mentions("in use") && Instant::now() < deadline => {}
-                    Err(source) => return Err(RemoveNetworksError::Remove { name, source }),
-                }
-                tokio::time::sleep(RETRY_DELAY).await;
+        let mut removed_networks = Vec::new();
+        for Summary { id, name, labels, .. } in networks {
+            if labels.get(STACK_LABEL).is_none_or(|label| label != stack) {
+                continue;
             }
+            if let Err(source) = remove_when_unused(engine, &id).await {
+                return Err(RemoveNetworksError::Remove { name, source });
+            }
+            removed_networks.push((id, name));
         }
-        Ok(removed)
+        Ok(removed_networks)
     })
+}
+
+/// Removes a network, and retries for a while if it is still in use. A network that is already gone is no error.
+async fn remove_when_unused(engine: &Engine, network_id: &str) -> Result<(), EngineError> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match engine.delete(&format!("/networks/{network_id}")).await {
+            Err(error) if error.is_not_found() => return Ok(()),
+            Err(error) if error.mentions("in use") && Instant::now() < deadline => {}
+            result => return result,
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
 }

@@ -16,7 +16,7 @@ use crate::snapshot::{EngineObjects, SwarmSnapshot, convert};
 use crate::swarm::secrets::plan_rotation;
 use crate::swarm::services::{GrantChanges, apply_spec_changes};
 
-/// Reads the objects as a list of the engine.
+/// Parses the objects in the same way as a list that an engine has sent.
 pub(crate) fn list<T: DeserializeOwned>(objects: &[Value]) -> Vec<T> {
     json::read(&objects.into())
 }
@@ -140,22 +140,22 @@ fn a_grant_keeps_its_owner_and_its_mode() {
         wardroom_api::v1::Grant { secret_name: "api".into(), target: "key".into(), mode: 0o400, ..Default::default() };
     let mut snapshot = snapshot(&spec("old"), &Value::Null, &[]);
     snapshot.docker.secrets = list(&[json!({ "ID": "k", "Spec": { "Name": "api" } })]);
-    let added = GrantChanges { removed: vec![], new: vec![(grant.clone(), name("k"))] };
+    let added = GrantChanges { removed: vec![], added: vec![(grant.clone(), name("k"))] };
     assert!(added.apply(&mut changed, &snapshot));
     let added = &changed["TaskTemplate"]["ContainerSpec"]["Secrets"][1];
     assert_eq!(added["File"], json!({ "Name": "key", "UID": "0", "GID": "0", "Mode": 256 }));
-    assert!(GrantChanges { removed: vec![grant], new: vec![] }.apply(&mut changed, &snapshot));
+    assert!(GrantChanges { removed: vec![grant], added: vec![] }.apply(&mut changed, &snapshot));
     assert_eq!(changed, spec("old"));
 }
 
 #[test]
 fn unknown_fields_of_a_service_are_not_changed() {
     let docker = snapshot(&spec("old"), &Value::Null, &[]).docker;
-    let found = convert::objects(&docker, &|_| false).into_iter().find_map(|object| match object.kind {
+    let converted_spec = convert::objects(&docker, &|_| false).into_iter().find_map(|object| match object.kind {
         Some(object::Kind::Service(service)) => service.spec,
         _ => None,
     });
-    let before = found.unwrap_or_default();
+    let before = converted_spec.unwrap_or_default();
     let mut raw = spec("old");
     let mut after = before.clone();
     after.replicas = 5;

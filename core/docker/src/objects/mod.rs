@@ -1,5 +1,5 @@
-//! The objects of a Docker Swarm, as far as they are read: from an engine's answers, and from the requests of Docker's
-//! clients. [`wardroom_engine::json`] has the rules of these structs.
+//! Defines the parts of Docker's JSON that wardroom reads, both from an engine's responses and from the requests of
+//! Docker's clients. [`wardroom_engine::json`] describes how these structs are parsed.
 
 mod node;
 mod secret;
@@ -12,11 +12,11 @@ use wardroom_engine::objects::Labels;
 
 pub(crate) use node::{Node, NodeSpec};
 pub(crate) use secret::{Secret, SecretSpec, Templating};
-pub(crate) use service::{Mode, Reference, Service, ServiceSpec, TaskSpec, change_files};
+pub(crate) use service::{Mode, PortConfig, Reference, Service, ServiceSpec, TaskSpec, UpdateConfig, change_files};
 pub(crate) use swarm::{Swarm, SwarmSpec, TlsInfo};
 pub(crate) use task::Task;
 
-/// The answer to the creation of an object.
+/// Docker's response to a request that creates an object.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Created {
@@ -24,7 +24,7 @@ pub(crate) struct Created {
     pub(crate) id: String,
 }
 
-/// The spec of any object.
+/// The labels in the spec of any kind of object.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct AnySpec {

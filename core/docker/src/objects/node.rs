@@ -25,9 +25,12 @@ impl Node {
         self.status.state == "ready"
     }
 
-    /// The address at which other nodes reach a manager. Empty for a worker.
+    /// Returns the address at which other nodes reach this manager, or an empty string for a worker.
     pub(crate) fn manager_address(&self) -> &str {
-        self.manager_status.as_ref().map_or("", |manager| &manager.addr)
+        match &self.manager_status {
+            Some(manager) => &manager.addr,
+            None => "",
+        }
     }
 }
 

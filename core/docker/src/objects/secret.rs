@@ -5,6 +5,8 @@ use serde_json::Value;
 use wardroom_engine::json::Time;
 use wardroom_engine::objects::Labels;
 
+use crate::names::REMOVED_LABEL;
+
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Secret {
@@ -15,17 +17,24 @@ pub(crate) struct Secret {
     pub(crate) spec: SecretSpec,
 }
 
+impl Secret {
+    /// Whether Docker has deleted this object, and wardroom lists it only because containers still have it.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.spec.labels.contains_key(REMOVED_LABEL)
+    }
+}
+
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct SecretSpec {
     pub(crate) name: String,
     pub(crate) labels: Labels,
-    /// The content of a config, in base64. An engine never returns that of a secret.
+    /// The content of a config, in base64. Empty for a secret, because an engine never returns a secret's value.
     #[serde(rename = "Data")]
     pub(crate) config_data: String,
-    /// A [`Templating`], or null. A new version gets it unchanged.
+    /// A [`Templating`] object, or null. It is kept as JSON, so that a new version can copy it unchanged.
     pub(crate) templating: Value,
-    /// The plugin that gives each task its value, if Docker stores none.
+    /// The plugin that provides the value to each task. Its name is empty if Docker stores the value itself.
     pub(crate) driver: Driver,
 }
 
@@ -38,6 +47,6 @@ pub(crate) struct Driver {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Templating {
-    /// The name of the driver.
+    /// The name of the template driver.
     pub(crate) name: String,
 }

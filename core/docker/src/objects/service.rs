@@ -24,17 +24,18 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Whether a rollback would return to this Docker secret or config.
+    /// Whether the previous spec, to which a rollback would return, uses the Docker secret or config with this id.
     pub(crate) fn previous_spec_has_version(&self, id: &str) -> bool {
         self.previous_spec.as_ref().is_some_and(|spec| spec.has_version(id))
     }
 
-    /// Whether Docker is rolling back a failed update, or has done so. An operator's rollback leaves a previous spec.
+    /// Whether Docker itself is rolling back a failed update, or has done so. Docker then clears the previous spec,
+    /// whereas a rollback by an operator leaves one.
     pub(crate) fn was_rolled_back_by_docker(&self) -> bool {
         self.update_status.is_rollback() && self.previous_spec.is_none()
     }
 
-    /// When its last update began. An automatic rollback keeps that time.
+    /// Returns when the service's last update began. An automatic rollback does not change that time.
     pub(crate) fn last_update_ms(&self) -> i64 {
         if self.update_status.state.is_empty() {
             self.updated_at.unix_ms
@@ -72,44 +73,50 @@ pub(crate) struct ServiceSpec {
     #[serde(deserialize_with = "json::optional")]
     pub(crate) rollback_config: Option<UpdateConfig>,
     pub(crate) endpoint_spec: EndpointSpec,
-    /// Where older clients send the networks of the task template.
+    /// Older clients send the service's networks here instead of in the task template.
     pub(crate) networks: Vec<WithRaw<NetworkAttachment>>,
 }
 
 impl ServiceSpec {
-    /// The files that use one of these Docker secrets or configs, by file name.
+    /// Returns the files that use one of these Docker secrets or configs, by file name, each with its version.
     pub(crate) fn files_using(&self, ids: &[String]) -> BTreeMap<String, VersionName> {
         let references = self.task_template.container_spec.references();
         let files = references.map(|reference| (reference.file.name.clone(), reference.version()));
         files.filter(|(_, version)| ids.contains(&version.id)).collect()
     }
 
-    /// Whether a file uses this Docker secret or config.
+    /// Whether one of the service's files uses the Docker secret or config with this id.
     pub(crate) fn has_version(&self, id: &str) -> bool {
         self.task_template.container_spec.references().any(|reference| reference.version_id() == id)
     }
 
+    pub(crate) fn has_any_version(&self, ids: &[String]) -> bool {
+        ids.iter().any(|id| self.has_version(id))
+    }
+
+    /// Returns the ids of all Docker secrets and configs that the service's files use.
     pub(crate) fn version_ids(&self) -> BTreeSet<&str> {
         self.task_template.container_spec.version_ids()
     }
 
-    /// The longest time for which a healthy update or rollback starts no task. After its last task, Docker waits for
-    /// the delay twice.
+    /// Returns the longest time for which a healthy update or rollback of the service may start no new task.
     pub(crate) fn longest_pause_ms(&self) -> u64 {
-        let pause_ms =
-            |config: &UpdateConfig| config.delay.as_ms().saturating_mul(2).saturating_add(config.monitor.as_ms());
-        let between_ms = self.update_config.iter().chain(&self.rollback_config).map(pause_ms).max().unwrap_or(0);
+        let update_ms = self.update_config.as_ref().map(UpdateConfig::longest_pause_ms).unwrap_or_default();
+        let rollback_ms = self.rollback_config.as_ref().map(UpdateConfig::longest_pause_ms).unwrap_or_default();
+
         let container = &self.task_template.container_spec;
-        let start_ms = container.healthcheck.as_ref().map_or(0, |check| check.start_period.as_ms());
-        between_ms.saturating_add(container.stop_grace_period.as_ms()).saturating_add(start_ms)
+        let stop_ms = container.stop_grace_period.as_ms();
+        let start_ms = container.healthcheck.as_ref().map(|check| check.start_period.as_ms()).unwrap_or_default();
+        update_ms.max(rollback_ms).saturating_add(stop_ms).saturating_add(start_ms)
     }
 
+    /// Returns the service's networks, from the task template or from the field that older clients use.
     pub(crate) fn networks(&self) -> &[WithRaw<NetworkAttachment>] {
         self.task_template.networks.as_ref().unwrap_or(&self.networks)
     }
 }
 
-/// A valid spec has one of these.
+/// How a service is scheduled. In a valid spec, exactly one of the fields is set.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Mode {
@@ -128,7 +135,7 @@ impl Mode {
         self.replicated_job.is_some() || self.global_job.is_some()
     }
 
-    /// The number of tasks, if the service is replicated and no job.
+    /// Returns the number of replicas. Global services and jobs have none.
     pub(crate) fn replicas(&self) -> Option<u32> {
         self.replicated.as_ref()?.replicas
     }
@@ -146,7 +153,7 @@ pub(crate) struct Replicated {
 pub(crate) struct ReplicatedJob {
     #[serde(deserialize_with = "json::optional")]
     pub(crate) total_completions: Option<u64>,
-    /// 0 without a limit.
+    /// How many tasks may run at once, or 0 if there is no limit.
     pub(crate) max_concurrent: u64,
 }
 
@@ -157,6 +164,14 @@ pub(crate) struct UpdateConfig {
     pub(crate) order: String,
     pub(crate) delay: Nanoseconds,
     pub(crate) monitor: Nanoseconds,
+}
+
+impl UpdateConfig {
+    /// Returns the longest time that Docker waits because of these settings. After the last task, it waits for the
+    /// delay twice.
+    fn longest_pause_ms(&self) -> u64 {
+        self.delay.as_ms().saturating_mul(2).saturating_add(self.monitor.as_ms())
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -192,8 +207,8 @@ pub(crate) struct TaskSpec {
 }
 
 impl TaskSpec {
-    /// Whether a task with the other spec needs no replacement. Docker has no number for that, and compares the same
-    /// fields.
+    /// Whether both specs run the same container, so that an update from one to the other replaces no task. Docker has
+    /// no generation number for this, and compares the same fields.
     pub(crate) fn runs_same_container(&self, other: &Self) -> bool {
         self.container_spec.raw == other.container_spec.raw && self.force_update == other.force_update
     }
@@ -219,7 +234,7 @@ pub(crate) struct ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// The references to secrets, then those to configs.
+    /// Returns the references to secrets, followed by the references to configs.
     pub(crate) fn references(&self) -> impl Iterator<Item = &Reference> {
         self.secrets.iter().chain(&self.configs)
     }
@@ -235,7 +250,7 @@ pub(crate) struct Healthcheck {
     pub(crate) start_period: Nanoseconds,
 }
 
-/// A file of a container, with the one secret or config that it contains.
+/// A file in a container, and the Docker secret or config that provides its content.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Reference {
@@ -254,10 +269,12 @@ impl Reference {
         self.config_id.is_some() || self.config_name.is_some()
     }
 
+    /// Returns Docker's id of the secret or config.
     pub(crate) fn version_id(&self) -> &str {
         if self.is_config() { self.config_id.as_deref().unwrap_or_default() } else { &self.secret_id }
     }
 
+    /// Returns Docker's id and name of the secret or config.
     pub(crate) fn version(&self) -> VersionName {
         let name = if self.is_config() { self.config_name.as_deref().unwrap_or_default() } else { &self.secret_name };
         VersionName { id: self.version_id().to_owned(), name: name.to_owned() }
@@ -276,24 +293,30 @@ pub(crate) struct File {
     pub(crate) mode: Option<u32>,
 }
 
-/// Replaces or removes the versions of the files in a raw spec. `change` gets the name of a file and its version, and
-/// returns the version that it should have. Keeps all other fields. Returns whether the spec has changed.
-pub(crate) fn change_files(spec: &mut Value, change: &dyn Fn(&str, &VersionName) -> Option<VersionName>) -> bool {
+/// Replaces the versions of files in a service's JSON spec, or removes files, and keeps all other fields.
+///
+/// `choose_version` receives the name and version of each file, and returns the version that the file should have, or
+/// `None` to remove the file. Returns whether the spec has changed.
+pub(crate) fn change_files(
+    spec: &mut Value,
+    choose_version: &dyn Fn(&str, &VersionName) -> Option<VersionName>,
+) -> bool {
     let mut is_changed = false;
     let container = field(spec, "/TaskTemplate/ContainerSpec");
     for noun in ["Secret", "Config"] {
-        let Some(references) = container.get_mut(format!("{noun}s")).and_then(Value::as_array_mut) else { continue };
-        references.retain_mut(|raw| {
-            let reference: Reference = json::read(raw);
-            let before = reference.version();
-            let after = change(&reference.file.name, &before);
-            if after.as_ref() == Some(&before) {
-                return true;
+        let Some(Value::Array(references)) = container.get_mut(format!("{noun}s")) else { continue };
+        references.retain_mut(|raw_reference| {
+            let reference: Reference = json::read(raw_reference);
+            let old_version = reference.version();
+            let Some(new_version) = choose_version(&reference.file.name, &old_version) else {
+                is_changed = true;
+                return false;
+            };
+            if new_version != old_version {
+                raw_reference[format!("{noun}ID")] = new_version.id.into();
+                raw_reference[format!("{noun}Name")] = new_version.name.into();
+                is_changed = true;
             }
-            is_changed = true;
-            let Some(after) = after else { return false };
-            raw[format!("{noun}ID")] = after.id.into();
-            raw[format!("{noun}Name")] = after.name.into();
             true
         });
     }

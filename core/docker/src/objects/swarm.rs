@@ -1,4 +1,4 @@
-//! The settings of a Docker Swarm itself. Its join tokens are left out, because they admit machines.
+//! The settings of a Docker Swarm itself. The join tokens are not read here, because they are secret.
 
 use serde::Deserialize;
 use wardroom_engine::json::{self, Nanoseconds, Time};
@@ -38,13 +38,13 @@ impl SwarmSpec {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Orchestration {
-    /// `None` also for a negative number, with which Docker keeps all tasks.
+    /// `None` if the field is missing or negative. A negative limit makes Docker keep all tasks.
     #[serde(deserialize_with = "json::optional")]
     pub(crate) task_history_retention_limit: Option<u64>,
 }
 
 impl Orchestration {
-    /// 0 without a limit.
+    /// Returns how many ended tasks Docker keeps for each slot, or 0 if there is no limit.
     pub(crate) fn task_history(&self) -> u32 {
         u32::try_from(self.task_history_retention_limit.unwrap_or(0)).unwrap_or(u32::MAX)
     }
@@ -66,7 +66,7 @@ pub(crate) struct Dispatcher {
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct CaConfig {
     pub(crate) node_cert_expiry: Nanoseconds,
-    /// A higher number requests a new root.
+    /// A counter. Increasing it makes Docker create a new root certificate.
     pub(crate) force_rotate: u64,
 }
 

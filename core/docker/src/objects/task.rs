@@ -17,7 +17,7 @@ pub(crate) struct Task {
     pub(crate) service_id: String,
     #[serde(rename = "NodeID")]
     pub(crate) node_id: String,
-    /// `None` for a task of a global service, and for the first one of a job.
+    /// `None` for a task of a global service, and for the first task of a job.
     pub(crate) slot: Option<u32>,
     pub(crate) spec: TaskSpec,
     pub(crate) status: TaskStatus,
@@ -25,29 +25,40 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    /// Whether the task has that Docker secret or config.
+    /// Whether one of the task's files uses the Docker secret or config with this id.
     pub(crate) fn has_version(&self, id: &str) -> bool {
         self.spec.container_spec.references().any(|reference| reference.version_id() == id)
     }
 
+    pub(crate) fn has_any_version(&self, ids: &[String]) -> bool {
+        ids.iter().any(|id| self.has_version(id))
+    }
+
+    /// Whether the task's container is starting or running, and therefore has the task's files.
     pub(crate) fn has_container(&self) -> bool {
         matches!(self.status.state.as_str(), "starting" | "running")
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.status.state == "running"
     }
 
     pub(crate) fn has_failed(&self) -> bool {
         matches!(self.status.state.as_str(), "failed" | "rejected")
     }
 
-    /// A service's program that exits with 0 has not worked either.
+    /// Whether the task has ended although Docker did not stop it. An exit with status 0 counts too, because a service
+    /// is meant to keep running.
     pub(crate) fn has_exited_or_failed(&self) -> bool {
         self.has_failed() || self.status.state == "complete"
     }
 
-    /// Whether it should run, now or once the task before it has stopped.
+    /// Whether Docker wants the task to run, either now or as soon as the task that it replaces has stopped.
     pub(crate) fn is_wanted(&self) -> bool {
         self.should_run() || self.desired_state == "ready"
     }
 
+    /// Whether Docker wants the task to run now.
     pub(crate) fn should_run(&self) -> bool {
         self.desired_state == "running"
     }
@@ -56,7 +67,7 @@ impl Task {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct TaskStatus {
-    /// When the task has entered its state.
+    /// When the task entered its current state.
     pub(crate) timestamp: Time,
     pub(crate) state: String,
     pub(crate) message: String,

@@ -1,8 +1,8 @@
-//! Moves the services that use a secret to its new version, and all of them back if one fails.
+//! Moves the services that use a secret to its new version, and moves all of them back if one fails.
 //!
-//! Each service goes its own way: [`step`] decides from one read of the Swarm whether it is updated, watched or waited
-//! for. [`advance`] carries that out and stores the result in the journal, so that any program can do the next round.
-//! Waiting is no failure, and rolls nothing back.
+//! A rotation runs in rounds, and handles each service independently. From one read of the Swarm, [`step`] decides
+//! whether to update the service, watch its update, or wait. [`advance`] carries that out and stores the result in the
+//! journal, so that any process can run the next round. Waiting is not a failure, and never causes a rollback.
 
 pub(crate) mod step;
 #[cfg(test)]
@@ -16,18 +16,19 @@ use tokio::time::Instant;
 use wardroom_api::StuckRollback;
 use wardroom_engine::{Engine, EngineError};
 
-use self::step::{Rotation, Step, Unfinished, after_colon};
+use self::step::{Rotation, Step, UpdateProgress, colon_suffix};
+use crate::audit_log;
+use crate::deployments::{self, Obstacle};
 use crate::names::VersionName;
 use crate::objects::Service;
 use crate::rotation_journal::{Journal, Phase, Progress, RotatedService};
 use crate::snapshot::{EngineObjects, Poller, runs_once};
-use crate::{audit_log, deployments};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The longest time without progress, apart from the pauses that a service's own settings ask for.
+/// How long a rotation may go without progress, in addition to the delays that a service's own settings require.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Why this process has stopped a rotation that is not over.
+/// Why this process has stopped running a rotation that is not finished.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RotationError {
     /// Another client or an operator has changed the journal.
@@ -41,76 +42,90 @@ pub(crate) enum RotationError {
     Engine(#[from] EngineError),
 }
 
-/// Why the services do not run with the version that they should have.
+/// Why a service does not run with the version that the rotation is moving it to.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MoveError {
-    #[error("the tasks of {service} fail with this version{}", after_colon(.task_error))]
+    #[error("the tasks of {service} fail with this version{}", colon_suffix(.task_error))]
     TasksFail { service: String, task_error: String },
-    #[error("{service} {unfinished}, without progress for {minutes} minutes")]
-    NoProgress { service: String, unfinished: Unfinished, minutes: u64 },
+    #[error("{service} {progress}, without progress for {minutes} minutes")]
+    NoProgress { service: String, progress: UpdateProgress, minutes: u64 },
     #[error("{service}: {source}")]
     Refused { service: String, source: EngineError },
 }
 
 /// The result of one round.
 pub(crate) enum Round {
-    /// Something was written, so the Swarm has to be read again.
+    /// The round has written to the Swarm, which therefore has to be read again.
     Changed,
     Waiting(Progress),
 }
 
-/// When one rotation last made progress.
+/// Measures for how long one rotation has made no progress. The timers are not stored, so they restart when another
+/// process continues the rotation.
 #[derive(Default)]
 pub(crate) struct Timers {
-    /// By the id of the service.
-    services: BTreeMap<String, Timer>,
+    /// The timer of each service's update, by the id of the service.
+    services: BTreeMap<String, UpdateTimer>,
+    /// When the rotation began to wait for the last containers with the old version to stop.
     erasing_since: Option<Instant>,
 }
 
-struct Timer {
-    update_ms: i64,
-    most_running: usize,
-    since: Instant,
+struct UpdateTimer {
+    /// When the update began. A different time means that another update has started.
+    update_began_ms: i64,
+    /// The highest number of this update's tasks that were running at the same time.
+    most_running_tasks: usize,
+    last_progress: Instant,
 }
 
 impl Timers {
-    /// Returns the time limit in minutes if the service's update has started no further task within it.
-    fn expired(&mut self, docker: &EngineObjects, service: &Service) -> Option<u64> {
-        let update_ms = service.last_update_ms();
-        let tasks = docker.tasks_of(&service.id);
-        let running = tasks.filter(|task| task.status.state == "running" && task.created_at.unix_ms >= update_ms);
-        let now = Timer { update_ms, most_running: running.count(), since: Instant::now() };
-        let limit = time_limit(service);
-        match self.services.get(&service.id) {
-            Some(timer) if timer.update_ms == update_ms && timer.most_running >= now.most_running => {
-                (timer.since.elapsed() > limit).then_some(limit.as_secs() / 60)
-            }
-            _ => {
-                self.services.insert(service.id.clone(), now);
-                None
-            }
+    /// Checks whether the service's update has stalled, and if so returns the time limit that it has exceeded, in
+    /// minutes. The timer restarts whenever a new update begins, or more of its tasks run than before.
+    fn check_stalled(&mut self, docker: &EngineObjects, service: &Service) -> Option<u64> {
+        let update_began_ms = service.last_update_ms();
+        let running_tasks = docker
+            .tasks_of(&service.id)
+            .filter(|task| task.is_running() && task.created_at.unix_ms >= update_began_ms)
+            .count();
+
+        if let Some(timer) = self.services.get(&service.id)
+            && timer.update_began_ms == update_began_ms
+            && running_tasks <= timer.most_running_tasks
+        {
+            let limit = time_limit(service);
+            return if timer.last_progress.elapsed() > limit { Some(limit.as_secs() / 60) } else { None };
         }
+
+        let timer = UpdateTimer { update_began_ms, most_running_tasks: running_tasks, last_progress: Instant::now() };
+        self.services.insert(service.id.clone(), timer);
+        None
     }
 }
 
+/// Returns how long an update of the service may go without starting another task.
 fn time_limit(service: &Service) -> Duration {
     PROGRESS_TIMEOUT.saturating_add(Duration::from_millis(service.spec.longest_pause_ms()))
 }
 
-/// Runs the rotation until it is over. Stops if it has needed an operator, or could not reach Docker, for ten minutes.
-pub(crate) async fn run(swarm: &Poller, new: &VersionName, mut journal: Journal) -> Result<Journal, RotationError> {
+/// Runs the rotation until it is over, and returns its final journal. Gives up if the rotation has needed an operator,
+/// or could not reach Docker, for [`PROGRESS_TIMEOUT`].
+pub(crate) async fn run(
+    poller: &Poller,
+    new_version: &VersionName,
+    mut journal: Journal,
+) -> Result<Journal, RotationError> {
     let mut timers = Timers::default();
     let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
     while !journal.is_over() {
-        let hindrance = match read_and_advance(swarm, new, &mut journal, &mut timers).await {
+        let temporary_error = match read_and_advance(poller, new_version, &mut journal, &mut timers).await {
             Ok(Round::Changed) => continue,
             Ok(Round::Waiting(progress)) if progress.needs_operator => Some(RotationError::Blocked(progress.text)),
             Ok(Round::Waiting(_)) => None,
-            // An engine that does not respond for a moment has not undone anything.
+            // The rotation can continue once the engine responds again.
             Err(error @ RotationError::Engine(_)) => Some(error),
             Err(error) => return Err(error),
         };
-        match hindrance {
+        match temporary_error {
             Some(error) if Instant::now() > deadline => return Err(error),
             Some(_) => {}
             None => deadline = Instant::now() + PROGRESS_TIMEOUT,
@@ -120,186 +135,216 @@ pub(crate) async fn run(swarm: &Poller, new: &VersionName, mut journal: Journal)
     Ok(journal)
 }
 
+/// Reads the Swarm, runs one round of the rotation, and updates `journal`. Fails if another client has deleted the new
+/// version or changed the rotation's phase.
 async fn read_and_advance(
-    swarm: &Poller,
-    new: &VersionName,
+    poller: &Poller,
+    new_version: &VersionName,
     journal: &mut Journal,
     timers: &mut Timers,
 ) -> Result<Round, RotationError> {
-    let snapshot = swarm.read().await?;
+    let snapshot = poller.read().await?;
     let secrets = snapshot.docker.versioned_secrets();
-    let found = secrets.values().find_map(|secret| {
-        let version = secret.stored_versions().find(|version| version.docker.id == new.id)?;
+    let secret_and_journal = secrets.values().find_map(|secret| {
+        let version = secret.stored_version(&new_version.id)?;
         Some((secret, version.journal.as_ref()?))
     });
-    let Some((secret, stored)) = found.filter(|(_, stored)| stored.phase == journal.phase) else {
+    let Some((secret, stored_journal)) = secret_and_journal else { return Err(RotationError::TakenOver) };
+    if stored_journal.phase != journal.phase {
         return Err(RotationError::TakenOver);
-    };
-    let rotation = Rotation { docker: &snapshot.docker, secret, new: &new.id, journal: stored };
-    let (round, next) = advance(&swarm.engine, rotation, new, timers).await?;
-    *journal = next;
+    }
+
+    let rotation = Rotation { docker: &snapshot.docker, secret, new_id: &new_version.id, journal: stored_journal };
+    let (round, new_journal) = advance(&poller.engine, rotation, new_version, timers).await?;
+    *journal = new_journal;
     Ok(round)
 }
 
-/// Whether this program may run the rotation. Waits for the next heartbeat of another program, which may have been
-/// killed a moment ago.
-pub(crate) async fn is_abandoned(swarm: &Poller, rotation: &str) -> Result<bool, EngineError> {
-    let first_ms = swarm.read().await?.docker.last_heartbeat_ms(rotation);
+/// Finds out whether no other process is running the rotation. A recent heartbeat may come from a process that has just
+/// been killed, so this waits until either another heartbeat arrives or the last one has timed out.
+pub(crate) async fn is_abandoned(poller: &Poller, rotation_id: &str) -> Result<bool, EngineError> {
+    let first_heartbeat_ms = poller.read().await?.docker.last_heartbeat_ms(rotation_id);
     loop {
-        let snapshot = swarm.read().await?;
-        if snapshot.docker.last_heartbeat_ms(rotation) != first_ms {
+        let snapshot = poller.read().await?;
+        if snapshot.docker.last_heartbeat_ms(rotation_id) != first_heartbeat_ms {
             return Ok(false);
         }
-        if !snapshot.docker.has_recent_heartbeat(rotation) {
+        if !snapshot.docker.has_recent_heartbeat(rotation_id) {
             return Ok(true);
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
-/// Does all that can be done now. Also returns the journal as it is stored afterwards.
+/// Runs one round of the rotation: does everything that is possible without waiting, and enters the next phase if the
+/// current one has ended. Returns the result of the round, and the journal as it is stored afterwards.
 pub(crate) async fn advance(
     engine: &Engine,
     rotation: Rotation<'_>,
-    new: &VersionName,
+    new_version: &VersionName,
     timers: &mut Timers,
 ) -> Result<(Round, Journal), RotationError> {
-    let before = rotation.journal.phase;
+    let old_phase = rotation.journal.phase;
     let mut journal = rotation.journal.clone();
-    let outcome = if before == Phase::Erasing {
-        erase(engine, rotation.docker, &mut journal, timers).await?
+    let outcome = if old_phase == Phase::Erasing {
+        erase_old_version(engine, rotation.docker, &mut journal, timers).await?
     } else {
-        move_services(engine, rotation, new, &mut journal.services, timers).await
+        move_services(engine, rotation, new_version, &mut journal.services, timers).await
     };
+
     let mut round = Round::Changed;
-    match (outcome, before) {
-        (Outcome::Unfinished(unfinished), _) => round = unfinished,
-        (Outcome::Finished, Phase::Rolling) if journal.erases => journal.phase = Phase::Erasing,
-        (Outcome::Finished, Phase::Back) => journal.phase = Phase::RolledBack,
-        (Outcome::Finished, _) => journal.phase = Phase::Done,
-        (Outcome::Failed(error @ MoveError::Refused { .. }), Phase::Back) => {
-            let stuck = RotationError::Stuck(error);
-            journal.why = stuck.to_string();
-            store_journal(engine, new, &mut journal, before).await?;
-            return Err(stuck);
+    match (outcome, old_phase) {
+        (PhaseOutcome::Unfinished(unfinished_round), _) => round = unfinished_round,
+        (PhaseOutcome::Finished, Phase::Rolling) if journal.erases => journal.phase = Phase::Erasing,
+        (PhaseOutcome::Finished, Phase::Back) => journal.phase = Phase::RolledBack,
+        (PhaseOutcome::Finished, _) => journal.phase = Phase::Done,
+        (PhaseOutcome::Failed(error @ MoveError::Refused { .. }), Phase::Back) => {
+            let stuck_error = RotationError::Stuck(error);
+            journal.why = stuck_error.to_string();
+            store_journal(engine, new_version, &mut journal, old_phase).await?;
+            return Err(stuck_error);
         }
-        (Outcome::Failed(error), Phase::Back) => {
+        (PhaseOutcome::Failed(error), Phase::Back) => {
             // Every service has its earlier version again, and there is no other version to try.
             journal.why = format!("{}; after the return to the earlier version: {error}", journal.why);
             journal.phase = Phase::RolledBack;
         }
-        (Outcome::Failed(error), _) => {
+        (PhaseOutcome::Failed(error), _) => {
             journal.why = error.to_string();
             journal.phase = Phase::Back;
         }
     }
+
     journal.waiting = match &round {
         Round::Waiting(progress) => Some(progress.clone()),
         Round::Changed => None,
     };
     if journal != *rotation.journal {
-        store_journal(engine, new, &mut journal, before).await?;
+        store_journal(engine, new_version, &mut journal, old_phase).await?;
     }
     Ok((round, journal))
 }
 
-/// Writes the journal, unless another client has moved the rotation on from the phase `before`.
+/// Writes the journal to Docker, and adds an audit record if the rotation is over. Fails if the stored journal is no
+/// longer in `expected_phase`, because another client has changed it.
 pub(crate) async fn store_journal(
     engine: &Engine,
-    new: &VersionName,
+    new_version: &VersionName,
     journal: &mut Journal,
-    before: Phase,
+    expected_phase: Phase,
 ) -> Result<(), RotationError> {
     if journal.is_over() {
         journal.ended_ms = Timestamp::now().as_millisecond();
     }
-    if !journal.write(engine, &new.id, before).await? {
+    let was_written = journal.write(engine, &new_version.id, expected_phase).await?;
+    if !was_written {
         return Err(RotationError::TakenOver);
     }
+
     match journal.phase {
-        Phase::Done => audit_log::record(engine, "rotation.done", &new.name, "").await,
-        Phase::RolledBack => audit_log::record(engine, "rotation.rollback", &new.name, "").await,
+        Phase::Done => audit_log::record(engine, "rotation.done", &new_version.name, "").await,
+        Phase::RolledBack => audit_log::record(engine, "rotation.rollback", &new_version.name, "").await,
         Phase::Rolling | Phase::Erasing | Phase::Back => {}
     }
     Ok(())
 }
 
-/// The state of a phase after one round.
-enum Outcome {
+/// The state of the rotation's current phase after one round.
+enum PhaseOutcome {
     Finished,
     Unfinished(Round),
     Failed(MoveError),
 }
 
-/// Takes the next step for each service, and notes it in `recorded`.
+impl PhaseOutcome {
+    fn waiting(progress: Progress) -> Self {
+        Self::Unfinished(Round::Waiting(progress))
+    }
+}
+
+/// Takes the next step for each service, and updates the service's entry in `journal_entries`.
 async fn move_services(
     engine: &Engine,
     rotation: Rotation<'_>,
-    new: &VersionName,
-    recorded: &mut Vec<RotatedService>,
+    new_version: &VersionName,
+    journal_entries: &mut Vec<RotatedService>,
     timers: &mut Timers,
-) -> Outcome {
-    let is_back = rotation.journal.is_rollback();
+) -> PhaseOutcome {
+    let docker = rotation.docker;
+    let is_rollback = rotation.journal.is_rollback();
     let mut has_changed = false;
     let mut waits = Vec::new();
     let mut failure = None;
-    for (service, mut rotated) in rotation.services() {
+    for (service, mut entry) in rotation.services() {
         let name = &service.spec.name;
-        match rotation.step(service, &rotated) {
-            Step::Done => rotated.has_settled |= !is_back,
-            // The other services go back next, so a further update would only restart tasks.
-            Step::Move if failure.is_some() && !is_back => {}
-            Step::Move => match move_service(engine, rotation, new, service, &mut rotated).await {
+        match rotation.next_step(service, &entry) {
+            Step::Done if is_rollback => {}
+            Step::Done => entry.has_settled = true,
+            // The rotation is about to be rolled back, so updating more services would only restart their tasks.
+            Step::Move if failure.is_some() && !is_rollback => {}
+            Step::Move => match move_service(engine, rotation, new_version, service, &mut entry).await {
                 Ok(()) => has_changed = true,
                 Err(source) if source.status() == Some(400) => {
                     failure = Some(MoveError::Refused { service: name.clone(), source });
                 }
                 Err(error) => {
-                    waits.push(with_limit(format!("{name}: {error}"), timers.expired(rotation.docker, service)));
+                    waits.push(wait_progress(format!("{name}: {error}"), timers.check_stalled(docker, service)));
                 }
             },
             Step::Wait(obstacle) => {
-                let has_other_spec = !service.spec.has_version(&new.id) && !service.was_rolled_back_by_docker();
-                if has_other_spec && !is_back {
-                    // Somebody has replaced the rotation's update, so a later rollback is not about it.
-                    rotated.updates = 0;
+                let was_overwritten =
+                    !service.spec.has_version(&new_version.id) && !service.was_rolled_back_by_docker();
+                if was_overwritten && !is_rollback {
+                    // Another client has replaced the rotation's update. If Docker rolls the service back later, the
+                    // new version is not the cause.
+                    entry.updates = 0;
                 }
-                let text = format!("{name} {obstacle}");
-                if obstacle.needs_operator() {
-                    timers.services.remove(&service.id);
-                    waits.push(Progress { text, needs_operator: true });
-                } else {
-                    waits.push(with_limit(text, timers.expired(rotation.docker, service)));
-                }
+                waits.push(obstacle_progress(docker, service, &obstacle, timers));
             }
-            Step::Watch(unfinished) => match timers.expired(rotation.docker, service) {
+            Step::Watch(progress) => match timers.check_stalled(docker, service) {
                 Some(minutes) if rotation.is_own_update(service) => {
-                    failure = Some(MoveError::NoProgress { service: name.clone(), unfinished, minutes });
+                    failure = Some(MoveError::NoProgress { service: name.clone(), progress, minutes });
                 }
-                expired => waits.push(with_limit(format!("{name} {unfinished}"), expired)),
+                stalled_minutes => waits.push(wait_progress(format!("{name} {progress}"), stalled_minutes)),
             },
             Step::Fail(error) => failure = Some(error),
         }
-        match recorded.iter_mut().find(|known| known.id == rotated.id) {
-            Some(known) => *known = rotated,
-            None => recorded.push(rotated),
+        match journal_entries.iter_mut().find(|old_entry| old_entry.id == entry.id) {
+            Some(old_entry) => *old_entry = entry,
+            None => journal_entries.push(entry),
         }
     }
-    let is_busy = has_changed || !waits.is_empty();
-    match failure {
-        // On the way back, every other service gets there first.
-        Some(error) if !(is_back && is_busy) => Outcome::Failed(error),
-        _ if has_changed => Outcome::Unfinished(Round::Changed),
-        _ => match waits.into_iter().min_by_key(|progress| progress.needs_operator) {
-            Some(progress) => Outcome::Unfinished(Round::Waiting(progress)),
-            None => Outcome::Finished,
-        },
+
+    // During a rollback, a failure ends the phase only after all other services have been moved back.
+    let is_still_rolling_back = is_rollback && (has_changed || !waits.is_empty());
+    if let Some(error) = failure
+        && !is_still_rolling_back
+    {
+        return PhaseOutcome::Failed(error);
+    }
+    if has_changed {
+        return PhaseOutcome::Unfinished(Round::Changed);
+    }
+    // The rotation needs an operator only if no service can make progress without one.
+    match waits.into_iter().min_by_key(|progress| progress.needs_operator) {
+        Some(progress) => PhaseOutcome::waiting(progress),
+        None => PhaseOutcome::Finished,
     }
 }
 
-/// A wait that should have ended by itself needs an operator.
-fn with_limit(text: String, expired_minutes: Option<u64>) -> Progress {
-    match expired_minutes {
+/// Describes the wait for a service that has an obstacle. The service's timer does not run while it needs an operator.
+fn obstacle_progress(docker: &EngineObjects, service: &Service, obstacle: &Obstacle, timers: &mut Timers) -> Progress {
+    let text = format!("{} {obstacle}", service.spec.name);
+    if obstacle.needs_operator() {
+        timers.services.remove(&service.id);
+        return Progress { text, needs_operator: true };
+    }
+    wait_progress(text, timers.check_stalled(docker, service))
+}
+
+/// Describes a wait that normally ends by itself. If it has stalled for `stalled_minutes`, it needs an operator.
+fn wait_progress(text: String, stalled_minutes: Option<u64>) -> Progress {
+    match stalled_minutes {
         Some(minutes) => {
             Progress { text: format!("{text}, without progress for {minutes} minutes"), needs_operator: true }
         }
@@ -307,75 +352,90 @@ fn with_limit(text: String, expired_minutes: Option<u64>) -> Progress {
     }
 }
 
-/// Gives a service the new version or its earlier one, depending on the phase of the journal.
+/// Updates a service to the new version, or during a rollback to its earlier version. Records the update in `entry`,
+/// which is the service's entry in the journal.
 async fn move_service(
     engine: &Engine,
     rotation: Rotation<'_>,
-    new: &VersionName,
+    new_version: &VersionName,
     service: &Service,
-    rotated: &mut RotatedService,
+    entry: &mut RotatedService,
 ) -> Result<(), EngineError> {
     let journal = rotation.journal;
-    let files = rotation.files_to_move(&service.spec);
-    let next = |file: &str, version: &VersionName| {
-        let wanted = match files.get(file) {
-            Some(moved) if moved != version => version,
-            Some(_) if journal.is_rollback() => rotated.files.get(file).unwrap_or(&journal.from),
-            Some(_) => new,
-            None => version,
+    let files_to_move = rotation.files_to_move(&service.spec);
+    let was_updated = deployments::update_files(engine, service, &journal.id, |file_name, version| {
+        let target_version = if files_to_move.get(file_name) != Some(version) {
+            version
+        } else if journal.is_rollback() {
+            entry.files.get(file_name).unwrap_or(&journal.from)
+        } else {
+            new_version
         };
-        Some(wanted.clone())
-    };
-    if !deployments::move_files(engine, service, &journal.id, next).await? {
+        Some(target_version.clone())
+    })
+    .await?;
+    if !was_updated {
         return Ok(());
     }
+
     if !journal.is_rollback() {
-        if rotated.updates == 0 || !files.is_empty() {
-            rotated.was_failing = deployments::is_failing(rotation.docker, service);
+        // A retry of an update that the spec already has keeps what was known before the first attempt.
+        let is_retry = entry.updates > 0 && files_to_move.is_empty();
+        if !is_retry {
+            entry.was_failing = deployments::is_failing(rotation.docker, service);
         }
-        rotated.files.extend(files);
-        rotated.has_settled = false;
+        entry.files.extend(files_to_move);
+        entry.has_settled = false;
     }
-    rotated.updates += 1;
+    entry.updates += 1;
     Ok(())
 }
 
-/// Deletes the previous version once no container has it, and no rollback can return to it. If that fails, the journal
-/// says why, and it is not tried again.
-async fn erase(
+/// Takes the next step towards deleting the old version. It is deleted once no container has it and no rollback of a
+/// service can return to it. If it cannot be deleted, the journal records why, and the phase ends anyway.
+async fn erase_old_version(
     engine: &Engine,
     docker: &EngineObjects,
     journal: &mut Journal,
     timers: &mut Timers,
-) -> Result<Outcome, EngineError> {
-    let old = journal.from.clone();
-    let path = format!("/{}/{}", journal.collection(), old.id);
-    let mut give_up = |why: String| {
-        journal.why = format!("{} was not removed: {why}", old.name);
-        journal.erases = false;
-        Ok(Outcome::Finished)
-    };
-    let wait = |text, needs_operator| Ok(Outcome::Unfinished(Round::Waiting(Progress { text, needs_operator })));
-    if let Some(host) = docker.host_with_version(&old.id) {
-        if timers.erasing_since.get_or_insert_with(Instant::now).elapsed() < PROGRESS_TIMEOUT {
-            return wait(format!("a container on {host} still has {}", old.name), false);
+) -> Result<PhaseOutcome, EngineError> {
+    let old_version = journal.from.clone();
+    if let Some(host) = docker.host_with_version(&old_version.id) {
+        let waited = timers.erasing_since.get_or_insert_with(Instant::now).elapsed();
+        if waited < PROGRESS_TIMEOUT {
+            let text = format!("a container on {host} still has {}", old_version.name);
+            return Ok(PhaseOutcome::waiting(Progress { text, needs_operator: false }));
         }
-        return give_up(format!("a container on {host} still has it, or the node is not responding"));
+        give_up_erasing(journal, &format!("a container on {host} still has it, or the node is not responding"));
+        return Ok(PhaseOutcome::Finished);
     }
-    for service in docker.services.iter().filter(|service| service.previous_spec_has_version(&old.id)) {
-        // Docker refuses the deletion if the spec has the version.
-        if runs_once(docker, service) || service.spec.has_version(&old.id) {
+
+    for service in docker.services.iter().filter(|service| service.previous_spec_has_version(&old_version.id)) {
+        // A write would run a finished service again. It would not help if the current spec has the version too,
+        // because Docker then refuses the deletion.
+        if runs_once(docker, service) || service.spec.has_version(&old_version.id) {
             continue;
         }
         if let Some(obstacle) = deployments::update_in_progress(docker, service) {
-            return wait(format!("{} {obstacle}", service.spec.name), obstacle.needs_operator());
+            let text = format!("{} {obstacle}", service.spec.name);
+            return Ok(PhaseOutcome::waiting(Progress { text, needs_operator: obstacle.needs_operator() }));
         }
         deployments::drop_previous_spec(engine, service).await?;
-        return Ok(Outcome::Unfinished(Round::Changed));
+        return Ok(PhaseOutcome::Unfinished(Round::Changed));
     }
+
+    let path = format!("/{}/{}", journal.collection(), old_version.id);
     match engine.delete(&path).await {
-        Err(refusal) if refusal.status() == Some(400) => give_up(refusal.to_string()),
-        Err(error) if !error.is_not_found() => Err(error),
-        _ => Ok(Outcome::Finished),
+        Ok(()) => {}
+        Err(refusal) if refusal.status() == Some(400) => give_up_erasing(journal, &refusal.to_string()),
+        Err(error) if error.is_not_found() => {}
+        Err(error) => return Err(error),
     }
+    Ok(PhaseOutcome::Finished)
+}
+
+/// Records in the journal that the old version stays in Docker, and why.
+fn give_up_erasing(journal: &mut Journal, reason: &str) {
+    journal.why = format!("{} was not removed: {reason}", journal.from.name);
+    journal.erases = false;
 }

@@ -1,8 +1,8 @@
 //! Decides what a rotation does next for one service.
 //!
-//! `UpdateStatus` is not sufficient: an update that ignores failures ends as `completed`, and anybody may start the
-//! next one. So the tasks are counted, and a failure counts against the new version only during the rotation's own
-//! update of a service that worked before.
+//! Docker's `UpdateStatus` is not enough for that decision: an update that ignores failures ends as `completed`, and
+//! any client may start the next update. The rotation therefore counts the tasks. It blames a failure on the new
+//! version only during its own update of a service that worked before.
 
 use std::collections::BTreeMap;
 
@@ -16,193 +16,235 @@ use crate::snapshot::{EngineObjects, runs_once};
 
 /// How many tasks may fail with the new version before the rotation fails.
 const FAILURES_MAX: usize = 3;
-/// How often a service is updated if Docker stops the update although no task has failed, as it does after a drain.
+/// How many times a service is updated if Docker keeps stopping the update although no task has failed. That can
+/// happen when a node is drained.
 const UPDATES_MAX: u32 = 3;
 
+/// What a rotation does next for one service. The *target version* is the new one, or the old one during a rollback.
 #[derive(Debug)]
 pub(crate) enum Step {
+    /// The service needs nothing more from the rotation.
     Done,
-    /// The service has to be updated.
+    /// The service has to be updated to the target version.
     Move,
+    /// The rotation cannot continue with the service until the obstacle is gone.
     Wait(Obstacle),
-    /// Docker replaces its tasks, or they have not run for the monitor time.
-    Watch(Unfinished),
+    /// Docker is still replacing the service's tasks, or the new tasks have not run for the monitor time yet.
+    Watch(UpdateProgress),
+    /// The service does not work with the target version.
     Fail(MoveError),
 }
 
-/// How far a service is with the version that it should have.
+/// How many of a service's tasks run with the version that the rotation is moving it to.
 #[derive(Debug, thiserror::Error)]
-#[error("runs {settled} of {wanted} tasks with this version{}", after_colon(.cause))]
-pub(crate) struct Unfinished {
+#[error("runs {settled} of {wanted} tasks with this version{}", colon_suffix(.cause))]
+pub(crate) struct UpdateProgress {
     settled: u32,
     wanted: u32,
-    /// Docker's error of the last task that has failed during the update, or else a long delay. May be empty.
+    /// Why the update is slow: Docker's error for the last failed task, or else a long update delay. May be empty.
     cause: String,
 }
 
-pub(super) fn after_colon(text: &str) -> String {
+/// Returns `: text` for appending to a message, or nothing if `text` is empty.
+pub(super) fn colon_suffix(text: &str) -> String {
     if text.is_empty() { String::new() } else { format!(": {text}") }
 }
 
-/// A rotation that is not over, and its Swarm at one moment.
+/// An unfinished rotation, together with one read of its Swarm.
 #[derive(Clone, Copy)]
 pub(crate) struct Rotation<'a> {
     pub(crate) docker: &'a EngineObjects,
     pub(crate) secret: &'a VersionedSecret,
     /// Docker's id of the new version.
-    pub(crate) new: &'a str,
+    pub(crate) new_id: &'a str,
     pub(crate) journal: &'a Journal,
 }
 
 impl<'a> Rotation<'a> {
-    /// The services that the rotation concerns. Deployments add some to those of the journal.
+    /// Returns the services that the rotation has to handle, each with its entry for the journal. That includes
+    /// services that are not in the journal yet, because they were deployed with the secret after the rotation began.
     pub(crate) fn services(self) -> Vec<(&'a Service, RotatedService)> {
         let mut services = Vec::new();
         for service in self.docker.services.iter().filter(|service| !runs_once(self.docker, service)) {
-            if let Some(rotated) = self.journal.services.iter().find(|rotated| rotated.id == service.id) {
-                services.push((service, rotated.clone()));
-            } else if !self.files_to_move(&service.spec).is_empty() || self.may_return(service) {
+            if let Some(entry) = self.journal.services.iter().find(|entry| entry.id == service.id) {
+                services.push((service, entry.clone()));
+            } else if self.needs_update(&service.spec) || self.may_be_undone(service) {
                 services.push((service, RotatedService::new(service, BTreeMap::new())));
             }
         }
         services
     }
 
-    /// The files of the spec that have to get another version, with the one that they have.
+    /// Returns the files in the spec that need another version, by file name, each with the version that it has now.
     pub(crate) fn files_to_move(self, spec: &ServiceSpec) -> BTreeMap<String, VersionName> {
         if self.journal.is_rollback() {
-            return spec.files_using(&[self.new.to_owned()]);
+            return spec.files_using(&[self.new_id.to_owned()]);
         }
-        self.secret.files_to_rotate(spec, self.journal.from_number, Some(self.new))
+        self.secret.files_to_rotate(spec, self.journal.from_number, Some(self.new_id))
     }
 
-    /// Whether the rollback of an unfinished deployment would undo the rotation.
-    fn may_return(self, service: &Service) -> bool {
-        let is_behind = service.previous_spec.as_ref().is_some_and(|spec| !self.files_to_move(spec).is_empty());
-        is_behind
+    fn needs_update(self, spec: &ServiceSpec) -> bool {
+        !self.files_to_move(spec).is_empty()
+    }
+
+    /// Whether another client's deployment of the service is unfinished, and its rollback would undo the rotation.
+    fn may_be_undone(self, service: &Service) -> bool {
+        let Some(previous_spec) = &service.previous_spec else { return false };
+        self.needs_update(previous_spec)
             && deployments::update_author(service).is_none()
             && deployments::update_in_progress(self.docker, service).is_some()
     }
 
+    /// Whether this rotation was the last to write the service's spec.
     pub(crate) fn is_own_update(self, service: &Service) -> bool {
         deployments::update_author(service) == Some(&self.journal.id)
     }
 
-    pub(crate) fn step(self, service: &Service, rotated: &RotatedService) -> Step {
-        if self.journal.is_rollback() { self.step_back(service, rotated) } else { self.step_forward(service, rotated) }
+    /// Decides what to do next for the service. `entry` is what the journal has recorded about it.
+    pub(crate) fn next_step(self, service: &Service, entry: &RotatedService) -> Step {
+        if self.journal.is_rollback() { self.step_back(service, entry) } else { self.step_forward(service, entry) }
     }
 
-    fn step_forward(self, service: &Service, rotated: &RotatedService) -> Step {
-        if !self.files_to_move(&service.spec).is_empty() {
-            if rotated.updates > 0 && service.was_rolled_back_by_docker() {
-                return self.after_stopped_update(service, rotated);
+    /// Decides the next step for a service while the rotation moves services to the new version.
+    fn step_forward(self, service: &Service, entry: &RotatedService) -> Step {
+        if self.needs_update(&service.spec) {
+            if entry.updates > 0 && service.was_rolled_back_by_docker() {
+                return self.step_after_stopped_update(service, entry);
             }
-            return self.move_when_free(service);
+            return move_or_wait(deployments::find_obstacle(self.docker, service));
         }
-        // Once it has run with the new version, later restarts and failures have other causes.
-        let has_left = !service.spec.has_version(self.new);
-        if (rotated.has_settled || has_left) && !self.has_tasks_to_replace(service) && !self.may_return(service) {
-            return Step::Done;
+
+        // Once the service has run with the new version, later restarts and failures have other causes.
+        let must_verify_tasks = !entry.has_settled && service.spec.has_version(self.new_id);
+        if must_verify_tasks || self.has_tasks_to_replace(service) || self.may_be_undone(service) {
+            return self.watch_update(service, entry);
         }
-        self.watch(service, rotated)
+        Step::Done
     }
 
-    fn step_back(self, service: &Service, rotated: &RotatedService) -> Step {
-        if service.spec.has_version(self.new) {
+    /// Decides the next step for a service while the rotation is being rolled back.
+    fn step_back(self, service: &Service, entry: &RotatedService) -> Step {
+        if service.spec.has_version(self.new_id) {
             if self.is_own_update(service) {
-                return deployments::obstacle_to_undo(self.docker, service).map_or(Step::Move, Step::Wait);
+                return move_or_wait(deployments::obstacle_to_undo(self.docker, service));
             }
-            return self.move_when_free(service);
+            return move_or_wait(deployments::find_obstacle(self.docker, service));
         }
-        let was_harmed = rotated.updates > 0 && !rotated.was_failing;
-        if !was_harmed && !self.has_tasks_to_replace(service) && !self.may_return(service) {
-            return Step::Done;
+
+        // A service has to recover only if it worked until the rotation updated it.
+        let must_recover = entry.updates > 0 && !entry.was_failing;
+        if must_recover || self.has_tasks_to_replace(service) || self.may_be_undone(service) {
+            return self.watch_update(service, entry);
         }
-        self.watch(service, rotated)
+        Step::Done
     }
 
-    fn move_when_free(self, service: &Service) -> Step {
-        deployments::find_obstacle(self.docker, service).map_or(Step::Move, Step::Wait)
-    }
-
-    /// Handles the rotation's own update, which Docker has paused or rolled back, or whose tasks keep failing.
-    fn after_stopped_update(self, service: &Service, rotated: &RotatedService) -> Step {
-        if rotated.was_failing {
+    /// Decides the next step after Docker has paused or rolled back the rotation's update, or its tasks keep failing.
+    /// The version is blamed if a task has failed with it, or if the update has stopped too often for no known reason.
+    fn step_after_stopped_update(self, service: &Service, entry: &RotatedService) -> Step {
+        if entry.was_failing {
             return Step::Wait(Obstacle::FailedBefore);
         }
-        let (rejected, failed): (Vec<&Task>, Vec<&Task>) =
+
+        // A rejected task never ran its program, so it says nothing about the version.
+        let (rejected_tasks, failed_tasks): (Vec<&Task>, Vec<&Task>) =
             self.failed_tasks(service).into_iter().partition(|task| task.status.state == "rejected");
-        if failed.is_empty() {
+        if failed_tasks.is_empty() {
             let counts = self.docker.task_counts(&service.id, None);
-            let may_try_again =
-                rotated.updates < UPDATES_MAX && (rejected.is_empty() || counts.running >= counts.wanted);
-            if may_try_again && self.is_own_update(service) {
-                let tasks = self.docker.tasks_of(&service.id);
-                return deployments::placement_obstacle(self.docker, tasks).map_or(Step::Move, Step::Wait);
+            let is_still_rejected = !rejected_tasks.is_empty() && counts.running < counts.wanted;
+            if entry.updates < UPDATES_MAX && !is_still_rejected {
+                return self.retry_update(service);
             }
-            if may_try_again {
-                return self.move_when_free(service);
-            }
-            if !rejected.is_empty() {
-                return Step::Wait(Obstacle::Rejected { reason: last_error(&rejected) });
+            if !rejected_tasks.is_empty() {
+                return Step::Wait(Obstacle::Rejected { reason: last_error(&rejected_tasks) });
             }
         }
-        Step::Fail(MoveError::TasksFail { service: service.spec.name.clone(), task_error: last_error(&failed) })
+        Step::Fail(MoveError::TasksFail { service: service.spec.name.clone(), task_error: last_error(&failed_tasks) })
     }
 
-    fn watch(self, service: &Service, rotated: &RotatedService) -> Step {
-        let is_paused = service.update_status.state == "paused";
-        if self.is_own_update(service) && (is_paused || self.failed_tasks(service).len() >= FAILURES_MAX) {
-            return self.after_stopped_update(service, rotated);
+    /// Updates the service again as soon as that is possible. The rotation's own stopped update is no obstacle.
+    fn retry_update(self, service: &Service) -> Step {
+        if self.is_own_update(service) {
+            return move_or_wait(deployments::placement_obstacle(self.docker, self.docker.tasks_of(&service.id)));
         }
-        if deployments::is_settled(self.docker, service) && !self.may_return(service) {
+        move_or_wait(deployments::find_obstacle(self.docker, service))
+    }
+
+    /// Decides the next step for a service whose spec already has the right version, but whose tasks may not.
+    fn watch_update(self, service: &Service, entry: &RotatedService) -> Step {
+        let is_own_update = self.is_own_update(service);
+        let is_paused = service.update_status.state == "paused";
+        if is_own_update && (is_paused || self.failed_tasks(service).len() >= FAILURES_MAX) {
+            return self.step_after_stopped_update(service, entry);
+        }
+        if deployments::is_settled(self.docker, service) && !self.may_be_undone(service) {
             return Step::Done;
         }
-        let deployment = deployments::update_in_progress(self.docker, service).filter(|_| !self.is_own_update(service));
+
+        let other_update = if is_own_update { None } else { deployments::update_in_progress(self.docker, service) };
         let tasks = self.docker.tasks_of(&service.id);
-        let unfinished = tasks.filter(|task| !task.has_container() || self.is_to_replace(service, task));
-        match (deployment, deployments::placement_obstacle(self.docker, unfinished)) {
-            (Some(paused), _) if paused.needs_operator() => Step::Wait(paused),
-            (_, Some(obstacle)) | (Some(obstacle), None) => Step::Wait(obstacle),
-            (None, None) => {
-                let version = (!self.journal.is_rollback()).then_some(self.new);
-                let counts = self.docker.task_counts(&service.id, version);
-                let cause = match self.failed_tasks(service).as_slice() {
-                    [] => deployments::describe_long_delay(service)
-                        .map(|delay| format!("it has {delay}"))
-                        .unwrap_or_default(),
-                    failed => last_error(failed),
-                };
-                Step::Watch(Unfinished { settled: counts.settled, wanted: counts.wanted, cause })
-            }
+        let pending_tasks = tasks.filter(|task| !task.has_container() || self.is_outdated(service, task));
+        let placement = deployments::placement_obstacle(self.docker, pending_tasks);
+        match deployments::most_urgent(other_update, placement) {
+            Some(obstacle) => Step::Wait(obstacle),
+            None => Step::Watch(self.update_progress(service)),
         }
     }
 
-    /// Whether the task has a version of the secret that its service no longer has.
-    fn is_to_replace(self, service: &Service, task: &Task) -> bool {
+    fn update_progress(self, service: &Service) -> UpdateProgress {
+        let required_version = if self.journal.is_rollback() { None } else { Some(self.new_id) };
+        let counts = self.docker.task_counts(&service.id, required_version);
+
+        let failed_tasks = self.failed_tasks(service);
+        let cause = if !failed_tasks.is_empty() {
+            last_error(&failed_tasks)
+        } else if let Some(delay) = deployments::describe_long_delay(service) {
+            format!("it has {delay}")
+        } else {
+            String::new()
+        };
+        UpdateProgress { settled: counts.settled, wanted: counts.wanted, cause }
+    }
+
+    /// Whether the task should run, but has a version of the secret that is no longer in its service's spec.
+    fn is_outdated(self, service: &Service, task: &Task) -> bool {
         let mut ids = self.secret.versions.iter().map(|version| version.docker.id.as_str());
         task.is_wanted() && ids.any(|id| task.has_version(id) && !service.spec.has_version(id))
     }
 
     fn has_tasks_to_replace(self, service: &Service) -> bool {
-        self.docker.tasks_of(&service.id).any(|task| self.is_to_replace(service, task))
+        self.docker.tasks_of(&service.id).any(|task| self.is_outdated(service, task))
     }
 
-    /// The tasks that have ended by themselves since the service's last update began, with the version that the
-    /// rotation wants. The newest is last.
+    /// Returns the tasks of the service's last update that have exited or failed with the version that the rotation is
+    /// moving to. The most recent failure is last.
     fn failed_tasks(self, service: &'a Service) -> Vec<&'a Task> {
-        let mut failed = Vec::new();
+        let mut failed_tasks = Vec::new();
         for task in self.docker.tasks_of(&service.id) {
-            let is_recent = task.created_at.unix_ms >= service.last_update_ms();
-            if is_recent && task.has_exited_or_failed() && task.has_version(self.new) != self.journal.is_rollback() {
-                failed.push(task);
+            let is_from_last_update = task.created_at.unix_ms >= service.last_update_ms();
+            if is_from_last_update && task.has_exited_or_failed() && self.has_target_version(task) {
+                failed_tasks.push(task);
             }
         }
-        failed.sort_by_key(|task| task.status.timestamp.unix_ms);
-        failed
+        failed_tasks.sort_by_key(|task| task.status.timestamp.unix_ms);
+        failed_tasks
+    }
+
+    /// Whether the task has the new version, or during a rollback, whether it does not.
+    fn has_target_version(self, task: &Task) -> bool {
+        let has_new_version = task.has_version(self.new_id);
+        if self.journal.is_rollback() { !has_new_version } else { has_new_version }
     }
 }
 
+fn move_or_wait(obstacle: Option<Obstacle>) -> Step {
+    match obstacle {
+        Some(obstacle) => Step::Wait(obstacle),
+        None => Step::Move,
+    }
+}
+
+/// Returns Docker's error message for the last of the tasks, or an empty string if there are none.
 fn last_error(tasks: &[&Task]) -> String {
     tasks.last().map(|task| task.status.error.clone()).unwrap_or_default()
 }

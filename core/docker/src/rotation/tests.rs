@@ -28,7 +28,7 @@ fn web(spec: Value, previous: Value, state: &str) -> Value {
     service
 }
 
-/// Somebody else has written the spec last.
+/// The service after another client, and not the rotation, has written its spec.
 fn deployed(secret: &str, previous: &str, state: &str) -> Value {
     web(spec(secret, "r1 5"), spec(previous, "r1 5"), state)
 }
@@ -78,10 +78,10 @@ fn step_on(availability: &str, journal: &Journal, service: Value, tasks: &[Value
         now_ms: 1_600_000_000_000,
         ..EngineObjects::default()
     };
-    let rotation = Rotation { docker: &docker, secret: &docker.versioned_secrets()["db"], new: "new", journal };
+    let rotation = Rotation { docker: &docker, secret: &docker.versioned_secrets()["db"], new_id: "new", journal };
     let services = rotation.services();
     let Some((service, rotated)) = services.first() else { return "not concerned".to_owned() };
-    match rotation.step(service, rotated) {
+    match rotation.next_step(service, rotated) {
         Step::Done => "done".to_owned(),
         Step::Move => "move".to_owned(),
         Step::Wait(obstacle) => format!("wait: {obstacle:?}"),

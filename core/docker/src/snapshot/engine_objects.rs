@@ -1,4 +1,4 @@
-//! Docker's own objects of one read, and the questions that are asked of them.
+//! Holds Docker's own objects from one read of the Swarm, and answers queries about them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use wardroom_api::v1::AuditRecord;
 use super::versions::{VersionedSecret, group};
 use crate::lost_copies::LostCopy;
 use crate::names::CONFIG;
-use crate::objects::{Mode, Node, Secret, Service, Swarm, Task};
+use crate::objects::{Node, Secret, Service, Swarm, Task};
 use crate::rotation_journal::{HEARTBEAT_TIMEOUT_MS, Journal};
 
-/// How long a new task must run before it counts, unless its service says otherwise.
+/// How long a new task must run before it counts as settled, unless its service sets a monitor time.
 const DEFAULT_MONITOR_MS: i64 = 5_000;
 
 #[derive(Default)]
@@ -28,118 +28,146 @@ pub(crate) struct EngineObjects {
     pub(crate) now_ms: i64,
 }
 
-/// The numbers of one service's tasks.
+/// How many tasks a service should have, and how many it has.
 pub(crate) struct TaskCounts {
     pub(crate) wanted: u32,
     pub(crate) running: u32,
-    /// Those that have run for the service's monitor time.
+    /// The running tasks that have run for at least the service's monitor time.
     pub(crate) settled: u32,
 }
 
 impl EngineObjects {
-    /// All secrets and configs, by name.
+    /// Returns all secrets and configs with their versions, by name.
     pub(crate) fn versioned_secrets(&self) -> BTreeMap<String, VersionedSecret> {
-        let mut all = group(&self.secrets, "");
-        all.extend(group(&self.configs, CONFIG));
-        all
+        let mut secrets = group(&self.secrets, "");
+        secrets.extend(group(&self.configs, CONFIG));
+        secrets
     }
 
-    /// Docker's own secrets and configs, each of which is one version.
+    /// Returns Docker's own secrets and configs, each of which is one version.
     pub(crate) fn versions(&self) -> impl Iterator<Item = &Secret> {
         self.secrets.iter().chain(&self.configs)
     }
 
-    /// Of all rotations that are not over.
+    /// Returns the journals of all rotations that are not over.
     pub(crate) fn unfinished_journals(&self) -> impl Iterator<Item = Journal> {
-        self.versions()
-            .filter_map(|version| Journal::from_labels(&version.spec.labels))
-            .filter(|journal| !journal.is_over())
+        let journals = self.versions().filter_map(|version| Journal::from_labels(&version.spec.labels));
+        journals.filter(|journal| !journal.is_over())
     }
 
     pub(crate) fn service(&self, id: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.id == id)
     }
 
-    pub(crate) fn tasks_of(&self, service: &str) -> impl Iterator<Item = &Task> + Clone {
-        self.tasks.iter().filter(move |task| task.service_id == service)
+    pub(crate) fn tasks_of(&self, service_id: &str) -> impl Iterator<Item = &Task> + Clone {
+        self.tasks.iter().filter(move |task| task.service_id == service_id)
     }
 
-    /// `None` if the task's node was removed.
+    /// Returns the task's node, or `None` if the task is not scheduled yet or its node was removed.
     pub(crate) fn node_of(&self, task: &Task) -> Option<&Node> {
         self.nodes.iter().find(|node| node.id == task.node_id)
     }
 
-    /// The hostname of a task's node. `None` if the node was removed.
+    /// Returns the hostname of the task's node, or `None` if the task has no node.
     pub(crate) fn hostname_of(&self, task: &Task) -> Option<&str> {
         self.node_of(task).map(|node| node.description.hostname.as_str())
     }
 
-    /// The host of a container that has a version. A task has its version until it has stopped, even if it should be
-    /// stopped, and the state of a task on an unreachable node is unknown.
-    pub(crate) fn host_with_version(&self, version: &str) -> Option<&str> {
-        let task = self.tasks.iter().find(|task| task.has_version(version) && task.has_container())?;
+    pub(crate) fn is_on_ready_node(&self, task: &Task) -> bool {
+        self.node_of(task).is_some_and(Node::is_ready)
+    }
+
+    /// Returns the hostname of a node on which a container has the version. A container counts until Docker reports
+    /// that it has stopped, even if it is being stopped or its node is unreachable.
+    pub(crate) fn host_with_version(&self, version_id: &str) -> Option<&str> {
+        let task = self.tasks.iter().find(|task| task.has_version(version_id) && task.has_container())?;
         Some(self.hostname_of(task).unwrap_or("a node that was removed"))
     }
 
-    /// With a `version`, only tasks that have it count as running or settled.
-    pub(crate) fn task_counts(&self, service: &str, version: Option<&str>) -> TaskCounts {
-        let spec = self.service(service).map(|service| &service.spec);
-        // A global service wants a task on each of these nodes. One that waits for the old one to stop is only `ready`.
-        let placed = self.tasks_of(service).filter(|task| task.is_wanted());
-        let nodes: BTreeSet<&str> = placed.map(|task| task.node_id.as_str()).collect();
-        let wanted = self.tasks_of(service).filter(|task| task.should_run());
-        let has_version = |task: &Task| version.is_none_or(|version| task.has_version(version));
-        let running = wanted.clone().filter(|task| task.status.state == "running" && has_version(task));
-        let settled = running.clone().filter(|task| self.is_settled(task));
+    /// Counts the tasks of a service. If `version_id` is given, only tasks with that version count as running or
+    /// settled.
+    pub(crate) fn task_counts(&self, service_id: &str, version_id: Option<&str>) -> TaskCounts {
+        let running_tasks = self
+            .tasks_of(service_id)
+            .filter(|task| task.should_run() && task.is_running())
+            .filter(|task| version_id.is_none_or(|id| task.has_version(id)));
         TaskCounts {
-            wanted: match spec.map(|spec| &spec.mode) {
-                Some(mode) if mode.global.is_some() => count(nodes.iter()),
-                mode => mode.and_then(Mode::replicas).unwrap_or_else(|| count(wanted)),
-            },
-            running: count(running),
-            settled: count(settled),
+            wanted: self.wanted_task_count(service_id),
+            running: count(running_tasks.clone()),
+            settled: count(running_tasks.filter(|task| self.is_settled(task))),
         }
     }
 
-    /// Whether the task should run, and has run for its service's monitor time.
+    /// Returns how many tasks the service should be running.
+    fn wanted_task_count(&self, service_id: &str) -> u32 {
+        let tasks = self.tasks_of(service_id);
+        if let Some(service) = self.service(service_id) {
+            if service.spec.mode.global.is_some() {
+                // Nodes are counted, because a node can have two wanted tasks while one replaces the other.
+                let node_ids: BTreeSet<&str> =
+                    tasks.filter(|task| task.is_wanted()).map(|task| task.node_id.as_str()).collect();
+                return count(node_ids.iter());
+            }
+            if let Some(replicas) = service.spec.mode.replicas() {
+                return replicas;
+            }
+        }
+        count(tasks.filter(|task| task.should_run()))
+    }
+
+    /// Whether the task should run, and has been running for its service's monitor time.
     pub(crate) fn is_settled(&self, task: &Task) -> bool {
-        if !task.should_run() || task.status.state != "running" {
+        if !task.should_run() || !task.is_running() {
             return false;
         }
-        let config = self.service(&task.service_id).and_then(|service| service.spec.update_config.as_ref());
-        let monitor_ms = match config.map(|config| config.monitor.as_ms()) {
-            None | Some(0) => DEFAULT_MONITOR_MS,
-            Some(monitor_ms) => i64::try_from(monitor_ms).unwrap_or(i64::MAX),
-        };
-        self.now_ms - task.status.timestamp.unix_ms >= monitor_ms
+        let running_ms = self.now_ms - task.status.timestamp.unix_ms;
+        running_ms >= self.monitor_ms(&task.service_id)
     }
 
-    /// When the rotation's journal was last written.
-    pub(crate) fn last_heartbeat_ms(&self, rotation: &str) -> Option<i64> {
-        let has_journal =
-            |version: &&Secret| Journal::from_labels(&version.spec.labels).is_some_and(|own| own.id == rotation);
-        self.versions().find(has_journal).map(|version| version.updated_at.unix_ms)
+    /// Returns how long a new task of the service must run before it counts as settled.
+    fn monitor_ms(&self, service_id: &str) -> i64 {
+        if let Some(service) = self.service(service_id)
+            && let Some(config) = &service.spec.update_config
+            && config.monitor.as_ms() > 0
+        {
+            return i64::try_from(config.monitor.as_ms()).unwrap_or(i64::MAX);
+        }
+        DEFAULT_MONITOR_MS
     }
 
-    /// Whether another program has shown lately that it runs the rotation.
-    pub(crate) fn has_recent_heartbeat(&self, rotation: &str) -> bool {
-        self.last_heartbeat_ms(rotation)
-            .is_some_and(|last_ms| self.now_ms.saturating_sub(last_ms) < HEARTBEAT_TIMEOUT_MS)
+    /// Returns when the rotation's journal was last written, or `None` if there is no such rotation.
+    pub(crate) fn last_heartbeat_ms(&self, rotation_id: &str) -> Option<i64> {
+        let version = self.versions().find(|version| {
+            Journal::from_labels(&version.spec.labels).is_some_and(|journal| journal.id == rotation_id)
+        })?;
+        Some(version.updated_at.unix_ms)
+    }
+
+    /// Whether the rotation's journal was written recently, which shows that some process is running the rotation.
+    pub(crate) fn has_recent_heartbeat(&self, rotation_id: &str) -> bool {
+        let Some(heartbeat_ms) = self.last_heartbeat_ms(rotation_id) else { return false };
+        self.now_ms.saturating_sub(heartbeat_ms) < HEARTBEAT_TIMEOUT_MS
     }
 }
 
-/// Whether a change would run the service again although it has ended. True for jobs, and for services whose tasks have
-/// all ended for good. Services that start, or fail repeatedly, have not ended.
+/// Whether the service is meant to run only once, so that an update would run it again.
+///
+/// That applies to jobs, and to services whose tasks have all ended and will not be restarted. It does not apply to
+/// services that are starting, or that Docker keeps restarting.
 pub(crate) fn runs_once(docker: &EngineObjects, service: &Service) -> bool {
     if service.spec.mode.is_job() {
         return true;
     }
-    let mut tasks = docker.tasks_of(&service.id);
-    let newest = tasks.clone().max_by_key(|task| task.created_at.unix_ms);
-    let has_ended = newest.is_some() && !tasks.any(Task::is_wanted);
+    let Some(newest_task) = docker.tasks_of(&service.id).max_by_key(|task| task.created_at.unix_ms) else {
+        return false;
+    };
+    if docker.tasks_of(&service.id).any(Task::is_wanted) {
+        return false;
+    }
+
     match service.spec.task_template.restart_policy.condition.as_str() {
-        "none" => has_ended,
-        "on-failure" => has_ended && newest.is_some_and(|task| task.status.state == "complete"),
+        "none" => true,
+        "on-failure" => newest_task.status.state == "complete",
         _ => false,
     }
 }

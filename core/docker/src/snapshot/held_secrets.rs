@@ -1,6 +1,7 @@
-//! Finds the containers that still have a revoked or removed secret. Docker removes a secret as soon as no service
-//! names it, but a container keeps its files until it stops, and Docker replaces the containers of a service only while
-//! the new ones run.
+//! Finds the containers that still have a revoked or deleted secret.
+//!
+//! Docker allows a secret to be deleted as soon as no service's spec uses it. But a container keeps its files until it
+//! stops, and Docker stops replacing a service's containers if the new ones fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,78 +11,98 @@ use super::EngineObjects;
 use crate::names::{REMOVED_LABEL, REVOKED_LABEL};
 use crate::objects::{self, SecretSpec, Service, Task};
 
-/// The secrets that Docker has removed although containers have them, as if Docker had listed them.
+/// Returns a placeholder, labeled as revoked and removed, for each secret that Docker has deleted but that a container
+/// still has.
 pub(super) fn removed_secrets(docker: &EngineObjects) -> Vec<objects::Secret> {
-    let known: BTreeSet<&str> = docker.secrets.iter().map(|secret| secret.id.as_str()).collect();
-    let mut removed = BTreeMap::new();
+    let stored_ids: BTreeSet<&str> = docker.secrets.iter().map(|secret| secret.id.as_str()).collect();
+    let mut placeholders = BTreeMap::new();
     let tasks = docker.tasks.iter().filter(|task| task.has_container());
     for reference in tasks.flat_map(|task| &task.spec.container_spec.secrets) {
         let id = &reference.secret_id;
-        if !known.contains(id.as_str()) {
+        if !stored_ids.contains(id.as_str()) {
             let labels = [REVOKED_LABEL, REMOVED_LABEL].map(|label| (label.to_owned(), String::new())).into();
             let spec = SecretSpec { name: reference.secret_name.clone(), labels, ..SecretSpec::default() };
-            removed.insert(id, objects::Secret { id: id.clone(), spec, ..objects::Secret::default() });
+            placeholders.insert(id, objects::Secret { id: id.clone(), spec, ..objects::Secret::default() });
         }
     }
-    removed.into_values().collect()
+    placeholders.into_values().collect()
 }
 
-/// Marks the files that should be gone, with the reason why their container still runs.
+/// Marks each file record that has a revoked version as pending erasure, and adds why its container is still running.
 pub(super) fn mark_pending_erasures(objects: &mut [Object], docker: &EngineObjects) {
-    let revoked = docker.versions().filter(|version| version.spec.labels.contains_key(REVOKED_LABEL));
-    let revoked: BTreeSet<&str> = revoked.map(|version| version.id.as_str()).collect();
-    let has_one = |task: &&Task| revoked.iter().any(|version| task.has_version(version));
-    let tasks: BTreeMap<&str, &Task> =
-        docker.tasks.iter().filter(has_one).map(|task| (task.id.as_str(), task)).collect();
+    let revoked_versions = docker.versions().filter(|version| version.spec.labels.contains_key(REVOKED_LABEL));
+    let revoked_ids: BTreeSet<&str> = revoked_versions.map(|version| version.id.as_str()).collect();
+    let affected_tasks: BTreeMap<&str, &Task> = docker
+        .tasks
+        .iter()
+        .filter(|task| revoked_ids.iter().any(|id| task.has_version(id)))
+        .map(|task| (task.id.as_str(), task))
+        .collect();
+
     for object in objects {
         let Some(object::Kind::FileRecord(file_record)) = &mut object.kind else { continue };
-        let Some(task) = tasks.get(file_record.task_id.as_str()) else { continue };
+        let Some(task) = affected_tasks.get(file_record.task_id.as_str()) else { continue };
         let mut references = task.spec.container_spec.references();
-        if let Some(reference) =
-            references.find(|own| own.file.name == file_record.target && revoked.contains(own.version_id()))
-        {
+        let revoked_reference = references.find(|reference| {
+            reference.file.name == file_record.target && revoked_ids.contains(reference.version_id())
+        });
+        if let Some(reference) = revoked_reference {
             file_record.erasure_pending = true;
             file_record.message = why_still_running(docker, task, reference.version_id());
         }
     }
 }
 
-/// Why a container still runs with a version that its service should not have.
-pub(crate) fn why_still_running(docker: &EngineObjects, task: &Task, version: &str) -> String {
-    if docker.node_of(task).is_none_or(|node| !node.is_ready()) {
+/// Explains why the task's container is still running with a version that it should no longer have. Returns an empty
+/// string if no reason is known.
+pub(crate) fn why_still_running(docker: &EngineObjects, task: &Task, version_id: &str) -> String {
+    if !docker.is_on_ready_node(task) {
         return "its node is not responding".to_owned();
     }
-    let Some(service) = service_that_keeps(docker, task) else {
+    let Some(service) = service_unless_stopping(docker, task) else {
         return "it is being stopped".to_owned();
     };
-    let failed = docker.tasks_of(&task.service_id).filter(|other| other.has_failed() && !other.has_version(version));
-    let last = failed.max_by_key(|other| other.status.timestamp.unix_ms);
-    last.map_or_else(String::new, |last| {
-        format!(
+
+    let failed_replacements =
+        docker.tasks_of(&task.service_id).filter(|other| other.has_failed() && !other.has_version(version_id));
+    match failed_replacements.max_by_key(|other| other.status.timestamp.unix_ms) {
+        Some(last_failure) => format!(
             "Docker does not replace it, because {} fails without the secret: {}",
-            service.spec.name, last.status.error
-        )
-    })
+            service.spec.name, last_failure.status.error
+        ),
+        None => String::new(),
+    }
 }
 
-/// The service that a task should go on running for.
-fn service_that_keeps<'a>(docker: &'a EngineObjects, task: &Task) -> Option<&'a Service> {
-    docker.service(&task.service_id).filter(|_| task.should_run())
+/// Returns the task's service, or `None` if the task is being stopped or its service was removed.
+fn service_unless_stopping<'a>(docker: &'a EngineObjects, task: &Task) -> Option<&'a Service> {
+    if task.should_run() { docker.service(&task.service_id) } else { None }
 }
 
-/// The tasks that have one of these versions and are not being stopped, such as `web.2 on m1`, and the name of the
-/// first one's service.
-pub(crate) fn holders(docker: &EngineObjects, versions: &[String]) -> Option<(Vec<String>, String)> {
-    let has_one = |task: &&Task| versions.iter().any(|version| task.has_version(version));
-    let tasks = docker.tasks.iter().filter(|task| task.has_container()).filter(has_one);
-    let holders: Vec<_> = tasks.filter_map(|task| Some((task, service_that_keeps(docker, task)?))).collect();
-    let (_, first_service) = holders.first()?;
-    let names = holders.iter().map(|(task, service)| {
+/// The tasks that keep running with a secret.
+#[derive(Debug, PartialEq)]
+pub(crate) struct RemainingTasks {
+    /// A description of each task, such as `web.2 on m1`.
+    pub(crate) descriptions: Vec<String>,
+    /// The name of the first task's service.
+    pub(crate) first_service: String,
+}
+
+/// Finds the tasks whose containers have one of these versions, and are not being stopped.
+pub(crate) fn remaining_tasks(docker: &EngineObjects, version_ids: &[String]) -> Option<RemainingTasks> {
+    let mut descriptions = Vec::new();
+    let mut first_service = None;
+    for task in docker.tasks.iter().filter(|task| task.has_container() && task.has_any_version(version_ids)) {
+        let Some(service) = service_unless_stopping(docker, task) else { continue };
         let host = docker.hostname_of(task).unwrap_or(&task.node_id);
-        let slot = task.slot.map_or_else(|| task.node_id.clone(), |slot| slot.to_string());
-        format!("{}.{slot} on {host}", service.spec.name)
-    });
-    Some((names.collect(), first_service.spec.name.clone()))
+        let slot = match task.slot {
+            Some(slot) => slot.to_string(),
+            None => task.node_id.clone(),
+        };
+        descriptions.push(format!("{}.{slot} on {host}", service.spec.name));
+        first_service.get_or_insert(service);
+    }
+    Some(RemainingTasks { descriptions, first_service: first_service?.spec.name.clone() })
 }
 
 #[cfg(test)]
@@ -115,7 +136,7 @@ mod tests {
         docker
     }
 
-    fn found(docker: &EngineObjects) -> (Vec<Secret>, Vec<FileRecord>) {
+    fn converted(docker: &EngineObjects) -> (Vec<Secret>, Vec<FileRecord>) {
         let mut objects = convert::objects(docker, &|_| false);
         mark_pending_erasures(&mut objects, docker);
         let mut secrets = Vec::new();
@@ -132,24 +153,25 @@ mod tests {
 
     #[test]
     fn a_removed_secret_is_listed_until_no_container_has_it() {
-        let kept = swarm(&[task("a", Some("x"), "running", "running"), task("b", None, "failed", "shutdown")]);
-        let (secrets, file_records) = found(&kept);
+        let docker = swarm(&[task("a", Some("x"), "running", "running"), task("b", None, "failed", "shutdown")]);
+        let (secrets, file_records) = converted(&docker);
         assert_eq!((secrets[0].name.as_str(), secrets[0].versions[0].state()), ("leak", VersionState::Revoked));
         assert!(file_records[0].erasure_pending && file_records[0].secret_id == secrets[0].id, "{file_records:?}");
         assert!(
             file_records[0].message.contains("needy fails without the secret: unhealthy container"),
             "{file_records:?}"
         );
-        let holders = holders(&kept, &["x".to_owned()]);
-        assert_eq!(holders, Some((vec!["needy.2 on m1".to_owned()], "needy".to_owned())));
+        let expected =
+            RemainingTasks { descriptions: vec!["needy.2 on m1".to_owned()], first_service: "needy".to_owned() };
+        assert_eq!(remaining_tasks(&docker, &["x".to_owned()]), Some(expected));
 
-        assert_eq!(found(&swarm(&[task("a", Some("x"), "shutdown", "shutdown")])), (vec![], vec![]));
+        assert_eq!(converted(&swarm(&[task("a", Some("x"), "shutdown", "shutdown")])), (vec![], vec![]));
     }
 
     #[test]
     fn a_container_that_is_being_stopped_does_not_keep_a_secret() {
         let stopping = swarm(&[task("a", Some("x"), "running", "shutdown")]);
-        assert_eq!(found(&stopping).1[0].message, "it is being stopped");
-        assert_eq!(holders(&stopping, &["x".to_owned()]), None);
+        assert_eq!(converted(&stopping).1[0].message, "it is being stopped");
+        assert_eq!(remaining_tasks(&stopping, &["x".to_owned()]), None);
     }
 }

@@ -1,7 +1,8 @@
-//! What is known about a Docker Swarm at one moment: Docker's objects, and wardroom's that are made of them.
+//! Holds the state of a Docker Swarm at one moment: Docker's objects, and the wardroom objects converted from them.
 //!
-//! `poller` reads `engine_objects`. `versions` groups Docker's secrets into wardroom's, `held_secrets` adds those that
-//! only containers still have, and `convert` and `tasks` make wardroom's objects. Only `poller` does I/O.
+//! `poller` reads the `engine_objects`, and is the only module here that does I/O. `versions` groups Docker's secrets
+//! into versioned secrets, `held_secrets` adds deleted secrets that containers still have, and `convert` and `tasks`
+//! create wardroom's objects.
 
 pub(crate) mod convert;
 mod engine_objects;
@@ -16,33 +17,35 @@ use wardroom_api::ClusterObject;
 use wardroom_api::v1::{Kind, ManagerLost, ManagerStatus, Object, Plan, PlanStep};
 use wardroom_engine::EngineError;
 
-pub(crate) use self::engine_objects::{EngineObjects, runs_once};
+pub(crate) use self::engine_objects::{EngineObjects, TaskCounts, runs_once};
 pub(crate) use self::poller::{EVENT_DELAY, Poller};
 
-/// The objects of one read, converted into wardroom's.
+/// The result of one read of the Swarm.
 #[derive(Default)]
 pub(crate) struct SwarmSnapshot {
-    /// Increases with every difference.
+    /// A counter that increases whenever a read finds a change. Clients see it in place of a Raft index.
     pub(crate) index: u64,
     pub(crate) docker: EngineObjects,
-    /// By kind and id.
+    /// The converted objects, by their kind and id.
     pub(crate) objects: BTreeMap<(i32, String), Object>,
     pub(crate) managers: Vec<Result<ManagerStatus, ManagerLost>>,
-    /// Why the last read failed.
+    /// The error, if the read has failed. The snapshot then has no objects.
     pub(crate) failed: Option<EngineError>,
 }
 
 impl SwarmSnapshot {
     pub(crate) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Object> {
         let kind = i32::from(kind);
-        self.objects.iter().filter(move |((of, _), _)| *of == kind).map(|(_, object)| object)
+        self.objects.iter().filter(move |((object_kind, _), _)| *object_kind == kind).map(|(_, object)| object)
     }
 
+    /// Returns a copy of the object of type `T` with this id.
     pub(crate) fn get<T: ClusterObject>(&self, id: &str) -> Option<T> {
-        T::of(self.objects.get(&(T::KIND.into(), id.to_owned()))?.clone())
+        let object = self.objects.get(&(T::KIND.into(), id.to_owned()))?;
+        T::of(object.clone())
     }
 
-    /// A plan that is valid only for these objects.
+    /// Creates a runnable plan with these steps, based on this snapshot.
     pub(crate) fn plan(&self, steps: Vec<PlanStep>) -> Plan {
         Plan { index: self.index, steps, runnable: true, ..Plan::default() }
     }

@@ -1,7 +1,9 @@
-//! Reads the objects of a Docker Swarm while clients watch, and streams what changed. All watchers share one
-//! snapshot. It is read after an event or a change, and every two seconds, because Docker sends no events for tasks.
+//! Reads the objects of a Docker Swarm while clients are watching, and streams the changes to them.
+//!
+//! All watchers share one snapshot. The Swarm is read again after each of Docker's events and after each change that
+//! wardroom makes. It is also read every two seconds, because Docker sends no events for tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +23,9 @@ use crate::objects::Secret;
 use crate::{active_rotations, audit_log, lost_copies};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Delay before the next request to an engine that refused one.
+/// The delay before the next request, after a request to the engine has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Events come in bursts, so they are collected for this long.
+/// How long to wait after an event before the Swarm is read. Events come in bursts, and one read covers a whole burst.
 pub(crate) const EVENT_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
@@ -31,12 +33,12 @@ pub(crate) struct Poller {
     pub(crate) engine: Engine,
     latest: watch::Sender<Arc<SwarmSnapshot>>,
     wake_up: Arc<Notify>,
-    /// Allows one read at a time. A caller that waits gets a read that began after its call.
+    /// Allows only one read at a time, so that an older snapshot never replaces a newer one.
     read_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Poller {
-    /// Starts to read the swarm whenever there are watchers, until the runtime ends.
+    /// Creates a poller that reads the Swarm in the background whenever there are watchers, until the runtime ends.
     pub(crate) fn start(engine: Engine) -> Self {
         let poller = Self::on_demand(engine);
         tokio::spawn(poller.clone().poll());
@@ -44,7 +46,7 @@ impl Poller {
         poller
     }
 
-    /// Reads the swarm only in [`Self::read`].
+    /// Creates a poller without background tasks, which reads the Swarm only when [`Self::read`] is called.
     pub(crate) fn on_demand(engine: Engine) -> Self {
         Self { engine, latest: watch::Sender::new(Arc::default()), wake_up: Arc::default(), read_lock: Arc::default() }
     }
@@ -54,6 +56,7 @@ impl Poller {
         self.engine.open(&format!("/events?{}", filters(&[("scope", &["swarm"])]))).await
     }
 
+    /// Reads the Swarm at intervals and after each wake-up, as long as there are watchers.
     async fn poll(self) {
         loop {
             if self.latest.receiver_count() == 0 {
@@ -68,7 +71,8 @@ impl Poller {
         }
     }
 
-    /// Uses events only as a signal to read again, because most are lost after a gap in the stream.
+    /// Wakes up the polling loop after each of Docker's events. Their content is not used, because events are lost
+    /// while the stream is disconnected.
     async fn listen(self) {
         loop {
             if self.latest.receiver_count() > 0
@@ -94,108 +98,178 @@ impl Poller {
             engine.get("/tasks"),
             engine.get("/configs"),
         )?;
-        // Read last, so that a secret of a task that is missing here was removed, and not created in between.
+        // Secrets are read after the tasks. If a task uses a secret that is missing here, the secret was deleted, and
+        // not just created between the two requests.
         let secrets = engine.read("/secrets").await?;
-        let configs = json::read::<Vec<Secret>>(&configs).into_iter();
-        let (audit_logs, configs): (Vec<_>, Vec<_>) = configs.partition(|config| config.spec.name == audit_log::NAME);
-        let (lost, configs): (Vec<_>, _) = configs.into_iter().partition(|it| it.spec.name == lost_copies::NAME);
+
+        // Two configs hold wardroom's own records, and are hidden from users.
+        let configs: Vec<Secret> = json::read(&configs);
+        let (audit_configs, configs): (Vec<_>, Vec<_>) =
+            configs.into_iter().partition(|config| config.spec.name == audit_log::NAME);
+        let (lost_copy_configs, configs): (Vec<_>, Vec<_>) =
+            configs.into_iter().partition(|config| config.spec.name == lost_copies::NAME);
+        let audit_records = audit_configs.first().map(|config| audit_log::read_records(&config.spec.labels));
+        let lost_copies = lost_copy_configs.first().map(|config| lost_copies::read(&config.spec.labels));
+
         let mut docker = EngineObjects {
-            // The answer has the join tokens.
+            // This response is wiped, because it contains the join tokens.
             swarm: json::read_and_wipe(swarm),
             nodes: json::read(&nodes),
             services: json::read(&services),
             tasks: json::read(&tasks),
             secrets,
             configs,
-            audit_records: audit_logs
-                .first()
-                .map(|config| audit_log::read_records(&config.spec.labels))
-                .unwrap_or_default(),
-            lost_copies: lost.first().map(|config| lost_copies::read(&config.spec.labels)).unwrap_or_default(),
+            audit_records: audit_records.unwrap_or_default(),
+            lost_copies: lost_copies.unwrap_or_default(),
             now_ms: engine.now_ms(),
         };
         versions::restore_revocations(&mut docker);
-        let removed = held_secrets::removed_secrets(&docker);
-        docker.secrets.extend(removed);
+        let removed_secrets = held_secrets::removed_secrets(&docker);
+        docker.secrets.extend(removed_secrets);
         Ok(docker)
     }
 
-    /// Reads the swarm now, and sends the differences to all watchers.
+    /// Reads the Swarm now, and notifies all watchers if anything has changed.
     pub(crate) async fn read(&self) -> Result<Arc<SwarmSnapshot>, EngineError> {
-        let _reading = self.read_lock.lock().await;
-        let before = self.latest.borrow().clone();
-        // Taken before the read, so that a rotation that ends during it does not count as unattended.
-        let active = active_rotations::ids();
-        let snapshot = match Box::pin(self.read_objects()).await {
-            Ok(docker) => {
-                let mut objects = convert::objects(&docker, &|rotation| {
-                    active.contains(rotation)
-                        || active_rotations::contains(rotation)
-                        || docker.has_recent_heartbeat(rotation)
-                });
-                held_secrets::mark_pending_erasures(&mut objects, &docker);
-                objects.extend(docker.lost_copies.iter().map(|copy| copy.file_record().into()));
-                let keyed = objects.into_iter().filter_map(|object| {
-                    let key = object.key()?;
-                    Some(((key.kind, key.id), object))
-                });
-                let objects: BTreeMap<_, _> = keyed.collect();
-                let managers = convert::managers(&docker.nodes);
-                let is_same = before.objects == objects && before.managers == managers && before.failed.is_none();
-                SwarmSnapshot { index: before.index + u64::from(!is_same), docker, objects, managers, failed: None }
-            }
-            Err(error) => SwarmSnapshot { index: before.index, failed: Some(error), ..SwarmSnapshot::default() },
-        };
-        let snapshot = Arc::new(snapshot);
+        let _read_guard = self.read_lock.lock().await;
+        let previous = self.latest.borrow().clone();
+        // The ids are taken before the read, so that a rotation that ends during the read is not shown as abandoned.
+        let active_rotation_ids = active_rotations::ids();
+        let snapshot = Arc::new(match Box::pin(self.read_objects()).await {
+            Ok(docker) => next_snapshot(&previous, docker, &active_rotation_ids),
+            Err(error) => SwarmSnapshot { index: previous.index, failed: Some(error), ..SwarmSnapshot::default() },
+        });
+
         self.latest.send_if_modified(|latest| {
-            let has_changed = latest.index != snapshot.index || error_of(latest) != error_of(&snapshot);
+            let has_changed = latest.index != snapshot.index || comparable_error(latest) != comparable_error(&snapshot);
             *latest = Arc::clone(&snapshot);
             has_changed
         });
-        snapshot.failed.clone().map_or(Ok(snapshot), Err)
+        match &snapshot.failed {
+            Some(error) => Err(error.clone()),
+            None => Ok(snapshot),
+        }
     }
 
-    /// Streams all objects first, then the changes. Ends with the engine's error if a read fails.
+    /// Streams all objects first, and then their changes. Ends with the engine's error if a read fails.
     pub(crate) fn watch(&self, request: &WatchRequest) -> BoxStream<'static, Result<WatchMessage, Status>> {
-        let mut latest = self.latest.subscribe();
-        latest.mark_changed();
+        let mut snapshots = self.latest.subscribe();
+        snapshots.mark_changed();
         self.wake_up.notify_one();
-        let kinds = request.kinds.clone();
-        let is_wanted = move |kind: i32| kinds.is_empty() || kinds.contains(&kind);
-        let wants_managers = request.managers;
-        let sent: Option<Arc<SwarmSnapshot>> = None;
-        let messages = stream::unfold(Some((latest, sent)), move |reading| {
-            let is_wanted = is_wanted.clone();
-            async move {
-                let (mut latest, sent) = reading?;
-                let snapshot = loop {
-                    latest.changed().await.ok()?;
-                    let snapshot = latest.borrow_and_update().clone();
-                    if snapshot.index > 0 || snapshot.failed.is_some() {
-                        break snapshot;
-                    }
-                };
-                if let Some(error) = &snapshot.failed {
-                    return Some((vec![Err(Status::from(error.clone()))], None));
-                }
-                let mut messages = vec![Ok(WatchMessage {
-                    index: snapshot.index,
-                    body: Some(difference(sent.as_deref(), &snapshot, &is_wanted)),
-                })];
-                if wants_managers && sent.as_ref().is_none_or(|sent| sent.managers != snapshot.managers) {
-                    messages
-                        .extend(snapshot.managers.iter().map(|manager| Ok(manager_message(snapshot.index, manager))));
-                }
-                Some((messages, Some((latest, Some(snapshot)))))
+
+        let watcher =
+            Watcher { snapshots, kinds: request.kinds.clone(), wants_managers: request.managers, last_sent: None };
+        let batches = stream::unfold(Some(watcher), |watcher| async move {
+            let mut watcher = watcher?;
+            let snapshot = watcher.wait_for_snapshot().await?;
+            if let Some(error) = &snapshot.failed {
+                return Some((vec![Err(Status::from(error.clone()))], None));
             }
+            let messages = watcher.messages_for(&snapshot);
+            watcher.last_sent = Some(snapshot);
+            Some((messages, Some(watcher)))
         });
-        messages.flat_map(stream::iter).boxed()
+        batches.flat_map(stream::iter).boxed()
     }
 }
 
-/// What tells one failed read from another.
-fn error_of(snapshot: &SwarmSnapshot) -> Option<(Option<u16>, String)> {
+/// Converts Docker's objects into the snapshot that follows `previous`. The index increases only if anything differs.
+/// `active_rotation_ids` are the rotations that this process was running when the read began.
+fn next_snapshot(
+    previous: &SwarmSnapshot,
+    docker: EngineObjects,
+    active_rotation_ids: &BTreeSet<String>,
+) -> SwarmSnapshot {
+    let mut converted_objects = convert::objects(&docker, &|rotation_id| {
+        active_rotation_ids.contains(rotation_id)
+            || active_rotations::contains(rotation_id)
+            || docker.has_recent_heartbeat(rotation_id)
+    });
+    held_secrets::mark_pending_erasures(&mut converted_objects, &docker);
+    converted_objects.extend(docker.lost_copies.iter().map(|copy| copy.file_record().into()));
+
+    let mut objects = BTreeMap::new();
+    for object in converted_objects {
+        if let Some(key) = object.key() {
+            objects.insert((key.kind, key.id), object);
+        }
+    }
+    let managers = convert::managers(&docker.nodes);
+
+    let is_unchanged = previous.objects == objects && previous.managers == managers && previous.failed.is_none();
+    let index = if is_unchanged { previous.index } else { previous.index + 1 };
+    SwarmSnapshot { index, docker, objects, managers, failed: None }
+}
+
+/// Returns the HTTP status and the message of a failed read, so that the errors of two reads can be compared.
+fn comparable_error(snapshot: &SwarmSnapshot) -> Option<(Option<u16>, String)> {
     snapshot.failed.as_ref().map(|error| (error.status(), error.to_string()))
+}
+
+/// The state of one client's `Watch` stream.
+struct Watcher {
+    snapshots: watch::Receiver<Arc<SwarmSnapshot>>,
+    /// The kinds of objects that the client has requested. An empty list means all kinds.
+    kinds: Vec<i32>,
+    wants_managers: bool,
+    last_sent: Option<Arc<SwarmSnapshot>>,
+}
+
+impl Watcher {
+    /// Waits for the result of a read that this watcher has not seen yet. Returns `None` if the poller is gone.
+    async fn wait_for_snapshot(&mut self) -> Option<Arc<SwarmSnapshot>> {
+        loop {
+            self.snapshots.changed().await.ok()?;
+            let snapshot = self.snapshots.borrow_and_update().clone();
+            // Until the first read, the channel holds an empty snapshot with the index 0.
+            if snapshot.index > 0 || snapshot.failed.is_some() {
+                return Some(snapshot);
+            }
+        }
+    }
+
+    /// Returns the messages that bring the client from the last snapshot that it was sent to this one.
+    fn messages_for(&self, snapshot: &SwarmSnapshot) -> Vec<Result<WatchMessage, Status>> {
+        let body = match &self.last_sent {
+            Some(last_sent) => watch_message::Body::Changes(self.changes(last_sent, snapshot)),
+            None => watch_message::Body::Snapshot(self.full_snapshot(snapshot)),
+        };
+        let mut messages = vec![Ok(WatchMessage { index: snapshot.index, body: Some(body) })];
+
+        if self.wants_managers && self.last_sent.as_ref().is_none_or(|sent| sent.managers != snapshot.managers) {
+            for manager in &snapshot.managers {
+                messages.push(Ok(manager_message(snapshot.index, manager)));
+            }
+        }
+        messages
+    }
+
+    /// Returns all objects of the kinds that the client has requested.
+    fn full_snapshot(&self, snapshot: &SwarmSnapshot) -> Snapshot {
+        let objects = snapshot.objects.iter().filter(|((kind, _), _)| self.wants(*kind));
+        Snapshot { objects: objects.map(|(_, object)| object.clone()).collect(), ..Snapshot::default() }
+    }
+
+    /// Lists the requested objects that were added or changed between two snapshots, and then those that were removed.
+    fn changes(&self, old: &SwarmSnapshot, new: &SwarmSnapshot) -> Changes {
+        let mut changes = Vec::new();
+        for (key @ (kind, _), object) in &new.objects {
+            if self.wants(*kind) && old.objects.get(key) != Some(object) {
+                changes.push(Change { action: Some(change::Action::Put(object.clone())) });
+            }
+        }
+        for key @ (kind, id) in old.objects.keys() {
+            if self.wants(*kind) && !new.objects.contains_key(key) {
+                let key = ObjectKey { kind: *kind, id: id.clone() };
+                changes.push(Change { action: Some(change::Action::Removed(key)) });
+            }
+        }
+        Changes { changes }
+    }
+
+    fn wants(&self, kind: i32) -> bool {
+        self.kinds.is_empty() || self.kinds.contains(&kind)
+    }
 }
 
 fn manager_message(index: u64, manager: &Result<ManagerStatus, ManagerLost>) -> WatchMessage {
@@ -204,24 +278,4 @@ fn manager_message(index: u64, manager: &Result<ManagerStatus, ManagerLost>) -> 
         Err(lost) => watch_message::Body::ManagerLost(lost),
     };
     WatchMessage { index, body: Some(body) }
-}
-
-fn difference(
-    before: Option<&SwarmSnapshot>,
-    now: &SwarmSnapshot,
-    is_wanted: &dyn Fn(i32) -> bool,
-) -> watch_message::Body {
-    let Some(before) = before else {
-        let objects = now.objects.iter().filter(|((kind, _), _)| is_wanted(*kind));
-        return watch_message::Body::Snapshot(Snapshot {
-            objects: objects.map(|(_, object)| object.clone()).collect(),
-            ..Snapshot::default()
-        });
-    };
-    let put = now.objects.iter().filter(|(key, object)| is_wanted(key.0) && before.objects.get(*key) != Some(*object));
-    let put = put.map(|(_, object)| change::Action::Put(object.clone()));
-    let removed = before.objects.keys().filter(|key| is_wanted(key.0) && !now.objects.contains_key(*key));
-    let removed = removed.map(|(kind, id)| change::Action::Removed(ObjectKey { kind: *kind, id: id.clone() }));
-    let changes = put.chain(removed).map(|action| Change { action: Some(action) });
-    watch_message::Body::Changes(Changes { changes: changes.collect() })
 }

@@ -1,5 +1,6 @@
-//! Groups Docker secrets into versions of one secret, by wardroom's labels and never by name. Secrets with similar
-//! names may belong to different programs, so a secret without these labels has one version.
+//! Groups Docker's secrets into the versions of one secret. Only wardroom's labels decide which objects belong
+//! together, because secrets with similar names may belong to different programs. A secret without these labels has one
+//! version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,24 +8,31 @@ use wardroom_api::audit::Event;
 use wardroom_engine::objects::Labels;
 
 use super::EngineObjects;
-use crate::names::{
-    REMOVED_LABEL, REVOKED_LABEL, SECRET_LABEL, VERSION_LABEL, VersionName, collection, id_from_name, shown,
-};
+use crate::names::{CONFIG, REVOKED_LABEL, SECRET_LABEL, VERSION_LABEL, VersionName, collection, id_from_name, shown};
 use crate::objects::{Secret, ServiceSpec};
 use crate::owner::{Owner, OwnerLabel};
 use crate::rotation_journal::{Journal, ROTATION_LABEL};
 
-/// One of Docker's secrets or configs.
+/// One Docker secret or config, as a version of a wardroom secret.
 #[derive(Clone)]
 pub(crate) struct Version {
     pub(crate) docker: Secret,
     pub(crate) number: u32,
+    /// The journal of the rotation that created this version, if a rotation did.
     pub(crate) journal: Option<Journal>,
-    /// Whether the version is revoked, or has a journal in a newer, unknown format.
+    /// Whether the version is revoked, or has a journal in a format that this release cannot read.
     pub(crate) is_unusable: bool,
 }
 
 impl Version {
+    fn new(docker: &Secret) -> Self {
+        let labels = &docker.spec.labels;
+        let journal = Journal::from_labels(labels);
+        let has_unreadable_journal = labels.contains_key(ROTATION_LABEL) && journal.is_none();
+        let is_unusable = labels.contains_key(REVOKED_LABEL) || has_unreadable_journal;
+        Self { docker: docker.clone(), number: version_number(docker), journal, is_unusable }
+    }
+
     pub(crate) fn name(&self) -> VersionName {
         VersionName { id: self.docker.id.clone(), name: self.docker.spec.name.clone() }
     }
@@ -36,9 +44,23 @@ impl Version {
     pub(crate) fn is_revoked(&self) -> bool {
         self.labels().contains_key(REVOKED_LABEL)
     }
+
+    /// Whether a driver plugin provides the value, so that Docker does not store it.
+    pub(crate) fn has_driver(&self) -> bool {
+        !self.docker.spec.driver.name.is_empty()
+    }
+
+    /// Whether the version has replaced its predecessor. That is not the case if its rotation was rolled back, and is
+    /// not assumed if its journal cannot be read, unless the version is revoked.
+    pub(crate) fn has_taken_effect(&self) -> bool {
+        match &self.journal {
+            Some(journal) => !journal.is_rollback(),
+            None => !self.is_unusable || self.is_revoked(),
+        }
+    }
 }
 
-/// All versions of one secret, oldest first.
+/// A secret or config with all its versions, oldest first.
 #[derive(Clone)]
 pub(crate) struct VersionedSecret {
     pub(crate) id: String,
@@ -47,118 +69,164 @@ pub(crate) struct VersionedSecret {
 }
 
 impl VersionedSecret {
-    /// The version that new grants get. There is none if the latest one is revoked, because an earlier one was replaced
-    /// for a reason.
+    /// Returns the version that new grants get. If the latest version is revoked, there is none: an earlier version
+    /// must not take its place, because that one was replaced for a reason.
     pub(crate) fn current(&self) -> Option<&Version> {
-        self.latest().filter(|latest| !latest.is_unusable)
+        let latest = self.latest()?;
+        if latest.is_unusable { None } else { Some(latest) }
     }
 
-    /// The newest stored version whose rotation was not rolled back, even if it is revoked.
+    /// Returns the number of the current version, or 0 if there is none.
+    pub(crate) fn current_number(&self) -> u32 {
+        self.current().map(|current| current.number).unwrap_or_default()
+    }
+
+    /// Returns the newest stored version whose rotation was not rolled back, even if it is revoked.
     pub(crate) fn latest(&self) -> Option<&Version> {
-        let is_candidate = |version: &&Version| match &version.journal {
-            Some(journal) => !journal.is_rollback(),
-            None => !version.is_unusable || version.is_revoked(),
-        };
-        self.stored_versions().filter(is_candidate).last()
+        self.stored_versions().filter(|version| version.has_taken_effect()).last()
     }
 
-    /// The versions that Docker still has.
+    /// Returns the versions that Docker has not deleted.
     pub(crate) fn stored_versions(&self) -> impl Iterator<Item = &Version> {
-        self.versions.iter().filter(|version| !version.labels().contains_key(REMOVED_LABEL))
+        self.versions.iter().filter(|version| !version.docker.is_removed())
     }
 
+    /// Returns the version with this Docker id, unless Docker has deleted it.
+    pub(crate) fn stored_version(&self, id: &str) -> Option<&Version> {
+        self.stored_versions().find(|version| version.docker.id == id)
+    }
+
+    /// Whether Docker still has any version. If not, the secret is listed only because containers still have it.
+    pub(crate) fn has_stored_version(&self) -> bool {
+        self.stored_versions().next().is_some()
+    }
+
+    pub(crate) fn is_config(&self) -> bool {
+        self.name.starts_with(CONFIG)
+    }
+
+    /// Returns Docker's ids of all versions.
     pub(crate) fn version_ids(&self) -> Vec<String> {
         self.versions.iter().map(|version| version.docker.id.clone()).collect()
     }
 
-    /// The journals of the rotations to its versions.
+    /// Returns the journals of all rotations of this secret, including finished ones.
     pub(crate) fn journals(&self) -> impl Iterator<Item = &Journal> {
         self.versions.iter().filter_map(|version| version.journal.as_ref())
     }
 
-    /// The version to which a rotation is under way, with its journal.
+    /// Returns the new version and the journal of the secret's running rotation, if there is one.
     pub(crate) fn running_rotation(&self) -> Option<(&Version, &Journal)> {
-        let mut journals = self.stored_versions().filter_map(|version| Some((version, version.journal.as_ref()?)));
-        journals.find(|(_, journal)| !journal.is_over() && !journal.is_stuck())
+        for version in self.stored_versions() {
+            if let Some(journal) = &version.journal
+                && journal.is_running()
+            {
+                return Some((version, journal));
+            }
+        }
+        None
     }
 
-    /// The files of a spec that a rotation from version `from` to the Docker object `new` replaces. An earlier version
-    /// beside one of those two stays, for example to check older signatures.
+    /// Returns the files in a service's spec that a rotation replaces, by file name, each with its present version.
+    ///
+    /// The rotation goes from the version `from_number` to the Docker object `new_id`, which is `None` before that is
+    /// created. A service that uses one of these two keeps any earlier version, for example to check older signatures.
+    /// In a service that uses neither, every version of the secret is replaced.
     pub(crate) fn files_to_rotate(
         &self,
         spec: &ServiceSpec,
-        from: u32,
-        new: Option<&str>,
+        from_number: u32,
+        new_id: Option<&str>,
     ) -> BTreeMap<String, VersionName> {
-        let previous = self.versions.iter().filter(|version| version.number == from);
-        let files = spec.files_using(&previous.map(|version| version.docker.id.clone()).collect::<Vec<_>>());
-        if !files.is_empty() || new.is_some_and(|new| spec.has_version(new)) {
+        let from_versions = self.versions.iter().filter(|version| version.number == from_number);
+        let from_ids: Vec<String> = from_versions.map(|version| version.docker.id.clone()).collect();
+        let files = spec.files_using(&from_ids);
+        if !files.is_empty() || new_id.is_some_and(|new_id| spec.has_version(new_id)) {
             return files;
         }
         spec.files_using(&self.version_ids())
     }
 
-    /// The path of its versions in Docker's API.
+    /// Returns the path of a version in Docker's API, such as `secrets/ID`.
     pub(crate) fn path_of(&self, version: &Version) -> String {
         format!("{}/{}", collection(&self.name), version.docker.id)
     }
 
-    /// The service that syncs the secret from a wardroom cluster.
+    /// Returns the service of a wardroom cluster that syncs this secret, if there is one.
     pub(crate) fn owner(&self) -> Option<Owner> {
-        self.stored_versions().find_map(|version| Some(OwnerLabel::from_labels(version.labels())?.owner))
+        let label = self.stored_versions().find_map(|version| OwnerLabel::from_labels(version.labels()))?;
+        Some(label.owner)
     }
 
     pub(crate) fn next_number(&self) -> u32 {
-        self.versions.last().map_or(1, |newest| newest.number + 1)
+        match self.versions.last() {
+            Some(newest) => newest.number + 1,
+            None => 1,
+        }
     }
 
-    /// Docker's name for another version: `db_v3` for `db` and for `db_v1`.
+    /// Returns Docker's name for the version `number`. Version 3 is `db_v3`, whether the secret is `db` or `db_v1`.
     pub(crate) fn docker_name_for(&self, number: u32) -> String {
-        format!("{}_v{number}", split(shown(&self.name)).0)
+        let name = shown(&self.name);
+        let base_name = match split_version_suffix(name) {
+            Some((base_name, _)) => base_name,
+            None => name,
+        };
+        format!("{base_name}_v{number}")
     }
 }
 
-/// Marks the versions that the audit records list as revoked, because `docker stack deploy` replaces their labels.
+/// Labels the versions that the audit records list as revoked. Docker may have lost that label, because
+/// `docker stack deploy` replaces all labels of a secret.
 pub(crate) fn restore_revocations(docker: &mut EngineObjects) {
-    let mut revoked = BTreeSet::new();
+    let mut revoked_ids = BTreeSet::new();
     for record in &docker.audit_records {
         if let Some(Event::RevokedOnSwarm { versions, .. }) = record.event() {
-            revoked.extend(versions.into_iter().map(|(_, id)| id));
+            revoked_ids.extend(versions.into_iter().map(|(_name, id)| id));
         }
     }
     for version in docker.secrets.iter_mut().chain(&mut docker.configs) {
-        if revoked.contains(version.id.as_str()) {
+        if revoked_ids.contains(version.id.as_str()) {
             version.spec.labels.insert(REVOKED_LABEL.to_owned(), String::new());
         }
     }
 }
 
-/// Splits `db_v2` into `db` and 2.
-fn split(name: &str) -> (&str, Option<u32>) {
-    let numbered = name.rsplit_once("_v").and_then(|(base, number)| Some((base, number.parse().ok()?)));
-    numbered.map_or((name, None), |(base, number)| (base, Some(number)))
+/// Splits `db_v2` into `db` and 2. Returns `None` for a name without such a suffix.
+fn split_version_suffix(name: &str) -> Option<(&str, u32)> {
+    let (base_name, number) = name.rsplit_once("_v")?;
+    Some((base_name, number.parse().ok()?))
 }
 
-/// Groups objects into secrets, by name. Names of configs get the `prefix`.
+/// Returns the version number of a Docker object: from its label, or else from the suffix of its name, or else 1.
+fn version_number(docker: &Secret) -> u32 {
+    if let Some(label) = docker.spec.labels.get(VERSION_LABEL)
+        && let Ok(number) = label.parse()
+    {
+        return number;
+    }
+    match split_version_suffix(&docker.spec.name) {
+        Some((_, number)) => number,
+        None => 1,
+    }
+}
+
+/// Groups Docker's secrets or configs into versioned secrets, by name. `prefix` is put before each name.
 pub(crate) fn group(objects: &[Secret], prefix: &str) -> BTreeMap<String, VersionedSecret> {
     let mut secrets: BTreeMap<String, VersionedSecret> = BTreeMap::new();
-    for docker in objects {
-        let labels = &docker.spec.labels;
-        let name = format!("{prefix}{}", labels.get(SECRET_LABEL).unwrap_or(&docker.spec.name));
-        let number = labels.get(VERSION_LABEL).and_then(|number| number.parse().ok());
-        let journal = Journal::from_labels(labels);
-        let version = Version {
-            docker: docker.clone(),
-            number: number.or(split(&docker.spec.name).1).unwrap_or(1),
-            is_unusable: labels.contains_key(REVOKED_LABEL)
-                || (labels.contains_key(ROTATION_LABEL) && journal.is_none()),
-            journal,
-        };
-        let new = || VersionedSecret { id: id_from_name(&name), name: name.clone(), versions: Vec::new() };
-        secrets.entry(name.clone()).or_insert_with(new).versions.push(version);
+    for object in objects {
+        let name = format!("{prefix}{}", object.spec.labels.get(SECRET_LABEL).unwrap_or(&object.spec.name));
+        let secret = secrets.entry(name.clone()).or_insert_with(|| VersionedSecret {
+            id: id_from_name(&name),
+            name,
+            versions: Vec::new(),
+        });
+        secret.versions.push(Version::new(object));
     }
+
     for secret in secrets.values_mut() {
-        // A synced secret can have its current version a second time, under its first name.
+        // A synced secret can have its current version twice. The copy under the base name has no journal, and is
+        // sorted first.
         secret.versions.sort_by_key(|version| (version.number, version.journal.is_some()));
     }
     secrets

@@ -1,22 +1,24 @@
-//! Changes the nodes of a Docker Swarm, its settings, join tokens, root certificate and unlock key.
+//! Changes the nodes, settings, join tokens, root certificate and unlock key of a Docker Swarm.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
-use wardroom_api::{ClusterObject, Word, v1};
+use wardroom_api::v1::{self, PlanAction};
+use wardroom_api::{ClusterObject, Word};
 use wardroom_engine::json::{self, NS};
 use wardroom_engine::settings::field;
 use wardroom_engine::{Editable, Engine, EngineError, UNLOCK_KEY};
 use wardroom_keys::SecretBytes;
 
-use super::plan::plan_node_removal;
+use super::plan::{plan_node_drain, plan_node_removal};
 use super::{CallResult, Swarm, relabel, unsupported_by_docker};
 use crate::lost_copies::{self, LostCopy};
 use crate::names::CONFIG;
 use crate::objects::{Node, SwarmSpec};
+use crate::snapshot::SwarmSnapshot;
 use crate::snapshot::convert::NEW_ROOT;
 
-/// The part of the answer to `GET /swarm` that admits machines.
+/// The join tokens in the response to `GET /swarm`.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct SwarmTokens {
@@ -40,15 +42,15 @@ struct UnlockKey {
     unlock_key: SecretBytes,
 }
 
-/// The address at which other nodes reach the engine's manager. The engine's list of managers would not do, because it
-/// also contains those that are down.
+/// Returns the address at which other nodes reach this engine's manager. An address from the engine's list of managers
+/// would not do, because that list includes managers that are down.
 async fn own_address(engine: &Engine) -> Result<String, EngineError> {
     let info = engine.info().await?;
     let node: Node = engine.read(&format!("/nodes/{}", info.swarm.node_id)).await?;
     Ok(node.manager_address().to_owned())
 }
 
-/// Refuses what Docker would refuse, with Docker's code, so that a plan refuses it too.
+/// Refuses to remove a node if Docker would refuse, and with the same status code. This lets a plan show the refusal.
 fn check_removal(node: &Node, force: bool) -> Result<(), Status> {
     let name = &node.description.hostname;
     if node.spec.role == "manager" && node.manager_status.is_some() {
@@ -60,7 +62,7 @@ fn check_removal(node: &Node, force: bool) -> Result<(), Status> {
     Ok(())
 }
 
-/// The same for a demotion.
+/// Refuses to demote the last manager, as Docker would. This lets a plan show the refusal.
 fn check_demotion(node: &Node, nodes: &[Node]) -> Result<(), Status> {
     if nodes.iter().any(|other| other.id != node.id && other.spec.role == "manager") {
         return Ok(());
@@ -69,20 +71,45 @@ fn check_demotion(node: &Node, nodes: &[Node]) -> Result<(), Status> {
     Err(Status::invalid_argument(format!("{name} is the last manager; promote another node first")))
 }
 
+fn role_name(role: v1::Role) -> &'static str {
+    if role == v1::Role::Manager { "manager" } else { "worker" }
+}
+
+/// Returns the settings that the request changes, each as its path in Docker's spec and its new value.
+fn requested_settings(request: &v1::UpdateClusterRequest) -> Vec<(&'static str, Value)> {
+    let mut settings = Vec::new();
+    if let Some(autolock) = request.autolock {
+        settings.push(("/EncryptionConfig/AutoLockManagers", json!(autolock)));
+    }
+    if let Some(lifetime_ms) = request.certificate_lifetime_ms {
+        settings.push(("/CAConfig/NodeCertExpiry", json!(lifetime_ms * NS)));
+    }
+    if let Some(heartbeat_ms) = request.heartbeat_ms {
+        settings.push(("/Dispatcher/HeartbeatPeriod", json!(heartbeat_ms * NS)));
+    }
+    if let Some(task_history) = request.task_history {
+        settings.push(("/Orchestration/TaskHistoryRetentionLimit", json!(task_history)));
+    }
+    if let Some(snapshot_interval) = request.snapshot_every {
+        settings.push(("/Raft/SnapshotInterval", json!(snapshot_interval)));
+    }
+    settings
+}
+
 impl Swarm {
-    /// Sends an unchanged spec with one of Docker's switches, which are not part of the spec.
-    pub(super) async fn update_with_switch(&self, switch: &str) -> Result<(), Status> {
+    /// Updates the Swarm with an unchanged spec and the query parameter `flag`, such as `rotateWorkerToken`.
+    async fn update_with_flag(&self, flag: &str) -> Result<(), Status> {
         let swarm: Editable = json::read_and_wipe(self.engine.get("/swarm").await?);
-        let path = format!("/swarm/update?version={}&{switch}=true", swarm.version.index);
+        let path = format!("/swarm/update?version={}&{flag}=true", swarm.version.index);
         self.engine.post(&path, &swarm.spec).await?;
         Ok(())
     }
 
-    async fn token(&self, role: v1::Role) -> CallResult<v1::JoinTokenResponse> {
+    /// Reads the join token for a role, and records the read in the audit log.
+    async fn read_join_token(&self, role: v1::Role) -> CallResult<v1::JoinTokenResponse> {
         let SwarmTokens { join_tokens } = json::read_and_wipe(self.engine.get("/swarm").await?);
-        let is_manager = role == v1::Role::Manager;
-        let token = if is_manager { join_tokens.manager } else { join_tokens.worker };
-        self.audit("join-token.read", if is_manager { "manager" } else { "worker" }, "").await;
+        let token = if role == v1::Role::Manager { join_tokens.manager } else { join_tokens.worker };
+        self.audit("join-token.read", role_name(role), "").await;
         let address = own_address(&self.engine).await?;
         Ok(v1::JoinTokenResponse {
             token: Some(v1::Confidential::new(token.expose().to_vec())),
@@ -100,62 +127,96 @@ impl Swarm {
         if request.role() == v1::Role::Worker {
             check_demotion(node, &snapshot.docker.nodes)?;
         }
-        let availability = (request.availability != 0).then(|| request.availability().word());
-        let role = (request.role != 0).then(|| request.role().word());
-        let change = |spec: &mut Value| {
+
+        if request.plan_only {
+            let plan = match request.availability() {
+                v1::Availability::Drain => plan_node_drain(&snapshot, &id),
+                _ => snapshot.single_step_plan(&hostname, PlanAction::Restart),
+            };
+            return Ok(v1::UpdateNodeResponse { id, hostname, index: snapshot.index, plan: Some(plan) });
+        }
+        self.write_node_spec(node, &request).await?;
+        Ok(v1::UpdateNodeResponse { id, hostname, index: self.read_index().await, plan: None })
+    }
+
+    /// Applies the requested availability, role and labels to the node, and records the change in the audit log.
+    async fn write_node_spec(&self, node: &Node, request: &v1::UpdateNodeRequest) -> Result<(), EngineError> {
+        let sets_availability = request.availability != 0;
+        let sets_role = request.role != 0;
+        let mut fields = Vec::new();
+        if sets_availability {
+            fields.push(("Availability", request.availability().word()));
+        }
+        if sets_role {
+            fields.push(("Role", request.role().word()));
+        }
+
+        let path = format!("nodes/{}", node.id);
+        let edit = self.engine.edit(&path, |spec| {
             let mut is_changed = relabel(spec, &request.label_add, &request.label_rm);
-            for (field, wanted) in [("Availability", availability), ("Role", role)] {
-                if let Some(wanted) = wanted.filter(|wanted| spec[field] != *wanted) {
-                    spec[field] = json!(wanted);
+            for &(name, value) in &fields {
+                if spec[name] != value {
+                    spec[name] = json!(value);
                     is_changed = true;
                 }
             }
             is_changed
-        };
-        let index = if request.plan_only {
-            snapshot.index
-        } else {
-            self.engine.edit(&format!("nodes/{id}"), change).await?;
-            let changes = [availability, role].into_iter().flatten().collect::<Vec<_>>();
-            let action = if availability.is_some() { "node.availability" } else { "node.role" };
-            let action = if changes.is_empty() { "node.labels" } else { action };
-            self.audit(action, &hostname, &changes.join(", ")).await;
-            self.read_index().await
-        };
-        let plan = request.plan_only.then(|| match request.availability() {
-            v1::Availability::Drain => plan_node_removal(&snapshot, &id, false),
-            _ => snapshot.single_step_plan(&hostname, true),
         });
-        Ok(v1::UpdateNodeResponse { id, hostname, index, plan })
+        edit.await?;
+
+        let action = if sets_availability {
+            "node.availability"
+        } else if sets_role {
+            "node.role"
+        } else {
+            "node.labels"
+        };
+        let new_values: Vec<&str> = fields.iter().map(|(_, value)| *value).collect();
+        self.audit(action, &node.description.hostname, &new_values.join(", ")).await;
+        Ok(())
     }
 
     pub(super) async fn remove_node(&self, request: v1::RemoveNodeRequest) -> CallResult<v1::RemoveNodeResponse> {
         let snapshot = self.snapshot().await?;
         let node = snapshot.node(&request.reference)?;
-        let id = node.id.clone();
         check_removal(node, request.force)?;
-        if !request.plan_only {
-            let files = snapshot.of_kind(v1::Kind::FileRecord).cloned().filter_map(v1::FileRecord::of);
-            let files = files.filter(|file| file.node_id == id && !file.secret_name.starts_with(CONFIG));
-            let lost: Vec<LostCopy> = files.map(|file| LostCopy::new(file, &node.description.hostname)).collect();
-            // First, because Docker forgets the tasks with their node.
-            lost_copies::add(&self.engine, &lost).await?;
-            if let Err(error) = self.engine.delete(&format!("/nodes/{id}?force={}", request.force)).await {
-                // Without an answer, the node may be removed.
-                if error.status().is_some() {
-                    lost_copies::remove(&self.engine, &lost).await?;
-                }
-                return Err(error.into());
+
+        let plan = if request.plan_only {
+            Some(plan_node_removal(&snapshot, &node.id))
+        } else {
+            self.delete_node(&snapshot, node, request.force).await?;
+            None
+        };
+        Ok(v1::RemoveNodeResponse { id: node.id.clone(), index: self.read_index().await, plan })
+    }
+
+    /// Removes the node from the Swarm, and records the secrets in its containers as lost copies.
+    async fn delete_node(&self, snapshot: &SwarmSnapshot, node: &Node, force: bool) -> Result<(), EngineError> {
+        let hostname = &node.description.hostname;
+        let copies: Vec<LostCopy> = snapshot
+            .of_kind(v1::Kind::FileRecord)
+            .cloned()
+            .filter_map(v1::FileRecord::of)
+            .filter(|file| file.node_id == node.id && !file.secret_name.starts_with(CONFIG))
+            .map(|file| LostCopy::new(file, hostname))
+            .collect();
+        // The copies are recorded first, because Docker forgets a node's tasks when the node is removed.
+        lost_copies::add(&self.engine, &copies).await?;
+
+        if let Err(error) = self.engine.delete(&format!("/nodes/{}?force={force}", node.id)).await {
+            // If Docker has not responded, it may have removed the node anyway, so the records stay.
+            let was_refused = error.status().is_some();
+            if was_refused {
+                lost_copies::remove(&self.engine, &copies).await?;
             }
-            self.audit("node.rm", &node.description.hostname, "").await;
+            return Err(error);
         }
-        let plan = request.plan_only.then(|| plan_node_removal(&snapshot, &id, true));
-        let index = self.read_index().await;
-        Ok(v1::RemoveNodeResponse { id, index, plan })
+        self.audit("node.rm", hostname, "").await;
+        Ok(())
     }
 
     pub(super) async fn get_join_token(&self, request: v1::GetJoinTokenRequest) -> CallResult<v1::JoinTokenResponse> {
-        self.token(request.role()).await
+        self.read_join_token(request.role()).await
     }
 
     pub(super) async fn rotate_join_token(
@@ -165,10 +226,11 @@ impl Swarm {
         if request.ttl_ms > 0 || request.max_uses > 0 {
             return Err(unsupported_by_docker("join tokens that expire"));
         }
-        let is_manager = request.role() == v1::Role::Manager;
-        self.update_with_switch(if is_manager { "rotateManagerToken" } else { "rotateWorkerToken" }).await?;
-        self.audit("token.rotate", if is_manager { "manager" } else { "worker" }, "").await;
-        self.token(request.role()).await
+        let role = request.role();
+        let flag = if role == v1::Role::Manager { "rotateManagerToken" } else { "rotateWorkerToken" };
+        self.update_with_flag(flag).await?;
+        self.audit("token.rotate", role_name(role), "").await;
+        self.read_join_token(role).await
     }
 
     pub(super) async fn update_cluster(
@@ -187,58 +249,56 @@ impl Swarm {
         if request.old_cluster_gone {
             return Err(unsupported_by_docker("backups"));
         }
+
         let snapshot = self.snapshot().await?;
         if request.plan_only {
-            return Ok(v1::UpdateClusterResponse {
-                index: snapshot.index,
-                plan: Some(snapshot.plan(vec![v1::PlanStep {
-                    action: v1::PlanAction::Swap.into(),
-                    subject: "the swarm's settings".to_owned(),
-                    detail: "change immediately; no task restarts".to_owned(),
-                }])),
-            });
+            let step = v1::PlanStep {
+                action: PlanAction::Swap.into(),
+                subject: "the swarm's settings".to_owned(),
+                detail: "change immediately; no task restarts".to_owned(),
+            };
+            return Ok(v1::UpdateClusterResponse { index: snapshot.index, plan: Some(snapshot.plan(vec![step])) });
         }
-        let span = |ms: Option<u64>| ms.map(|ms| json!(ms * NS));
-        let wanted = [
-            ("/EncryptionConfig/AutoLockManagers", request.autolock.map(Value::from)),
-            ("/CAConfig/NodeCertExpiry", span(request.certificate_lifetime_ms)),
-            ("/Dispatcher/HeartbeatPeriod", span(request.heartbeat_ms)),
-            ("/Orchestration/TaskHistoryRetentionLimit", request.task_history.map(Value::from)),
-            ("/Raft/SnapshotInterval", request.snapshot_every.map(Value::from)),
-        ];
-        let wanted = || wanted.iter().filter_map(|(path, value)| Some((*path, value.as_ref()?)));
-        let change = |spec: &mut Value| {
-            let before = spec.clone();
-            wanted().for_each(|(path, value)| field(spec, path).clone_from(value));
-            *spec != before
-        };
-        if self.engine.edit("swarm", change).await? {
-            let names: Vec<&str> = wanted().filter_map(|(path, _)| path.split('/').next_back()).collect();
+
+        let settings = requested_settings(&request);
+        let edit = self.engine.edit("swarm", |spec| {
+            let old_spec = spec.clone();
+            for (path, value) in &settings {
+                field(spec, path).clone_from(value);
+            }
+            *spec != old_spec
+        });
+        let has_changed = edit.await?;
+        if has_changed {
+            let names: Vec<&str> = settings.iter().filter_map(|(path, _)| path.split('/').next_back()).collect();
             self.audit("cluster.update", "the swarm", &names.join(", ")).await;
         }
         Ok(v1::UpdateClusterResponse { index: self.read_index().await, plan: None })
     }
 
-    /// Docker shows the new root once every node has a certificate from it.
+    /// Starts a rotation of the root certificate. The response has a placeholder for the fingerprint, because Docker
+    /// shows the new root only after every node has a certificate from it.
     pub(super) async fn rotate_root(&self, request: v1::RotateRootRequest) -> CallResult<v1::RotateRootResponse> {
         let snapshot = self.snapshot().await?;
         if request.plan_only {
             return Ok(v1::RotateRootResponse {
                 index: snapshot.index,
-                plan: Some(snapshot.single_step_plan("every node's certificate", true)),
+                plan: Some(snapshot.single_step_plan("every node's certificate", PlanAction::Restart)),
                 ..Default::default()
             });
         }
-        let change = |spec: &mut Value| {
-            let before = json::read::<SwarmSpec>(spec).ca_config.force_rotate;
-            let authority = &mut spec["CAConfig"];
-            authority["ForceRotate"] = json!(before + 1);
-            if let Some(life) = request.certificate_lifetime_ms {
-                authority["NodeCertExpiry"] = json!(life * NS);
+
+        let edit = self.engine.edit("swarm", |spec| {
+            // Docker creates a new root whenever this counter increases.
+            let rotation_count = json::read::<SwarmSpec>(spec).ca_config.force_rotate;
+            let ca_config = &mut spec["CAConfig"];
+            ca_config["ForceRotate"] = json!(rotation_count + 1);
+            if let Some(lifetime_ms) = request.certificate_lifetime_ms {
+                ca_config["NodeCertExpiry"] = json!(lifetime_ms * NS);
             }
             true
-        };
-        self.engine.edit("swarm", change).await?;
+        });
+        edit.await?;
         self.audit("root.rotate", "the swarm", "").await;
         Ok(v1::RotateRootResponse {
             fingerprint: NEW_ROOT.to_owned(),
@@ -247,7 +307,7 @@ impl Swarm {
         })
     }
 
-    /// Docker's managers need the new key at once, without a confirmation.
+    /// Replaces the unlock key. Docker's managers need the new key immediately; there is no step that confirms it.
     pub(super) async fn rotate_unlock_key(
         &self,
         request: v1::RotateUnlockKeyRequest,
@@ -260,15 +320,16 @@ impl Swarm {
         if request.plan_only {
             return Ok(v1::RotateUnlockKeyResponse {
                 index: snapshot.index,
-                plan: Some(snapshot.single_step_plan("the unlock key", true)),
+                plan: Some(snapshot.single_step_plan("the unlock key", PlanAction::Restart)),
                 epoch: 0,
             });
         }
-        self.update_with_switch("rotateManagerUnlockKey").await?;
+        self.update_with_flag("rotateManagerUnlockKey").await?;
         self.audit("unlock-key.rotate", "the swarm", "").await;
         Ok(v1::RotateUnlockKeyResponse { index: self.read_index().await, ..Default::default() })
     }
 
+    /// Changes nothing, because Docker activates a new unlock key without a confirmation.
     pub(super) async fn keep_unlock_key(&self, _: v1::KeepUnlockKeyRequest) -> CallResult<v1::KeepUnlockKeyResponse> {
         Ok(v1::KeepUnlockKeyResponse { index: self.read_index().await, order: 0 })
     }
@@ -280,15 +341,14 @@ impl Swarm {
         if request.shares > 0 {
             return Err(unsupported_by_docker("unlock key in shares"));
         }
-        let UnlockKey { unlock_key: key } = json::read_and_wipe(self.engine.get(UNLOCK_KEY).await?);
-        if !key.is_empty() {
+        let UnlockKey { unlock_key } = json::read_and_wipe(self.engine.get(UNLOCK_KEY).await?);
+        let key = if unlock_key.is_empty() {
+            None
+        } else {
             self.audit("unlock-key.read", "whole", "").await;
-        }
-        Ok(v1::GetUnlockKeyResponse {
-            key: (!key.is_empty()).then(|| v1::Confidential::new(key.expose().to_vec())),
-            index: self.read_index().await,
-            ..Default::default()
-        })
+            Some(v1::Confidential::new(unlock_key.expose().to_vec()))
+        };
+        Ok(v1::GetUnlockKeyResponse { key, index: self.read_index().await, ..Default::default() })
     }
 }
 

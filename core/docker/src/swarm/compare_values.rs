@@ -1,5 +1,7 @@
-//! Finds the version of a secret that has a given value. Docker never returns a value, and this crate stores no digests
-//! of them. But Docker compares values: it accepts an update of a secret with the same data, and refuses any other.
+//! Finds out which version of a secret has a given value.
+//!
+//! Docker never returns a secret's value, and this crate stores no digests. But Docker can be made to compare values:
+//! it accepts an update of a secret that repeats the same data, and refuses an update with any other data.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,10 +14,9 @@ use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
 use crate::earlier_values::DEPLOYED;
-use crate::names::CONFIG;
 use crate::snapshot::versions::{Version, VersionedSecret};
 
-/// Whether the current version has this value.
+/// Whether the secret's current version has this value.
 pub(crate) async fn is_current(engine: &Engine, secret: &VersionedSecret, value: &SecretBytes) -> Result<bool, Status> {
     match secret.current() {
         Some(current) => has_value(engine, secret, current, value).await,
@@ -23,6 +24,7 @@ pub(crate) async fn is_current(engine: &Engine, secret: &VersionedSecret, value:
     }
 }
 
+/// Whether the version has this value. For a secret, this sends the value to Docker in an update that changes nothing.
 async fn has_value(
     engine: &Engine,
     secret: &VersionedSecret,
@@ -30,56 +32,73 @@ async fn has_value(
     value: &SecretBytes,
 ) -> Result<bool, Status> {
     let data = Zeroizing::new(STANDARD.encode(value.expose()));
-    if secret.name.starts_with(CONFIG) {
+    if secret.is_config() {
         return Ok(version.docker.spec.config_data == *data);
     }
-    let object = format!("secrets/{}", version.docker.id);
-    let compared = engine.edit(&object, |spec| {
+
+    let path = format!("secrets/{}", version.docker.id);
+    let edit = engine.edit(&path, |spec| {
         spec["Data"] = json!(*data);
         true
     });
-    match compared.await {
+    match edit.await {
         Ok(_) => Ok(true),
         Err(error) if error.mentions("only updates to Labels are allowed") => Ok(false),
         Err(error) => Err(error.into()),
     }
 }
 
-/// The number of the version that got its value from the stack's file last.
-pub(super) fn deployed(secret: &VersionedSecret) -> u32 {
-    let Some(current) = secret.latest() else { return 0 };
-    let label = current.labels().get(DEPLOYED).and_then(|number| number.parse().ok());
-    // Only a rotation writes a journal. The journals of earlier releases came without this label.
-    let journal = current.journal.as_ref();
-    let is_deployed = |version: &&Version| version.journal.is_none() && (!version.is_unusable || version.is_revoked());
-    let before = || secret.stored_versions().filter(is_deployed).last();
-    match (label, journal) {
-        (Some(number), _) => number,
-        (None, None) => current.number,
-        (None, Some(journal)) => before().map_or(journal.from_number, |version| version.number),
+/// Returns the number of the version that last got its value from a stack's file, or 0 if the secret has no version.
+pub(super) fn last_deployed_number(secret: &VersionedSecret) -> u32 {
+    let Some(latest) = secret.latest() else { return 0 };
+    if let Some(label) = latest.labels().get(DEPLOYED)
+        && let Ok(number) = label.parse()
+    {
+        return number;
+    }
+    // Only a rotation writes a journal, so a version without one was deployed.
+    let Some(journal) = &latest.journal else { return latest.number };
+
+    // An earlier release of wardroom has rotated the secret without writing the label.
+    let deployed_versions =
+        secret.stored_versions().filter(|version| version.journal.is_none() && version.has_taken_effect());
+    match deployed_versions.last() {
+        Some(version) => version.number,
+        None => journal.from_number,
     }
 }
 
-/// A warning if the value is that of an earlier or revoked version, or if that cannot be determined.
-pub(super) async fn check(
+/// Returns a warning if an earlier or revoked version has this value, or if that cannot be determined because the last
+/// deployed version was deleted.
+pub(super) async fn reuse_warning(
     engine: &Engine,
     secret: &VersionedSecret,
     value: &SecretBytes,
 ) -> Result<Option<PlanCheck>, Status> {
-    let current = secret.current().map_or(u32::MAX, |current| current.number);
-    let deployed = deployed(secret);
-    let mut changed_back = None;
-    for version in secret.stored_versions().filter(|version| version.number < current || version.is_revoked()) {
+    // Without a current version, every version counts as an earlier one.
+    let current_number = match secret.current() {
+        Some(current) => current.number,
+        None => u32::MAX,
+    };
+    let deployed_number = last_deployed_number(secret);
+    let mut changed_back_warning = None;
+    for version in secret.stored_versions().filter(|version| version.number < current_number || version.is_revoked()) {
         if !has_value(engine, secret, version, value).await? {
             continue;
         }
-        if version.number >= deployed || version.is_revoked() {
+        if version.number >= deployed_number || version.is_revoked() {
             return Ok(Some(warning(ValueCheck::UsedBefore { version: version.number })));
         }
-        changed_back = Some(warning(ValueCheck::DeployedBefore { version: version.number }));
+        // The value is older than the last deployment, so somebody has changed the stack's file back.
+        changed_back_warning = Some(warning(ValueCheck::DeployedBefore { version: version.number }));
     }
-    let is_known = deployed == 0 || secret.stored_versions().any(|version| version.number == deployed);
-    Ok(if is_known { changed_back } else { Some(warning(ValueCheck::NotComparable { version: deployed })) })
+
+    let is_deployed_version_deleted =
+        deployed_number > 0 && !secret.stored_versions().any(|version| version.number == deployed_number);
+    if is_deployed_version_deleted {
+        return Ok(Some(warning(ValueCheck::NotComparable { version: deployed_number })));
+    }
+    Ok(changed_back_warning)
 }
 
 fn warning(check: ValueCheck<'_>) -> PlanCheck {
@@ -96,7 +115,7 @@ mod tests {
     use crate::snapshot::versions::group;
     use crate::tests::{journal, list};
 
-    /// A version that a rotation from `from` has created, or `docker stack deploy`.
+    /// A version that was created by a rotation from the version `from`, or else by `docker stack deploy`.
     fn version(number: u32, from: Option<u32>, label: Option<&str>) -> Value {
         let mut labels = json!({ "com.wardroom.secret": "db", VERSION_LABEL: number.to_string() });
         if let Some(from_number) = from {
@@ -134,7 +153,7 @@ mod tests {
             (vec![version(2, Some(1), None)], 1),
         ] {
             let secret = &group(&list(&versions), "")["db"];
-            assert_eq!(deployed(secret), expected, "{versions:?}");
+            assert_eq!(last_deployed_number(secret), expected, "{versions:?}");
         }
     }
 }

@@ -4,50 +4,101 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1::{self, Kind, object};
 
-use super::{CallResult, FOR_READING, Swarm, missing};
+use super::{CallResult, READ_ID_PREFIX_MIN, Swarm, not_found};
+use crate::snapshot::SwarmSnapshot;
+
+/// The filters of a `List` request, with all references resolved to ids.
+struct Selection<'a> {
+    secret_id: Option<String>,
+    service_id: Option<String>,
+    node_id: Option<String>,
+    /// The ids of the requested objects. An empty set selects all objects.
+    ids: BTreeSet<String>,
+    request: &'a v1::ListRequest,
+}
+
+impl<'a> Selection<'a> {
+    fn resolve(snapshot: &SwarmSnapshot, request: &'a v1::ListRequest) -> CallResult<Self> {
+        let secret_id = resolve_filter(snapshot, Kind::Secret, &request.secret)?;
+        let service_id = resolve_filter(snapshot, Kind::Service, &request.service)?;
+        let node_id = resolve_filter(snapshot, Kind::Node, &request.node)?;
+        let mut ids = BTreeSet::new();
+        for reference in &request.references {
+            ids.insert(resolve_id(snapshot, request.kind(), reference)?);
+        }
+        Ok(Self { secret_id, service_id, node_id, ids, request })
+    }
+
+    /// Whether the object passes the filters that apply to its kind.
+    fn passes_filters(&self, object: &v1::Object) -> bool {
+        let secret_id = self.secret_id.as_deref();
+        let service_id = self.service_id.as_deref();
+        let node_id = self.node_id.as_deref();
+        match &object.kind {
+            Some(object::Kind::Task(task)) => {
+                passes(service_id, &task.service_id)
+                    && passes(node_id, &task.node_id)
+                    && secret_id.is_none_or(|id| task.files.iter().any(|file| file.secret_id == id))
+            }
+            Some(object::Kind::FileRecord(record)) => {
+                passes(secret_id, &record.secret_id) && passes(node_id, &record.node_id)
+            }
+            Some(object::Kind::Rotation(rotation)) => passes(secret_id, &rotation.secret_id),
+            Some(object::Kind::Service(service)) => secret_id.is_none_or(|id| has_grant(service, id)),
+            Some(object::Kind::Audit(record)) => {
+                self.request.audit.as_ref().is_none_or(|filter| filter.takes(record, |_| None))
+            }
+            _ => true,
+        }
+    }
+
+    /// Whether the request refers to this object, or to no object in particular.
+    fn is_requested(&self, object: &v1::Object) -> bool {
+        self.ids.is_empty() || object.key().is_some_and(|key| self.ids.contains(&key.id))
+    }
+}
+
+/// Whether the filter is not set, or selects this id.
+fn passes(filter: Option<&str>, id: &str) -> bool {
+    filter.is_none_or(|selected_id| selected_id == id)
+}
+
+fn has_grant(service: &v1::Service, secret_id: &str) -> bool {
+    let Some(spec) = &service.spec else { return false };
+    spec.grants.iter().any(|grant| grant.secret_id == secret_id)
+}
+
+/// Resolves the reference in a filter to an id. An empty reference means that the filter is not set.
+fn resolve_filter(snapshot: &SwarmSnapshot, kind: Kind, reference: &str) -> CallResult<Option<String>> {
+    if reference.is_empty() {
+        return Ok(None);
+    }
+    resolve_id(snapshot, kind, reference).map(Some)
+}
+
+/// Returns the id of the object that `reference` refers to. Only secrets, services and nodes can be found by name.
+fn resolve_id(snapshot: &SwarmSnapshot, kind: Kind, reference: &str) -> CallResult<String> {
+    match kind {
+        Kind::Secret => Ok(snapshot.find_secret(reference, READ_ID_PREFIX_MIN)?.id),
+        Kind::Service => Ok(snapshot.find_service(reference, READ_ID_PREFIX_MIN)?.id.clone()),
+        Kind::Node => Ok(snapshot.find_node(reference, READ_ID_PREFIX_MIN)?.id.clone()),
+        _ => {
+            let mut ids = snapshot.of_kind(kind).filter_map(v1::Object::key).map(|key| key.id);
+            ids.find(|id| id.starts_with(reference)).ok_or_else(|| not_found("object", reference))
+        }
+    }
+}
 
 impl Swarm {
     pub(super) async fn list(&self, request: v1::ListRequest) -> CallResult<v1::ListResponse> {
         let snapshot = self.snapshot().await?;
-        let find = |kind: Kind, reference: &str| -> CallResult<String> {
-            Ok(match kind {
-                Kind::Secret => snapshot.find_secret(reference, FOR_READING)?.id,
-                Kind::Service => snapshot.find_service(reference, FOR_READING)?.id.clone(),
-                Kind::Node => snapshot.find_node(reference, FOR_READING)?.id.clone(),
-                _ => {
-                    let found = snapshot.of_kind(kind).filter_map(v1::Object::key);
-                    let mut found = found.filter(|key| key.id.starts_with(reference));
-                    found.next().ok_or_else(|| missing("object", reference))?.id
-                }
-            })
-        };
-        let given = |kind, reference: &str| (!reference.is_empty()).then(|| find(kind, reference)).transpose();
-        let secret = given(Kind::Secret, &request.secret)?;
-        let service = given(Kind::Service, &request.service)?;
-        let node = given(Kind::Node, &request.node)?;
-        let wanted = request.references.iter().map(|reference| find(request.kind(), reference));
-        let wanted = wanted.collect::<Result<BTreeSet<_>, _>>()?;
-        let is = |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|wanted| wanted == id);
-        let is_selected = |object: &&v1::Object| match &object.kind {
-            Some(object::Kind::Task(task)) => {
-                let uses = |id: &String| task.files.iter().any(|file| file.secret_id == *id);
-                is(&service, &task.service_id) && is(&node, &task.node_id) && secret.as_ref().is_none_or(uses)
-            }
-            Some(object::Kind::FileRecord(file_record)) => {
-                is(&secret, &file_record.secret_id) && is(&node, &file_record.node_id)
-            }
-            Some(object::Kind::Rotation(rotation)) => is(&secret, &rotation.secret_id),
-            Some(object::Kind::Service(service)) => secret.as_ref().is_none_or(|id| {
-                let mut grants = service.spec.iter().flat_map(|spec| &spec.grants);
-                grants.any(|grant| grant.secret_id == *id)
-            }),
-            Some(object::Kind::Audit(record)) => request.audit.iter().all(|filter| filter.takes(record, |_| None)),
-            _ => true,
-        };
-        let named =
-            |object: &&v1::Object| wanted.is_empty() || object.key().is_some_and(|key| wanted.contains(&key.id));
-        let objects = snapshot.of_kind(request.kind()).filter(is_selected).filter(named);
-        Ok(v1::ListResponse { index: snapshot.index, objects: objects.cloned().collect(), ..Default::default() })
+        let selection = Selection::resolve(&snapshot, &request)?;
+        let objects = snapshot
+            .of_kind(request.kind())
+            .filter(|object| selection.passes_filters(object) && selection.is_requested(object))
+            .cloned()
+            .collect();
+        Ok(v1::ListResponse { index: snapshot.index, objects, ..Default::default() })
     }
 
     pub(super) async fn status(&self, _: v1::StatusRequest) -> CallResult<v1::StatusResponse> {

@@ -1,91 +1,161 @@
-//! Parses the logs of services, as a Docker Engine sends them, into lines, each with its task. Programs with a terminal
-//! have plain output. Any other has frames, which separate the two streams.
+//! Reads the logs of services and tasks from a Docker Engine, and parses them into lines.
+//!
+//! Docker sends the output of a program with a terminal as plain text. Any other output comes in frames, whose headers
+//! tell stdout from stderr.
 
 use std::collections::BTreeMap;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Bytes, Incoming};
 use tonic::Status;
-use wardroom_api::v1::LogLine;
+use wardroom_api::ClusterObject;
+use wardroom_api::v1::{self, LogLine};
 use wardroom_engine::FRAME_HEADER_BYTES;
 use wardroom_engine::json::Time;
 
-pub(super) fn lines(
-    body: Incoming,
-    tasks: BTreeMap<String, String>,
-    has_terminal: bool,
-) -> BoxStream<'static, Result<LogLine, Status>> {
-    let take = if has_terminal { take_lines } else { take_frames };
-    let frames = stream::unfold((body, Vec::new(), tasks), move |(mut body, mut buffer, tasks)| async move {
-        let bytes = loop {
-            match body.frame().await? {
-                Ok(frame) => {
-                    if let Ok(bytes) = frame.into_data() {
-                        break bytes;
-                    }
-                }
-                Err(error) => {
-                    return Some((vec![Err(Status::unavailable(error.to_string()))], (body, buffer, tasks)));
-                }
-            }
-        };
-        buffer.extend_from_slice(&bytes);
-        let lines = take(&mut buffer, &tasks).into_iter().map(Ok).collect();
-        Some((lines, (body, buffer, tasks)))
-    });
-    frames.flat_map(stream::iter).boxed()
-}
+use super::{CallResult, READ_ID_PREFIX_MIN, Swarm};
 
-/// Removes and returns all complete lines.
-fn take_lines(buffer: &mut Vec<u8>, tasks: &BTreeMap<String, String>) -> Vec<LogLine> {
-    let end = buffer.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-    let lines: Vec<u8> = buffer.drain(..end).collect();
-    let lines = lines.split_inclusive(|byte| *byte == b'\n');
-    lines.map(|text| line(text, false, tasks)).collect()
-}
+pub(super) type LogStream = BoxStream<'static, Result<LogLine, Status>>;
 
-/// Removes and returns the lines of all complete frames.
-fn take_frames(buffer: &mut Vec<u8>, tasks: &BTreeMap<String, String>) -> Vec<LogLine> {
-    let mut lines = Vec::new();
-    let mut at = 0;
-    while let Some(header) = buffer.get(at..at + FRAME_HEADER_BYTES) {
-        let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]) as usize;
-        let Some(text) = buffer.get(at + FRAME_HEADER_BYTES..at + FRAME_HEADER_BYTES + length) else {
-            break;
-        };
-        lines.push(line(text, header[0] == 2, tasks));
-        at += FRAME_HEADER_BYTES + length;
+/// The name of each task, by its id.
+type TaskNames = BTreeMap<String, String>;
+
+/// The first byte of the header of a frame that contains stderr.
+const STDERR_STREAM: u8 = 2;
+
+impl Swarm {
+    /// Opens the log of each requested task or service, and merges their lines into one stream.
+    pub(super) async fn open_logs(&self, request: v1::LogsRequest) -> CallResult<LogStream> {
+        let snapshot = self.snapshot().await?;
+        let tasks = snapshot.of_kind(v1::Task::KIND).cloned().filter_map(v1::Task::of);
+        let task_names: TaskNames = tasks.map(|task| (task.id, task.name)).collect();
+
+        let mut streams = Vec::new();
+        for reference in &request.references {
+            let mut tasks = snapshot.docker.tasks.iter();
+            let task = tasks.find(|task| task.id == *reference || task_names.get(&task.id) == Some(reference));
+            let (object_path, spec) = if let Some(task) = task {
+                (format!("/tasks/{}", task.id), &task.spec)
+            } else {
+                let service = snapshot.find_service(reference, READ_ID_PREFIX_MIN)?;
+                (format!("/services/{}", service.id), &service.spec.task_template)
+            };
+            let body = self.engine.open(&logs_path(&object_path, &request)).await?;
+            streams.push(parse_stream(body, task_names.clone(), spec.container_spec.tty));
+        }
+        Ok(stream::select_all(streams).boxed())
     }
-    buffer.drain(..at);
+}
+
+/// Returns the path and query with which Docker sends the requested log of the task or service at `object_path`.
+fn logs_path(object_path: &str, request: &v1::LogsRequest) -> String {
+    let follow = if request.follow { "1" } else { "0" };
+    let since = request.since_ms / 1_000;
+    let tail = match request.tail {
+        Some(line_count) => line_count.to_string(),
+        None => "all".to_owned(),
+    };
+    format!("{object_path}/logs?stdout=1&stderr=1&timestamps=1&details=1&follow={follow}&since={since}&tail={tail}")
+}
+
+/// Turns the body of Docker's response into a stream of log lines.
+fn parse_stream(body: Incoming, task_names: TaskNames, has_terminal: bool) -> LogStream {
+    let reader = LogReader { body, buffer: Vec::new(), task_names, has_terminal };
+    let batches = stream::unfold(reader, |mut reader| async move {
+        let lines = match reader.next_chunk().await? {
+            Ok(chunk) => reader.parse_chunk(&chunk).into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(Status::unavailable(error.to_string()))],
+        };
+        Some((lines, reader))
+    });
+    batches.flat_map(stream::iter).boxed()
+}
+
+struct LogReader {
+    body: Incoming,
+    /// The start of a line or frame whose end has not arrived yet.
+    buffer: Vec<u8>,
+    task_names: TaskNames,
+    has_terminal: bool,
+}
+
+impl LogReader {
+    /// Returns the next bytes of the body, or `None` at its end.
+    async fn next_chunk(&mut self) -> Option<Result<Bytes, hyper::Error>> {
+        loop {
+            let frame = match self.body.frame().await? {
+                Ok(frame) => frame,
+                Err(error) => return Some(Err(error)),
+            };
+            if let Ok(chunk) = frame.into_data() {
+                return Some(Ok(chunk));
+            }
+        }
+    }
+
+    /// Adds the chunk to the buffer, and returns the lines that are complete.
+    fn parse_chunk(&mut self, chunk: &[u8]) -> Vec<LogLine> {
+        self.buffer.extend_from_slice(chunk);
+        if self.has_terminal {
+            take_lines(&mut self.buffer, &self.task_names)
+        } else {
+            take_frames(&mut self.buffer, &self.task_names)
+        }
+    }
+}
+
+/// Removes all complete lines from the buffer, and parses them.
+fn take_lines(buffer: &mut Vec<u8>, task_names: &TaskNames) -> Vec<LogLine> {
+    let Some(last_newline) = buffer.iter().rposition(|byte| *byte == b'\n') else { return Vec::new() };
+    let text: Vec<u8> = buffer.drain(..=last_newline).collect();
+    text.split_inclusive(|byte| *byte == b'\n').map(|line| parse_line(line, task_names)).collect()
+}
+
+/// Removes all complete frames from the buffer, and parses the line in each.
+fn take_frames(buffer: &mut Vec<u8>, task_names: &TaskNames) -> Vec<LogLine> {
+    let mut lines = Vec::new();
+    let mut frame_start = 0;
+    while let Some(header) = buffer.get(frame_start..frame_start + FRAME_HEADER_BYTES) {
+        let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]) as usize;
+        let text_start = frame_start + FRAME_HEADER_BYTES;
+        let Some(text) = buffer.get(text_start..text_start + length) else { break };
+        lines.push(LogLine { error: header[0] == STDERR_STREAM, ..parse_line(text, task_names) });
+        frame_start = text_start + length;
+    }
+    buffer.drain(..frame_start);
     lines
 }
 
-/// `TIME com.docker.swarm.node.id=...,com.docker.swarm.task.id=... TEXT`
-fn line(text: &[u8], error: bool, tasks: &BTreeMap<String, String>) -> LogLine {
-    let text = text.strip_suffix(b"\n").unwrap_or(text);
-    let text = text.strip_suffix(b"\r").unwrap_or(text);
-    let mut parts = text.splitn(3, |byte| *byte == b' ');
-    let mut part = || parts.next().unwrap_or_default();
-    let time = part();
-    let details = part();
-    let rest = part();
-    let detail = |name: &str| {
-        let details = String::from_utf8_lossy(details).into_owned();
-        let mut details = details.split(',').filter_map(|detail| detail.split_once('='));
-        details.find(|(key, _)| *key == name).map(|(_, value)| value.to_owned()).unwrap_or_default()
-    };
-    let task_id = detail("com.docker.swarm.task.id");
+/// Parses a line of the form `TIME com.docker.swarm.node.id=...,com.docker.swarm.task.id=... TEXT`.
+fn parse_line(line: &[u8], task_names: &TaskNames) -> LogLine {
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
+    let line = line.strip_suffix(b"\r").unwrap_or(line);
+    let mut parts = line.splitn(3, |byte| *byte == b' ');
+    let time = String::from_utf8_lossy(parts.next().unwrap_or_default());
+    let details = String::from_utf8_lossy(parts.next().unwrap_or_default());
+    let text = parts.next().unwrap_or_default();
+
+    let task_id = find_detail(&details, "com.docker.swarm.task.id");
     LogLine {
-        at_ms: Time::parse(&String::from_utf8_lossy(time)).unix_ms,
-        error,
-        text: rest.to_vec(),
-        task_name: tasks.get(&task_id).cloned().unwrap_or_default(),
-        node_id: detail("com.docker.swarm.node.id"),
+        at_ms: Time::parse(&time).unix_ms,
+        text: text.to_vec(),
+        task_name: task_names.get(&task_id).cloned().unwrap_or_default(),
+        node_id: find_detail(&details, "com.docker.swarm.node.id"),
         task_id,
         ..LogLine::default()
     }
+}
+
+/// Returns the value of `name` in a list such as `a=1,b=2`, or an empty string if it is not there.
+fn find_detail(details: &str, name: &str) -> String {
+    for (key, value) in details.split(',').filter_map(|detail| detail.split_once('=')) {
+        if key == name {
+            return value.to_owned();
+        }
+    }
+    String::new()
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Implements the Control service on a Docker Swarm, and refuses calls for features that Docker lacks. The folder has
-//! the calls by their subject, and what only they use.
+//! Implements wardroom's `Control` service on a Docker Swarm, and refuses the calls for features that Docker lacks. The
+//! files in this directory implement the calls, grouped by subject.
 
 mod cluster;
 pub(crate) mod compare_values;
@@ -14,9 +14,9 @@ mod write_off;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, oneshot};
@@ -27,11 +27,11 @@ use wardroom_api::channel::{MESSAGE_BYTES_MAX, WATCH_BYTES_MAX};
 use wardroom_api::reference::ID_PREFIX_MIN;
 use wardroom_api::v1::control_server::{Control, ControlServer};
 use wardroom_api::v1::{self, PlanAction};
-use wardroom_api::{ClusterObject, Rpc, RpcRequest};
+use wardroom_api::{Rpc, RpcRequest};
 use wardroom_engine::{Engine, json};
 
 use crate::active_rotations::{self, ActiveRotation};
-use crate::names::{CONFIG, VersionName};
+use crate::names::VersionName;
 use crate::objects::{AnySpec, Node, Service};
 use crate::rotation::RotationError;
 use crate::rotation_journal::{Journal, Phase};
@@ -39,10 +39,10 @@ use crate::snapshot::versions::VersionedSecret;
 use crate::snapshot::{Poller, SwarmSnapshot};
 use crate::{audit_log, rotation};
 
-/// The timeout for a call of a client. A change needs more than one request to the engine.
+/// How long a client waits for a call. The time is long, because one change takes several requests to the engine.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Connections of clients in this process.
+/// Receives the connections of the clients in this process.
 type Incoming = mpsc::Receiver<DuplexStream>;
 
 type CallResult<T> = Result<T, Status>;
@@ -53,7 +53,7 @@ pub(crate) struct Swarm {
     pub(crate) poller: Poller,
 }
 
-/// Serves the clients of this process until their channel is closed.
+/// Serves wardroom's API to the clients in this process, until the channel of their connections is closed.
 pub fn serve(engine: Engine, incoming: Incoming) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let swarm = Swarm { poller: Poller::start(engine.clone()), engine };
@@ -70,7 +70,7 @@ pub fn serve(engine: Engine, incoming: Incoming) -> BoxFuture<'static, ()> {
     })
 }
 
-fn missing(noun: &str, reference: &str) -> Status {
+fn not_found(noun: &str, reference: &str) -> Status {
     Status::not_found(format!("{noun} not found: {reference}"))
 }
 
@@ -78,125 +78,131 @@ fn unsupported_by_docker(what: &str) -> Status {
     Status::failed_precondition(wardroom_api::not_on_docker_swarm(what))
 }
 
-/// The shortest prefix of an id that finds an object that is only shown.
-const FOR_READING: usize = 1;
+/// A call that only reads accepts any prefix of an id. A call that changes something requires [`ID_PREFIX_MIN`].
+const READ_ID_PREFIX_MIN: usize = 1;
 
-/// Finds an object by id, by name, or by a unique prefix of its id that has at least `prefix_min` characters.
+/// Finds an object by its id, by a name, or by a unique prefix of its id that has at least `prefix_min` characters.
+/// `id_and_names` returns the id of an object, followed by its names.
 fn find_one<'a, T>(
-    all: impl Iterator<Item = &'a T> + Clone,
+    objects: impl Iterator<Item = &'a T> + Clone,
     reference: &str,
     prefix_min: usize,
     noun: &str,
-    id: impl Fn(&T) -> Vec<String>,
+    id_and_names: impl Fn(&T) -> Vec<String>,
 ) -> Result<&'a T, Status>
 where
     T: 'a,
 {
-    let mut exact = all.clone().filter(|one| id(one).iter().any(|name| name.eq_ignore_ascii_case(reference)));
-    if let Some(found) = exact.next() {
-        return Ok(found);
+    for object in objects.clone() {
+        if id_and_names(object).iter().any(|name| name.eq_ignore_ascii_case(reference)) {
+            return Ok(object);
+        }
     }
-    let mut by_prefix = all.filter(|one| id(one)[0].starts_with(reference) && reference.len() >= prefix_min);
-    match (by_prefix.next(), by_prefix.next()) {
-        (Some(found), None) => Ok(found),
+    if reference.len() < prefix_min {
+        return Err(not_found(noun, reference));
+    }
+
+    let mut prefix_matches = objects.filter(|object| id_and_names(object)[0].starts_with(reference));
+    match (prefix_matches.next(), prefix_matches.next()) {
+        (Some(object), None) => Ok(object),
         (Some(_), Some(_)) => Err(Status::invalid_argument(format!(
             "{noun} {reference} is ambiguous: several ids start with this prefix"
         ))),
-        (None, _) => Err(missing(noun, reference)),
+        (None, _) => Err(not_found(noun, reference)),
     }
 }
 
+/// Returns the secret's id, followed by every other reference that finds it.
+fn secret_id_and_names(secret: &VersionedSecret) -> Vec<String> {
+    let mut names = vec![secret.id.clone(), secret.name.clone()];
+    // A config is not found by the names of its versions, because a Docker secret may have the same name.
+    if !secret.is_config() {
+        for version in &secret.versions {
+            names.push(version.docker.id.clone());
+            names.push(version.docker.spec.name.clone());
+        }
+    }
+    names
+}
+
 impl SwarmSnapshot {
+    /// Finds a secret or config, and rejects id prefixes that are too short to be safe for a change.
     pub(crate) fn secret(&self, reference: &str) -> Result<VersionedSecret, Status> {
         self.find_secret(reference, ID_PREFIX_MIN)
     }
 
-    fn find_secret(&self, reference: &str, prefix_min: usize) -> Result<VersionedSecret, Status> {
-        let all = self.docker.versioned_secrets();
-        let names = |secret: &VersionedSecret| {
-            let versions = secret.versions.iter();
-            let versions = versions.flat_map(|version| [version.docker.id.clone(), version.docker.spec.name.clone()]);
-            let own = [secret.id.clone(), secret.name.clone()];
-            // A config in Docker may have the same name as a secret.
-            own.into_iter().chain(versions.filter(|_| !secret.name.starts_with(CONFIG))).collect()
-        };
-        find_one(all.values(), reference, prefix_min, "secret", names).cloned()
-    }
-
-    fn find_service(&self, reference: &str, prefix_min: usize) -> Result<&Service, Status> {
-        let names = |service: &Service| vec![service.id.clone(), service.spec.name.clone()];
-        find_one(self.docker.services.iter(), reference, prefix_min, "service", names)
-    }
-
-    fn find_node(&self, reference: &str, prefix_min: usize) -> Result<&Node, Status> {
-        let names = |node: &Node| vec![node.id.clone(), node.description.hostname.clone()];
-        find_one(self.docker.nodes.iter(), reference, prefix_min, "node", names)
-    }
-
+    /// Finds a service, and rejects id prefixes that are too short to be safe for a change.
     fn service(&self, reference: &str) -> Result<&Service, Status> {
         self.find_service(reference, ID_PREFIX_MIN)
     }
 
+    /// Finds a node, and rejects id prefixes that are too short to be safe for a change.
     fn node(&self, reference: &str) -> Result<&Node, Status> {
         self.find_node(reference, ID_PREFIX_MIN)
     }
 
-    fn spec(&self, service: &str) -> v1::ServiceSpec {
-        self.get::<v1::Service>(service).and_then(|service| service.spec).unwrap_or_default()
+    fn find_secret(&self, reference: &str, prefix_min: usize) -> Result<VersionedSecret, Status> {
+        let secrets = self.docker.versioned_secrets();
+        find_one(secrets.values(), reference, prefix_min, "secret", secret_id_and_names).cloned()
     }
 
-    /// A plan with one step, which replaces the tasks of its subject if anything is changed.
-    fn single_step_plan(&self, subject: &str, is_changed: bool) -> v1::Plan {
-        self.plan(vec![v1::PlanStep {
-            action: if is_changed { PlanAction::Restart } else { PlanAction::Keep }.into(),
-            subject: subject.to_owned(),
-            detail: String::new(),
-        }])
+    fn find_service(&self, reference: &str, prefix_min: usize) -> Result<&Service, Status> {
+        find_one(self.docker.services.iter(), reference, prefix_min, "service", |service| {
+            vec![service.id.clone(), service.spec.name.clone()]
+        })
+    }
+
+    fn find_node(&self, reference: &str, prefix_min: usize) -> Result<&Node, Status> {
+        find_one(self.docker.nodes.iter(), reference, prefix_min, "node", |node| {
+            vec![node.id.clone(), node.description.hostname.clone()]
+        })
+    }
+
+    /// Returns the service's spec in wardroom's form, or an empty spec if there is no such service.
+    fn service_spec(&self, service_id: &str) -> v1::ServiceSpec {
+        self.get::<v1::Service>(service_id).and_then(|service| service.spec).unwrap_or_default()
+    }
+
+    fn single_step_plan(&self, subject: &str, action: PlanAction) -> v1::Plan {
+        self.plan(vec![v1::PlanStep { action: action.into(), subject: subject.to_owned(), detail: String::new() }])
     }
 }
 
 impl Swarm {
+    /// Reads the current state of the Swarm from the engine.
     async fn snapshot(&self) -> Result<std::sync::Arc<SwarmSnapshot>, Status> {
         Ok(self.poller.read().await?)
     }
 
-    /// The index at which the change is visible.
+    /// Reads the Swarm again after a change, and returns the index at which watchers see that change. Returns 0 if the
+    /// read fails.
     async fn read_index(&self) -> u64 {
-        self.poller.read().await.map_or(0, |snapshot| snapshot.index)
-    }
-
-    /// Runs a rotation until it is over, and shows to others that it runs.
-    async fn run_rotation(&self, new: &VersionName, journal: Journal) -> Result<Journal, RotationError> {
-        let collection = journal.collection();
-        tokio::select! {
-            ended = rotation::run(&self.poller, new, journal) => ended,
-            never = Journal::send_heartbeats(&self.engine, collection, &new.id) => match never {},
+        match self.poller.read().await {
+            Ok(snapshot) => snapshot.index,
+            Err(_) => 0,
         }
     }
 
-    /// Runs a rotation in the background. Clients watch its progress.
-    fn spawn_rotation(&self, active: ActiveRotation, new: VersionName, journal: Journal) {
+    /// Runs a rotation until it is over, and sends heartbeats meanwhile, so that other clients see that it is running.
+    async fn run_rotation(&self, new_version: &VersionName, journal: Journal) -> Result<Journal, RotationError> {
+        let collection = journal.collection();
+        tokio::select! {
+            result = rotation::run(&self.poller, new_version, journal) => result,
+            never = Journal::send_heartbeats(&self.engine, collection, &new_version.id) => match never {},
+        }
+    }
+
+    /// Runs a rotation in the background. If it fails, the error message is recorded in `active_rotations`.
+    fn spawn_rotation(&self, guard: ActiveRotation, new_version: VersionName, journal: Journal) {
         let swarm = self.clone();
         tokio::spawn(async move {
             let was_cancelled = journal.is_rollback();
-            match swarm.run_rotation(&new, journal).await {
-                Ok(journal) => {
-                    let is_done = journal.phase == Phase::Done;
-                    if !is_done && !was_cancelled {
-                        active_rotations::record_failure(format!(
-                            "the rotation to {} was rolled back: {}",
-                            new.name, journal.why
-                        ));
-                    }
-                    if is_done && !journal.why.is_empty() {
-                        active_rotations::record_failure(format!("{} is in use, but {}", new.name, journal.why));
-                    }
-                }
-                Err(error) => {
-                    active_rotations::record_failure(format!("the rotation to {} has not finished: {error}", new.name));
-                }
+            let result = swarm.run_rotation(&new_version, journal).await;
+            if let Some(failure) = describe_failure(&new_version.name, result, was_cancelled) {
+                active_rotations::record_failure(failure);
             }
-            drop(active);
+            drop(guard);
+            // This read shows the end of the rotation to the watchers without delay.
             swarm.read_index().await;
         });
     }
@@ -211,11 +217,28 @@ impl Swarm {
     }
 }
 
+/// Returns the error message for a rotation to `version_name` that has not ended as requested. A rollback is no failure
+/// if the rotation was cancelled.
+fn describe_failure(version_name: &str, result: Result<Journal, RotationError>, was_cancelled: bool) -> Option<String> {
+    let journal = match result {
+        Ok(journal) => journal,
+        Err(error) => return Some(format!("the rotation to {version_name} has not finished: {error}")),
+    };
+    let is_done = journal.phase == Phase::Done;
+    if !is_done && !was_cancelled {
+        return Some(format!("the rotation to {version_name} was rolled back: {}", journal.why));
+    }
+    if is_done && !journal.why.is_empty() {
+        return Some(format!("{version_name} is in use, but {}", journal.why));
+    }
+    None
+}
+
 /// Runs a call in its own task, so that a client's timeout does not interrupt a change of several services.
 fn in_own_task<T: Send + 'static>(
     call: BoxFuture<'static, Result<T, Status>>,
 ) -> BoxFuture<'static, Result<Response<T>, Status>> {
-    // The result goes through a channel, because tokio's code for tasks is compiled again for each type of result.
+    // The result goes through a channel, because tokio's task code would be compiled again for each type of result.
     let (sender, result) = oneshot::channel();
     let task = tokio::spawn(call.map(|result| drop(sender.send(result))).boxed());
     Box::pin(async move {
@@ -224,8 +247,8 @@ fn in_own_task<T: Send + 'static>(
     })
 }
 
-/// Calls the method of the same name, which does not depend on gRPC. Written like the output of `async_trait`, which
-/// does not expand macros.
+/// Implements each listed gRPC method by calling the method of [`Swarm`] with the same name. The signatures are written
+/// as `async_trait` would generate them, because that attribute does not expand macros.
 macro_rules! supported {
     ($($method:ident: $request:ident -> $response:ident;)+) => {$(
         fn $method<'s, 'a>(
@@ -242,11 +265,12 @@ macro_rules! supported {
     )+};
 }
 
-/// Returns the `unsupported_by_docker` error for calls without a counterpart in Docker Swarm. Written like the output
-/// of `async_trait`, which does not expand macros.
+/// Implements each listed gRPC method as an error which says that a Docker Swarm lacks the given feature, and
+/// implements `rehearse` to predict those errors. The signatures are written as `async_trait` would generate them,
+/// because that attribute does not expand macros.
 macro_rules! unsupported {
     ($($method:ident: $request:ident -> $response:ident, $what:literal;)+) => {
-        /// Finds only the calls that always fail here, because Docker cannot check a change without making it.
+        /// Detects only the calls that always fail on a Swarm, because Docker cannot check a change without making it.
         fn rehearse<'s, 'a>(
             &'s self,
             request: Request<v1::RehearseRequest>,
@@ -255,13 +279,18 @@ macro_rules! unsupported {
             's: 'a,
             Self: 'a,
         {
-            let refusal = |call: &v1::RehearsedCall| match call.rpc()? {
-                $(rpc if rpc == v1::$request::RPC => Some(unsupported_by_docker($what)),)+
-                Rpc::CreateService => Some(call.decode_request().map_or_else(|error| error, |it| no_new_service(&it))),
-                _ => None,
-            };
-            let refused = request.get_ref().calls.iter().find_map(refusal);
-            ready(refused.map_or(Ok(Response::new(v1::RehearseResponse { complete: false })), Err)).boxed()
+            for call in &request.get_ref().calls {
+                let refusal = match call.rpc() {
+                    $(Some(rpc) if rpc == v1::$request::RPC => unsupported_by_docker($what),)+
+                    Some(Rpc::CreateService) => match call.decode_request() {
+                        Ok(create_request) => create_service_refusal(&create_request),
+                        Err(error) => error,
+                    },
+                    _ => continue,
+                };
+                return ready(Err(refusal)).boxed();
+            }
+            ready(Ok(Response::new(v1::RehearseResponse { complete: false }))).boxed()
         }
     $(
         fn $method<'s, 'a>(&'s self, _: Request<v1::$request>) -> BoxFuture<'a, Result<Response<v1::$response>, Status>>
@@ -277,7 +306,7 @@ macro_rules! unsupported {
 #[tonic::async_trait]
 impl Control for Swarm {
     type WatchStream = BoxStream<'static, Result<v1::WatchMessage, Status>>;
-    type LogsStream = BoxStream<'static, Result<v1::LogLine, Status>>;
+    type LogsStream = logs::LogStream;
     type BackupStream = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 
     supported!(
@@ -312,37 +341,14 @@ impl Control for Swarm {
     }
 
     async fn logs(&self, request: Request<v1::LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
-        let request = request.into_inner();
-        let snapshot = self.snapshot().await?;
-        let tasks = snapshot.of_kind(v1::Task::KIND).cloned().filter_map(v1::Task::of);
-        let tasks: BTreeMap<String, String> = tasks.map(|task| (task.id, task.name)).collect();
-        let mut all = Vec::new();
-        for reference in &request.references {
-            let mut known = snapshot.docker.tasks.iter();
-            let task = known.find(|task| task.id == *reference || tasks.get(&task.id) == Some(reference));
-            let (path, spec) = if let Some(task) = task {
-                (format!("/tasks/{}", task.id), &task.spec)
-            } else {
-                let service = snapshot.find_service(reference, FOR_READING)?;
-                (format!("/services/{}", service.id), &service.spec.task_template)
-            };
-            let has_terminal = spec.container_spec.tty;
-            let tail = request.tail.map_or_else(|| "all".to_owned(), |tail| tail.to_string());
-            let path = format!(
-                "{path}/logs?stdout=1&stderr=1&timestamps=1&details=1&follow={}&since={}&tail={tail}",
-                u8::from(request.follow),
-                request.since_ms / 1_000
-            );
-            all.push(logs::lines(self.engine.open(&path).await?, tasks.clone(), has_terminal));
-        }
-        Ok(Response::new(futures_util::stream::select_all(all).boxed()))
+        self.open_logs(request.into_inner()).await.map(Response::new)
     }
 
     async fn create_service(
         &self,
         request: Request<v1::CreateServiceRequest>,
     ) -> Result<Response<v1::CreateServiceResponse>, Status> {
-        Err(no_new_service(request.get_ref()))
+        Err(create_service_refusal(request.get_ref()))
     }
 
     async fn backup(&self, _: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
@@ -374,20 +380,25 @@ impl Control for Swarm {
     );
 }
 
-fn no_new_service(request: &v1::CreateServiceRequest) -> Status {
-    if request.spec.as_ref().is_some_and(|spec| spec.one_off) {
-        return unsupported_by_docker("way to give secrets to a program outside a service");
-    }
-    if request.spec.as_ref().and_then(|spec| spec.run.as_ref()).is_some_and(|run| run.image.is_empty()) {
-        return unsupported_by_docker("services without an image");
+/// Returns the error for a request to create a service, which wardroom never does on a Docker Swarm.
+fn create_service_refusal(request: &v1::CreateServiceRequest) -> Status {
+    if let Some(spec) = &request.spec {
+        if spec.one_off {
+            return unsupported_by_docker("way to give secrets to a program outside a service");
+        }
+        if spec.run.as_ref().is_some_and(|run| run.image.is_empty()) {
+            return unsupported_by_docker("services without an image");
+        }
     }
     Status::failed_precondition(
         "wardroom does not create services on a Docker Swarm; use `docker service create`, or deploy a stack",
     )
 }
 
-fn check_basis(confirmed: &str, plan: &v1::Plan) -> Result<(), Status> {
-    if confirmed.is_empty() || confirmed == plan.basis {
+/// Fails if the operator has confirmed a plan, and the objects that it was based on have changed since. An empty
+/// `confirmed_basis` means that no plan was confirmed.
+fn check_basis(confirmed_basis: &str, plan: &v1::Plan) -> Result<(), Status> {
+    if confirmed_basis.is_empty() || confirmed_basis == plan.basis {
         return Ok(());
     }
     Err(Status::aborted(
@@ -395,14 +406,16 @@ fn check_basis(confirmed: &str, plan: &v1::Plan) -> Result<(), Status> {
     ))
 }
 
+/// Removes and adds labels in the JSON spec of any Docker object. Returns whether the labels have changed.
 fn relabel(spec: &mut Value, add: &BTreeMap<String, String>, remove: &[String]) -> bool {
-    let before = json::read::<AnySpec>(spec).labels;
-    let mut after = before.clone();
-    after.retain(|label, _| !remove.contains(label));
-    after.extend(add.clone());
-    let is_changed = before != after;
+    let old_labels = json::read::<AnySpec>(spec).labels;
+    let mut new_labels = old_labels.clone();
+    new_labels.retain(|label, _| !remove.contains(label));
+    new_labels.extend(add.clone());
+
+    let is_changed = old_labels != new_labels;
     if is_changed {
-        spec["Labels"] = json!(after);
+        spec["Labels"] = json!(new_labels);
     }
     is_changed
 }

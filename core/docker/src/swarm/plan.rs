@@ -1,5 +1,5 @@
-//! Lists what a change would do to the services of a Docker Swarm, before it is made. A plan is valid only for the
-//! objects from which it was made.
+//! Creates plans, which show what a change would do to the services of a Docker Swarm before it is made. A plan is
+//! valid only as long as the objects that it was based on stay the same.
 
 use std::collections::BTreeSet;
 
@@ -10,46 +10,50 @@ use wardroom_api::v1::{CheckLevel, Plan, PlanAction, PlanCheck, PlanStep};
 use wardroom_keys::hex;
 
 use crate::names::STACK_LABEL;
-use crate::objects::Task;
+use crate::objects::{Service, Task};
 use crate::rotation_journal::RotatedService;
 use crate::snapshot::versions::VersionedSecret;
-use crate::snapshot::{EngineObjects, SwarmSnapshot, runs_once};
+use crate::snapshot::{EngineObjects, SwarmSnapshot, TaskCounts, runs_once};
 
+/// The plan for a rotation or revocation, and the services to change if it is carried out.
 pub(crate) struct PlannedChange {
     pub(crate) plan: Plan,
-    /// The services that the change affects.
     pub(crate) services: Vec<RotatedService>,
 }
 
 impl PlannedChange {
-    pub(crate) fn block(&mut self, text: String) {
-        self.plan.checks.push(PlanCheck { level: CheckLevel::Blocked.into(), text });
+    /// Marks the plan as impossible to carry out, for this reason.
+    pub(crate) fn block(&mut self, reason: String) {
+        self.plan.checks.push(PlanCheck { level: CheckLevel::Blocked.into(), text: reason });
         self.plan.runnable = false;
     }
 
-    /// Refuses the change if its plan is blocked.
-    pub(crate) fn check(&self) -> Result<(), Status> {
-        let mut checks = self.plan.checks.iter();
-        match checks.find(|check| check.level() == CheckLevel::Blocked) {
+    /// Fails with the first reason for which the plan is blocked, if there is one.
+    pub(crate) fn check_runnable(&self) -> Result<(), Status> {
+        match self.plan.checks.iter().find(|check| check.level() == CheckLevel::Blocked) {
             Some(check) => Err(Status::failed_precondition(check.text.clone())),
             None => Ok(()),
         }
     }
 }
 
-/// Names of the services that use one of these ids.
-pub(crate) fn users<'a>(snapshot: &'a SwarmSnapshot, ids: &[String]) -> Vec<&'a str> {
-    let specs = snapshot.docker.services.iter().map(|service| &service.spec);
-    specs.filter(|spec| ids.iter().any(|id| spec.has_version(id))).map(|spec| spec.name.as_str()).collect()
+pub(super) fn warning(text: String) -> PlanCheck {
+    PlanCheck { level: CheckLevel::Warn.into(), text }
 }
 
-/// The services that a rotation of the secret changes. Includes those that have an earlier version after a rollback or
-/// a `docker stack deploy`.
+/// Returns the names of the services whose spec uses one of these versions.
+pub(crate) fn services_using<'a>(snapshot: &'a SwarmSnapshot, version_ids: &[String]) -> Vec<&'a str> {
+    let specs = snapshot.docker.services.iter().map(|service| &service.spec);
+    specs.filter(|spec| spec.has_any_version(version_ids)).map(|spec| spec.name.as_str()).collect()
+}
+
+/// Returns the services that a rotation of the secret changes. That includes services that have returned to an earlier
+/// version through a rollback or a `docker stack deploy`.
 pub(crate) fn rotated_services(docker: &EngineObjects, secret: &VersionedSecret) -> Vec<RotatedService> {
-    let from = secret.latest().map_or(0, |latest| latest.number);
+    let from_number = secret.latest().map(|latest| latest.number).unwrap_or_default();
     let mut services = Vec::new();
     for service in &docker.services {
-        let files = secret.files_to_rotate(&service.spec, from, None);
+        let files = secret.files_to_rotate(&service.spec, from_number, None);
         if !files.is_empty() && !runs_once(docker, service) {
             services.push(RotatedService::new(service, files));
         }
@@ -57,9 +61,9 @@ pub(crate) fn rotated_services(docker: &EngineObjects, secret: &VersionedSecret)
     services
 }
 
-/// The names of the services, or of their stacks, that each warning of a plan is about.
+/// The names of the services, or of their stacks, that each warning of a plan applies to.
 #[derive(Default)]
-struct Warned {
+struct Warnings {
     run_once: Vec<String>,
     lack_tasks: Vec<String>,
     lack_health_check: Vec<String>,
@@ -67,99 +71,140 @@ struct Warned {
     stacks: BTreeSet<String>,
 }
 
-/// Plans a change of the references to these ids, which replaces the tasks. `next_deployment` is the warning for the
-/// stacks of these services.
+impl Warnings {
+    /// Records which risks there are in replacing the service's tasks.
+    fn add_risks(&mut self, service: &Service, counts: &TaskCounts) {
+        let name = &service.spec.name;
+        let container = &service.spec.task_template.container_spec;
+        if counts.running < counts.wanted {
+            self.lack_tasks.push(name.clone());
+        }
+        if container.healthcheck.is_none() {
+            self.lack_health_check.push(name.clone());
+        }
+        if !container.image.contains("@sha256:") {
+            self.lack_digest.push(name.clone());
+        }
+        if let Some(stack) = service.spec.labels.get(STACK_LABEL) {
+            self.stacks.insert(stack.clone());
+        }
+    }
+
+    /// Returns one check for each warning that applies to anything. `stack_warning` is the text for the stacks.
+    fn into_checks(self, stack_warning: &str) -> Vec<PlanCheck> {
+        let mut checks = Vec::new();
+        for (names, text) in [
+            (self.run_once, "runs once, so it is skipped and keeps its version"),
+            (self.lack_tasks, "already runs fewer tasks than it should"),
+            (self.lack_health_check, "no health check: a task counts as healthy after the monitor time"),
+            (self.lack_digest, "the image has no digest: new tasks may get another image"),
+            (self.stacks.into_iter().collect(), stack_warning),
+        ] {
+            if !names.is_empty() {
+                checks.push(warning(format!("{}: {text}", names.join(", "))));
+            }
+        }
+        checks
+    }
+}
+
+/// Plans replacing the tasks of every service that uses one of these versions.
+///
+/// Each service gets a step with `action` and `detail`. `stack_warning` says what the next deployment of the services'
+/// stacks would do.
 pub(crate) fn plan_replacement(
     snapshot: &SwarmSnapshot,
-    ids: &[String],
+    version_ids: &[String],
     action: PlanAction,
     detail: &str,
-    next_deployment: &str,
+    stack_warning: &str,
 ) -> PlannedChange {
     let mut steps = Vec::new();
     let mut services = Vec::new();
-    let mut warned = Warned::default();
+    let mut warnings = Warnings::default();
+    // The basis is a hash that changes if one of the versions or services changes.
     let mut basis = Sha256::new();
-    basis.update(ids.concat());
+    basis.update(version_ids.concat());
     for service in &snapshot.docker.services {
-        let name = service.spec.name.clone();
-        let files = service.spec.files_using(ids);
+        let files = service.spec.files_using(version_ids);
         if files.is_empty() {
             continue;
         }
         basis.update(format!("{} {}", service.id, service.version.index));
         if runs_once(&snapshot.docker, service) {
-            warned.run_once.push(name);
+            warnings.run_once.push(service.spec.name.clone());
             continue;
         }
-        let tasks = snapshot.docker.task_counts(&service.id, None);
-        if tasks.running < tasks.wanted {
-            warned.lack_tasks.push(name.clone());
-        }
+
+        let counts = snapshot.docker.task_counts(&service.id, None);
+        warnings.add_risks(service, &counts);
         steps.push(PlanStep {
             action: action.into(),
-            subject: format!("service {name}"),
-            detail: format!("{} {}, {detail}", tasks.wanted, plural(tasks.wanted, "task")),
+            subject: format!("service {}", service.spec.name),
+            detail: format!("{} {}, {detail}", counts.wanted, plural(counts.wanted, "task")),
         });
-        let container = &service.spec.task_template.container_spec;
-        if container.healthcheck.is_none() {
-            warned.lack_health_check.push(name.clone());
-        }
-        if !container.image.contains("@sha256:") {
-            warned.lack_digest.push(name.clone());
-        }
-        warned.stacks.extend(service.spec.labels.get(STACK_LABEL).cloned());
         services.push(RotatedService::new(service, files));
     }
-    let warnings = [
-        (warned.run_once, "runs once, so it is skipped and keeps its version"),
-        (warned.lack_tasks, "already runs fewer tasks than it should"),
-        (warned.lack_health_check, "no health check: a task counts as healthy after the monitor time"),
-        (warned.lack_digest, "the image has no digest: new tasks may get another image"),
-        (warned.stacks.into_iter().collect(), next_deployment),
-    ];
-    let warnings = warnings.into_iter().filter(|(names, _)| !names.is_empty());
-    let checks = warnings.map(|(names, text)| PlanCheck {
-        level: CheckLevel::Warn.into(),
-        text: format!("{}: {text}", names.join(", ")),
-    });
+
     let basis = hex(&basis.finalize()[..8]);
-    PlannedChange { plan: Plan { basis, checks: checks.collect(), ..snapshot.plan(steps) }, services }
+    let checks = warnings.into_checks(stack_warning);
+    PlannedChange { plan: Plan { basis, checks, ..snapshot.plan(steps) }, services }
 }
 
-/// Plans the drain or removal of a node: the tasks that stop there, and the secrets that its containers may keep.
-pub(crate) fn plan_node_removal(snapshot: &SwarmSnapshot, node: &str, is_removed: bool) -> Plan {
+/// Plans the drain of a node. The plan lists the tasks that stop there, and warns about services that run nowhere else.
+pub(crate) fn plan_node_drain(snapshot: &SwarmSnapshot, node_id: &str) -> Plan {
     let mut steps = Vec::new();
-    let mut unavailable = Vec::new();
-    let mut held = BTreeSet::new();
+    let mut unavailable_services = Vec::new();
     for service in &snapshot.docker.services {
-        let name = service.spec.name.as_str();
-        let tasks = snapshot.docker.tasks_of(&service.id);
-        let here: Vec<&Task> = tasks.filter(|task| task.node_id == node && task.has_container()).collect();
-        if here.is_empty() {
+        let tasks_on_node = containers_on_node(&snapshot.docker, service, node_id).count();
+        if tasks_on_node == 0 {
             continue;
         }
-        let wanted = snapshot.docker.task_counts(&service.id, None).wanted;
+        let name = service.spec.name.as_str();
+        let wanted_tasks = snapshot.docker.task_counts(&service.id, None).wanted;
         let is_global = service.spec.mode.global.is_some();
-        let then = if is_global { "end" } else { "start elsewhere" };
+        let consequence = if is_global { "end" } else { "start elsewhere" };
         steps.push(PlanStep {
             action: PlanAction::Restart.into(),
             subject: format!("service {name}"),
-            detail: format!("{} of {wanted} tasks stop here and {then}", here.len()),
+            detail: format!("{tasks_on_node} of {wanted_tasks} tasks stop here and {consequence}"),
         });
-        if usize::try_from(wanted) == Ok(here.len()) && !is_global {
-            unavailable.push(name);
-        }
-        for task in here {
-            held.extend(task.spec.container_spec.secrets.iter().map(|secret| secret.secret_name.as_str()));
+        if usize::try_from(wanted_tasks) == Ok(tasks_on_node) && !is_global {
+            unavailable_services.push(name);
         }
     }
-    let held = held.into_iter().collect::<Vec<_>>().join(", ");
-    let warnings = [
-        (!unavailable.is_empty()).then(|| format!("{}: unavailable until a new task runs", unavailable.join(", "))),
-        (is_removed && !held.is_empty())
-            .then(|| format!("an unreachable machine keeps using {held}: rotate them unless the machine is shut down")),
-    ];
-    let checks = warnings.into_iter().flatten().map(|text| PlanCheck { level: CheckLevel::Warn.into(), text });
-    Plan { checks: checks.collect(), ..snapshot.plan(steps) }
+
+    let mut plan = snapshot.plan(steps);
+    if !unavailable_services.is_empty() {
+        plan.checks.push(warning(format!("{}: unavailable until a new task runs", unavailable_services.join(", "))));
+    }
+    plan
+}
+
+/// Plans the removal of a node. In addition to the plan for a drain, it warns about the secrets that the node may keep.
+pub(crate) fn plan_node_removal(snapshot: &SwarmSnapshot, node_id: &str) -> Plan {
+    let mut secret_names = BTreeSet::new();
+    for service in &snapshot.docker.services {
+        for task in containers_on_node(&snapshot.docker, service, node_id) {
+            secret_names.extend(task.spec.container_spec.secrets.iter().map(|secret| secret.secret_name.as_str()));
+        }
+    }
+    let secret_names = secret_names.into_iter().collect::<Vec<_>>().join(", ");
+
+    let mut plan = plan_node_drain(snapshot, node_id);
+    if !secret_names.is_empty() {
+        plan.checks.push(warning(format!(
+            "an unreachable machine keeps using {secret_names}: rotate them unless the machine is shut down"
+        )));
+    }
+    plan
+}
+
+/// Returns the tasks of the service that have a container on the node.
+fn containers_on_node<'a>(
+    docker: &'a EngineObjects,
+    service: &'a Service,
+    node_id: &'a str,
+) -> impl Iterator<Item = &'a Task> {
+    docker.tasks_of(&service.id).filter(move |task| task.node_id == node_id && task.has_container())
 }

@@ -3,12 +3,17 @@
 use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{self, PlanAction};
 
-use super::plan::users;
+use super::plan::services_using;
 use super::{CallResult, Swarm};
-use crate::names::CONFIG;
-use crate::objects::Service;
 use crate::snapshot::SwarmSnapshot;
 use crate::snapshot::versions::{Version, VersionedSecret};
+
+/// A stored version that is not the current one.
+struct OldVersion<'a> {
+    version: &'a Version,
+    /// `None` if the version can be deleted.
+    reason_to_keep: Option<String>,
+}
 
 impl Swarm {
     pub(super) async fn prune_versions(
@@ -16,96 +21,117 @@ impl Swarm {
         request: v1::PruneVersionsRequest,
     ) -> CallResult<v1::PruneVersionsResponse> {
         let snapshot = self.snapshot().await?;
-        let wanted = request.references.iter().map(|reference| snapshot.secret(reference).map(|secret| secret.id));
-        let wanted = wanted.collect::<CallResult<Vec<String>>>()?;
+        let mut requested_ids = Vec::new();
+        for reference in &request.references {
+            requested_ids.push(snapshot.secret(reference)?.id);
+        }
+
         let mut steps = Vec::new();
-        let mut unneeded = Vec::new();
-        let secrets =
-            snapshot.docker.versioned_secrets().into_values().filter(|secret| !secret.name.starts_with(CONFIG));
-        for secret in secrets.filter(|secret| wanted.is_empty() || wanted.contains(&secret.id)) {
-            for (version, reason) in old_versions(&snapshot, &secret, &request) {
-                let action = if reason.is_some() { PlanAction::Keep } else { PlanAction::Destroy };
-                if reason.is_none() {
-                    unneeded.push(version.clone());
+        let mut unneeded_versions = Vec::new();
+        for secret in snapshot.docker.versioned_secrets().into_values() {
+            let is_requested = requested_ids.is_empty() || requested_ids.contains(&secret.id);
+            if secret.is_config() || !is_requested {
+                continue;
+            }
+            for old_version in old_versions(&snapshot, &secret, &request) {
+                steps.push(plan_step(&secret, &old_version));
+                if old_version.reason_to_keep.is_none() {
+                    unneeded_versions.push(old_version.version.name());
                 }
-                steps.push(v1::PlanStep {
-                    action: action.into(),
-                    subject: format!("{} (version {} of {})", version.docker.spec.name, version.number, secret.name),
-                    detail: reason
-                        .map_or_else(|| "no service needs this version".to_owned(), |why| format!("stays: {why}")),
-                });
             }
         }
+
         if !request.plan_only {
-            for version in &unneeded {
-                self.engine.delete(&format!("/secrets/{}", version.docker.id)).await?;
-                self.audit_event(Event::Destroyed { versions: Versions::all(&version.docker.spec.name), note: "" })
-                    .await;
+            for version in &unneeded_versions {
+                self.engine.delete(&format!("/secrets/{}", version.id)).await?;
+                self.audit_event(Event::Destroyed { versions: Versions::all(&version.name), note: "" }).await;
             }
         }
         Ok(v1::PruneVersionsResponse {
             plan: Some(snapshot.plan(steps)),
-            destroyed: unneeded.into_iter().map(|version| version.docker.spec.name).collect(),
+            destroyed: unneeded_versions.into_iter().map(|version| version.name).collect(),
             index: self.read_index().await,
         })
     }
 }
 
-/// The stored versions except the current one, oldest first, each with the reason to keep it, if any.
+fn plan_step(secret: &VersionedSecret, old_version: &OldVersion<'_>) -> v1::PlanStep {
+    let version = old_version.version;
+    let subject = format!("{} (version {} of {})", version.docker.spec.name, version.number, secret.name);
+    let (action, detail) = match &old_version.reason_to_keep {
+        Some(reason) => (PlanAction::Keep, format!("stays: {reason}")),
+        None => (PlanAction::Destroy, "no service needs this version".to_owned()),
+    };
+    v1::PlanStep { action: action.into(), subject, detail }
+}
+
+/// Returns the secret's stored versions except the current one, oldest first, and decides which of them to keep.
 fn old_versions<'a>(
     snapshot: &SwarmSnapshot,
     secret: &'a VersionedSecret,
     request: &v1::PruneVersionsRequest,
-) -> Vec<(&'a Version, Option<String>)> {
-    let current = secret.current().map_or(0, |version| version.number);
-    let old: Vec<&Version> = secret.stored_versions().filter(|version| version.number != current).collect();
-    let keep = usize::try_from(request.keep.unwrap_or(0)).unwrap_or(usize::MAX);
-    let reason = |position: usize, version: &Version| {
-        // A version is old since the next one was created. The engine tells its time only to the second.
-        let next = secret.versions.iter().find(|next| next.number > version.number);
-        let age_ms = next.map_or(0, |next| snapshot.docker.now_ms.saturating_sub(next.docker.created_at.unix_ms));
-        if old.len() - position <= keep {
-            Some(format!("one of the newest {keep} versions"))
-        } else if u64::try_from(age_ms).unwrap_or(0) < request.older_than_ms {
+) -> Vec<OldVersion<'a>> {
+    let current_number = secret.current_number();
+    let versions: Vec<&Version> = secret.stored_versions().filter(|version| version.number != current_number).collect();
+    let keep_count = usize::try_from(request.keep.unwrap_or(0)).unwrap_or(usize::MAX);
+
+    let mut old_versions = Vec::new();
+    for (position, &version) in versions.iter().enumerate() {
+        let is_among_newest = versions.len() - position <= keep_count;
+        let reason_to_keep = if is_among_newest {
+            Some(format!("one of the newest {keep_count} versions"))
+        } else if ms_since_replaced(snapshot, secret, version) < request.older_than_ms {
             Some("not old enough".to_owned())
         } else {
-            reason_to_keep(snapshot, secret, version)
-        }
-    };
-    let mut reasons: Vec<_> =
-        old.iter().enumerate().map(|(position, version)| (*version, reason(position, version))).collect();
-    // Without a revoked latest version, an earlier one would be current again.
-    let keeps_earlier = reasons.iter().any(|(version, reason)| reason.is_some() && !version.is_unusable);
-    let latest = secret.latest().map(|latest| latest.number);
-    if let Some((_, reason)) = reasons.iter_mut().find(|(version, _)| keeps_earlier && Some(version.number) == latest) {
-        reason
-            .get_or_insert_with(|| "an earlier version would become current again; revoke that version too".to_owned());
+            why_still_needed(snapshot, secret, version)
+        };
+        old_versions.push(OldVersion { version, reason_to_keep });
     }
-    reasons
+    protect_revoked_latest(secret, &mut old_versions);
+    old_versions
 }
 
-/// Why the version is still needed, if it is.
-fn reason_to_keep(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version: &Version) -> Option<String> {
-    let ids = [version.docker.id.clone()];
+/// Keeps a revoked latest version as long as a usable version is kept. Otherwise that one would become current again.
+fn protect_revoked_latest(secret: &VersionedSecret, old_versions: &mut [OldVersion<'_>]) {
+    let keeps_usable_version = old_versions.iter().any(|old| old.reason_to_keep.is_some() && !old.version.is_unusable);
+    if keeps_usable_version
+        && let Some(latest) = secret.latest()
+        && let Some(old) = old_versions.iter_mut().find(|old| old.version.number == latest.number)
+        && old.reason_to_keep.is_none()
+    {
+        old.reason_to_keep = Some("an earlier version would become current again; revoke that version too".to_owned());
+    }
+}
+
+/// Returns the time since the next version of the secret was created, or 0 if there is no later version.
+fn ms_since_replaced(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version: &Version) -> u64 {
+    let Some(successor) = secret.versions.iter().find(|other| other.number > version.number) else { return 0 };
+    // The difference can be negative, because the engine reports its time only to the second.
+    let elapsed_ms = snapshot.docker.now_ms.saturating_sub(successor.docker.created_at.unix_ms);
+    u64::try_from(elapsed_ms).unwrap_or(0)
+}
+
+/// Explains what still depends on the version, or returns `None` if nothing does.
+fn why_still_needed(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version: &Version) -> Option<String> {
+    let id = &version.docker.id;
     if let Some(owner) = secret.owner() {
         return Some(format!(
             "service {} of a wardroom cluster syncs the secret, and removes old versions",
             owner.service
         ));
     }
-    if let Some(journal) = secret.journals().find(|journal| journal.may_restore(&version.docker.id)) {
+    if let Some(journal) = secret.journals().find(|journal| journal.may_restore(id)) {
         return Some(format!("rotation {} may return to it", journal.id));
     }
-    if let Some(service) = users(snapshot, &ids).first() {
+    if let Some(service) = services_using(snapshot, std::slice::from_ref(id)).first() {
         return Some(format!("service {service} uses it"));
     }
-    let had_it =
-        |service: &&Service| service.previous_spec.as_ref().is_some_and(|spec| spec.has_version(&version.docker.id));
-    let previous = snapshot.docker.services.iter().find(had_it);
-    if let Some(service) = previous.filter(|_| !version.is_revoked()) {
+    if !version.is_revoked()
+        && let Some(service) = snapshot.docker.services.iter().find(|service| service.previous_spec_has_version(id))
+    {
         return Some(format!("a rollback of service {} would return to it", service.spec.name));
     }
-    snapshot.docker.host_with_version(&version.docker.id).map(|host| format!("a container on {host} still has it"))
+    snapshot.docker.host_with_version(id).map(|host| format!("a container on {host} still has it"))
 }
 
 #[cfg(test)]
@@ -142,8 +168,8 @@ mod tests {
             let docker = EngineObjects { secrets, services, now_ms: 1_577_836_800_000, ..EngineObjects::default() };
             let snapshot = SwarmSnapshot { docker, ..SwarmSnapshot::default() };
             let secret = &snapshot.docker.versioned_secrets()["db"];
-            let reasons = old_versions(&snapshot, secret, &v1::PruneVersionsRequest::default());
-            let removed = reasons.iter().filter(|(_, reason)| reason.is_none()).map(|(version, _)| version.number);
+            let versions = old_versions(&snapshot, secret, &v1::PruneVersionsRequest::default());
+            let removed = versions.iter().filter(|old| old.reason_to_keep.is_none()).map(|old| old.version.number);
             assert_eq!(removed.collect::<Vec<u32>>(), expected, "{case}");
         }
     }

@@ -1,6 +1,7 @@
 //! Creates, rotates, revokes and removes secrets of a Docker Swarm.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,11 +14,11 @@ use wardroom_api::v1::{self, PlanAction, RotationAction, value};
 use wardroom_engine::json;
 use wardroom_keys::{OsRandom, Placeholder, Random, SecretBytes, hex, password};
 
-use super::plan::{PlannedChange, plan_replacement, rotated_services, users};
-use super::{CallResult, Swarm, check_basis, compare_values, missing, relabel, unsupported_by_docker};
+use super::plan::{PlannedChange, plan_replacement, rotated_services, services_using, warning};
+use super::{CallResult, Swarm, check_basis, compare_values, not_found, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
 use crate::earlier_values::DEPLOYED;
-use crate::names::{CONFIG, REVOKED_LABEL, VersionName, collection, is_own_label, labels_of, shown};
+use crate::names::{REVOKED_LABEL, VersionName, collection, is_own_label, labels_of, shown};
 use crate::objects::{Created, change_files};
 use crate::owner::OwnerLabel;
 use crate::rotation::{self, is_abandoned};
@@ -27,60 +28,68 @@ use crate::snapshot::{EngineObjects, SwarmSnapshot, held_secrets};
 use crate::{audit_log, deployments};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
-const ROLLBACK: &str =
+/// Names the missing feature in the error for a rollback of a secret.
+const ROLLBACK_FEATURE: &str =
     "secret rollback, because it never returns a secret's value (rotate with a file that contains the earlier value)";
 
-/// The bytes of a request, or as many random characters as it asks for.
-fn bytes(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
+/// Returns the new value that a request specifies: either its bytes, or a generated password of the requested length.
+fn resolve_value(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
     match value.and_then(|mut value| value.source.take()) {
         Some(value::Source::Bytes(bytes)) => Ok(SecretBytes::new(bytes)),
         Some(value::Source::Generate(generate)) => {
             let length = usize::try_from(generate.length).unwrap_or(usize::MAX);
-            // Docker has the same limit, but would report it only after the memory was allocated.
+            // Docker has the same limit. It is checked here too, so that a huge length allocates no memory.
             if length > VALUE_BYTES_MAX {
                 return Err(Status::invalid_argument(format!("a secret is limited to {VALUE_BYTES_MAX} bytes")));
             }
             Ok(password(&OsRandom, length))
         }
         Some(value::Source::From(_)) => Err(unsupported_by_docker("sources")),
-        Some(value::Source::Earlier(_)) => Err(unsupported_by_docker(ROLLBACK)),
+        Some(value::Source::Earlier(_)) => Err(unsupported_by_docker(ROLLBACK_FEATURE)),
         None => Err(Status::invalid_argument("a value is required: provide bytes, or a length to generate")),
     }
 }
 
-/// The version to which a rotation moves.
+/// The version that a rotation creates.
 pub(crate) struct NewVersion<'a> {
     pub(crate) number: u32,
     pub(crate) name: String,
     pub(crate) value: &'a SecretBytes,
-    /// Besides those of the current version.
+    /// Labels to add to those that are copied from the latest version.
     pub(crate) labels: BTreeMap<String, String>,
 }
 
+/// A rotation whose new version and journal are stored in Docker, and that has not changed any service yet.
+pub(crate) struct StartedRotation {
+    guard: ActiveRotation,
+    new_version: VersionName,
+    pub(crate) journal: Journal,
+}
+
 impl Swarm {
-    /// Creates a secret or config in Docker. Returns its id.
+    /// Creates the Docker secret or config `docker_name`, as a version of `secret_name`. Returns Docker's id for it.
     pub(crate) async fn create_docker_secret(
         &self,
         secret_name: &str,
-        name: &str,
+        docker_name: &str,
         value: &SecretBytes,
         labels: BTreeMap<String, String>,
         templating: &Value,
     ) -> CallResult<String> {
-        let mut body = json!({ "Name": name, "Data": STANDARD.encode(value.expose()), "Labels": labels });
+        let mut body = json!({ "Name": docker_name, "Data": STANDARD.encode(value.expose()), "Labels": labels });
         if templating.is_object() {
             body["Templating"] = templating.clone();
         }
-        let created = self.engine.post(&format!("/{}/create", collection(secret_name)), &body).await;
+        let response = self.engine.post(&format!("/{}/create", collection(secret_name)), &body).await;
         json::wipe(body);
-        Ok(json::read::<Created>(&created?).id)
+        Ok(json::read::<Created>(&response?).id)
     }
 
     pub(super) async fn create_secret(&self, request: v1::CreateSecretRequest) -> CallResult<v1::CreateSecretResponse> {
         let name = request.name;
-        // Checks wardroom's name, because the versions of a rotated secret have other names in Docker.
-        let known = self.snapshot().await?.secret(&name).ok();
-        if known.as_ref().is_some_and(|secret| secret.stored_versions().next().is_some()) {
+        // Docker would not detect every duplicate, because the versions of a rotated secret have other names there.
+        let existing = self.snapshot().await?.secret(&name).ok();
+        if existing.as_ref().is_some_and(VersionedSecret::has_stored_version) {
             return Err(Status::already_exists(format!("secret {name} already exists")));
         }
         let has_schedule = request.schedule.is_some() || request.max_age_ms > 0 || !request.rotate_hours.is_empty();
@@ -90,177 +99,207 @@ impl Swarm {
         if request.ends_at_ms != 0 {
             return Err(unsupported_by_docker("expiry dates"));
         }
-        let value = bytes(request.value)?;
+
+        let value = resolve_value(request.value)?;
+        // If containers still have a deleted secret of this name, the numbering continues after it.
+        let number = match existing {
+            Some(deleted_secret) => deleted_secret.next_number(),
+            None => 1,
+        };
         let mut labels = request.labels;
-        labels.extend(labels_of(shown(&name), known.map_or(1, |removed| removed.next_number())));
+        labels.extend(labels_of(shown(&name), number));
         let templating = match request.template_driver.as_str() {
             "" => Value::Null,
             driver => json!({ "Name": driver }),
         };
         let version_id = self.create_docker_secret(&name, shown(&name), &value, labels, &templating).await?;
         self.audit("secret.create", &name, "").await;
+
         let snapshot = self.snapshot().await?;
         Ok(v1::CreateSecretResponse { id: snapshot.secret(&name)?.id, version_id, index: snapshot.index })
     }
 
+    /// Stores a new version, and starts moving the services to it in the background.
     pub(super) async fn rotate_secret(
         &self,
         mut request: v1::RotateSecretRequest,
     ) -> CallResult<v1::RotateSecretResponse> {
         let snapshot = self.snapshot().await?;
         let secret = snapshot.secret(&request.reference)?;
-        let mut planned = plan_rotation(&snapshot, &secret, request.erase_old);
-        if let Some(value::Source::Earlier(number)) = request.value.as_ref().and_then(|value| value.source.as_ref()) {
-            request.value = Some(v1::Value::from_bytes(earlier_data(&secret, *number)?));
+        let mut change = plan_rotation(&snapshot, &secret, request.erase_old);
+        if let Some(value) = &request.value
+            && let Some(value::Source::Earlier(number)) = &value.source
+        {
+            request.value = Some(v1::Value::from_bytes(earlier_config_data(&secret, *number)?));
         }
-        if let Some(text) = placeholder_refusal(&secret, request.value.as_ref()) {
-            planned.block(text);
+        if let Some(reason) = placeholder_refusal(&secret, request.value.as_ref()) {
+            change.block(reason);
         }
+
         if request.if_changed {
-            let value = bytes(request.value.take())?;
+            let value = resolve_value(request.value.take())?;
             if compare_values::is_current(&self.engine, &secret, &value).await? {
                 return Ok(v1::RotateSecretResponse { index: snapshot.index, ..Default::default() });
             }
-            if request.plan_only {
-                planned.plan.checks.extend(compare_values::check(&self.engine, &secret, &value).await?);
+            if request.plan_only
+                && let Some(check) = compare_values::reuse_warning(&self.engine, &secret, &value).await?
+            {
+                change.plan.checks.push(check);
             }
             request.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
         }
-        check_basis(&request.plan_basis, &planned.plan)?;
+
+        check_basis(&request.plan_basis, &change.plan)?;
         let (version, version_name) = next_version(&snapshot.docker, &secret, 0);
         if request.plan_only {
             return Ok(v1::RotateSecretResponse {
                 index: snapshot.index,
-                plan: Some(planned.plan),
+                plan: Some(change.plan),
                 version,
                 version_name,
                 ..Default::default()
             });
         }
-        planned.check()?;
-        let value = bytes(request.value)?;
+
+        change.check_runnable()?;
+        let value = resolve_value(request.value)?;
         let new = NewVersion { number: version, name: version_name.clone(), value: &value, labels: BTreeMap::new() };
-        let (active, new, journal) = self.begin_rotation(&secret, new, planned.services, request.erase_old).await?;
+        let StartedRotation { guard, new_version, journal } =
+            self.begin_rotation(&secret, new, change.services, request.erase_old).await?;
         let rotation_id = journal.id.clone();
-        self.spawn_rotation(active, new, journal);
+        self.spawn_rotation(guard, new_version, journal);
         let index = self.read_index().await;
-        Ok(v1::RotateSecretResponse { plan: Some(planned.plan), rotation_id, version, version_name, index })
+        Ok(v1::RotateSecretResponse { plan: Some(change.plan), rotation_id, version, version_name, index })
     }
 
-    /// Stores the new version, with the journal of a rotation that the caller has to run.
+    /// Stores the new version in Docker, together with the journal of a new rotation. The caller runs that rotation.
     pub(crate) async fn begin_rotation(
         &self,
         secret: &VersionedSecret,
         new: NewVersion<'_>,
         services: Vec<RotatedService>,
         erases_old: bool,
-    ) -> CallResult<(ActiveRotation, VersionName, Journal)> {
-        // A revoked secret gets a new value, too.
-        let current = secret.latest().ok_or_else(|| {
-            Status::failed_precondition(
+    ) -> CallResult<StartedRotation> {
+        // The latest version is used even if it is revoked, so that a revoked secret can get a new value.
+        let Some(latest) = secret.latest() else {
+            return Err(Status::failed_precondition(
                 "Docker no longer has any version of the secret; create it again with `wardroom secret create`",
-            )
-        })?;
-        let mut id = [0; 8];
-        OsRandom.fill(&mut id);
-        let caller = audit_log::caller();
-        let journal = Journal {
-            id: format!("r{}", hex(&id)),
-            from: current.name(),
-            from_number: current.number,
-            phase: Phase::Rolling,
-            erases: erases_old,
-            why: String::new(),
-            by: format!("{}@{}", caller.user, caller.host),
-            began_ms: Timestamp::now().as_millisecond(),
-            ended_ms: 0,
-            services,
-            is_config: secret.name.starts_with(CONFIG),
-            waiting: None,
+            ));
         };
-        let mut all = current.labels().clone();
-        all.retain(|label, _| !is_own_label(label));
-        all.extend(new.labels);
-        all.extend(labels_of(shown(&secret.name), new.number));
-        all.insert(ROTATION_LABEL.to_owned(), journal.to_json());
-        all.insert(DEPLOYED.to_owned(), compare_values::deployed(secret).to_string());
-        // Registered before the journal is visible, because a rotation that no process runs counts as unattended.
-        let active = ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;
-        let templating = &current.docker.spec.templating;
-        let id = self.create_docker_secret(&secret.name, &new.name, new.value, all, templating).await?;
+        let journal = new_journal(secret, latest, services, erases_old);
+
+        let mut labels = latest.labels().clone();
+        labels.retain(|label, _| !is_own_label(label));
+        labels.extend(new.labels);
+        labels.extend(labels_of(shown(&secret.name), new.number));
+        labels.insert(ROTATION_LABEL.to_owned(), journal.to_json());
+        labels.insert(DEPLOYED.to_owned(), compare_values::last_deployed_number(secret).to_string());
+
+        // The rotation is registered before its journal is stored, so that it never appears to be abandoned.
+        let guard = ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;
+        let templating = &latest.docker.spec.templating;
+        let id = self.create_docker_secret(&secret.name, &new.name, new.value, labels, templating).await?;
         self.audit_event(Event::RotatedOnSwarm { secret: &secret.name, from: &journal.from.name, to: &new.name }).await;
-        Ok((active, VersionName { id, name: new.name }, journal))
+        Ok(StartedRotation { guard, new_version: VersionName { id, name: new.name }, journal })
     }
 
-    /// Removes versions from the services, and marks them as revoked. Their values stay in Docker's store until the
-    /// versions are removed.
+    /// Removes one version, or all versions, from the services and marks them as revoked. Their values stay in Docker's
+    /// store until the versions are deleted.
     pub(super) async fn revoke_secret(&self, request: v1::RevokeSecretRequest) -> CallResult<v1::RevokeSecretResponse> {
         let snapshot = self.snapshot().await?;
         if request.shred {
             return Err(unsupported_by_docker("keys that can be destroyed"));
         }
-        let all_versions = snapshot.secret(&request.reference)?;
-        let mut secret = all_versions.clone();
-        if request.version > 0 {
-            secret.versions.retain(|version| version.number == request.version);
-            if secret.versions.is_empty() {
-                return Err(missing("version", &format!("{}@{}", secret.name, request.version)));
+        let secret = snapshot.secret(&request.reference)?;
+        let revokes_all = request.version == 0;
+        let mut to_revoke = secret.clone();
+        if !revokes_all {
+            to_revoke.versions.retain(|version| version.number == request.version);
+            if to_revoke.versions.is_empty() {
+                return Err(not_found("version", &format!("{}@{}", secret.name, request.version)));
             }
         }
-        let ids = secret.version_ids();
-        let planned = revoked(&snapshot, &all_versions, &ids, request.version == 0);
-        check_basis(&request.plan_basis, &planned.plan)?;
+
+        let version_ids = to_revoke.version_ids();
+        let change = plan_revocation(&snapshot, &secret, &version_ids, revokes_all);
+        check_basis(&request.plan_basis, &change.plan)?;
         if !request.plan_only {
-            planned.check()?;
-            // Only the revoke of all versions gets here during a rotation, and leaves it nothing to move to.
-            if let Some((version, journal)) = all_versions.running_rotation().filter(|_| request.version == 0) {
-                let why = "the secret was revoked".to_owned();
-                let mut ended = Journal { phase: Phase::RolledBack, why, ..journal.clone() };
-                let stored = rotation::store_journal(&self.engine, &version.name(), &mut ended, journal.phase).await;
-                stored.map_err(|error| Status::aborted(format!("{error}; try again")))?;
+            change.check_runnable()?;
+            if revokes_all {
+                self.end_rotation_for_revocation(&secret).await?;
             }
-            for rotated in &planned.services {
-                let object = format!("services/{}", rotated.id);
-                let stays = |_: &str, version: &VersionName| (!ids.contains(&version.id)).then(|| version.clone());
-                self.engine.edit(&object, |spec| change_files(spec, &stays)).await?;
-                // Writes the spec a second time: Docker rolls back to the spec before the last write, which would
-                // restore the version.
-                self.engine.edit(&object, |_| true).await?;
-            }
-            for version in secret.stored_versions() {
-                let revoke = |spec: &mut Value| {
-                    spec["Labels"][REVOKED_LABEL] = json!(Timestamp::now().to_string());
-                    true
-                };
-                self.engine.edit(&secret.path_of(version), revoke).await?;
-            }
-            let versions = secret.versions.iter().map(|it| (it.docker.spec.name.as_str(), it.docker.id.as_str()));
-            self.audit_event(Event::RevokedOnSwarm { secret: &secret.name, versions: versions.collect() }).await;
+            self.remove_from_services(&change.services, &version_ids).await?;
+            self.mark_as_revoked(&to_revoke).await?;
         }
-        Ok(v1::RevokeSecretResponse { plan: Some(planned.plan), index: self.read_index().await, order: 0 })
+        Ok(v1::RevokeSecretResponse { plan: Some(change.plan), index: self.read_index().await, order: 0 })
     }
 
-    /// Removes all versions or none. Docker refuses to remove a version that a service uses, which would stop the
-    /// removal halfway. It does remove one that only containers have.
+    /// Ends the secret's running rotation, if it has one. When all versions are revoked, it has nothing to move to.
+    async fn end_rotation_for_revocation(&self, secret: &VersionedSecret) -> CallResult<()> {
+        let Some((version, journal)) = secret.running_rotation() else { return Ok(()) };
+        let why = "the secret was revoked".to_owned();
+        let mut final_journal = Journal { phase: Phase::RolledBack, why, ..journal.clone() };
+        let result = rotation::store_journal(&self.engine, &version.name(), &mut final_journal, journal.phase).await;
+        result.map_err(|error| Status::aborted(format!("{error}; try again")))
+    }
+
+    /// Removes the files with these versions from the services, in a way that no rollback can undo.
+    async fn remove_from_services(&self, services: &[RotatedService], version_ids: &[String]) -> CallResult<()> {
+        for service in services {
+            let path = format!("services/{}", service.id);
+            let edit = self.engine.edit(&path, |spec| {
+                change_files(spec, &|_, version| {
+                    if version_ids.contains(&version.id) { None } else { Some(version.clone()) }
+                })
+            });
+            edit.await?;
+            // Docker rolls back to the spec before the last write. A second write removes the versions from that too.
+            self.engine.edit(&path, |_| true).await?;
+        }
+        Ok(())
+    }
+
+    /// Labels every version in `secret` as revoked, and records the revocation in the audit log.
+    async fn mark_as_revoked(&self, secret: &VersionedSecret) -> CallResult<()> {
+        for version in secret.stored_versions() {
+            let path = secret.path_of(version);
+            let edit = self.engine.edit(&path, |spec| {
+                spec["Labels"][REVOKED_LABEL] = json!(Timestamp::now().to_string());
+                true
+            });
+            edit.await?;
+        }
+        let versions =
+            secret.versions.iter().map(|version| (version.docker.spec.name.as_str(), version.docker.id.as_str()));
+        self.audit_event(Event::RevokedOnSwarm { secret: &secret.name, versions: versions.collect() }).await;
+        Ok(())
+    }
+
+    /// Deletes all versions of a secret, unless a service or a container still uses one of them.
+    ///
+    /// Both are checked first. Docker would refuse to delete a version that a service uses, which would stop the
+    /// removal halfway, and it would not notice a version that only containers have.
     pub(super) async fn remove_secret(&self, request: v1::RemoveSecretRequest) -> CallResult<v1::RemoveSecretResponse> {
         let snapshot = self.snapshot().await?;
         let secret = snapshot.secret(&request.reference)?;
         let name = &secret.name;
-        let ids = secret.version_ids();
-        let users = users(&snapshot, &ids);
-        if !users.is_empty() {
-            let noun = plural(users.len(), "service");
-            let users = users.join(", ");
-            let text = format!("secret '{name}' is in use by the following {noun}: {users}");
+        let version_ids = secret.version_ids();
+
+        let services = services_using(&snapshot, &version_ids);
+        if !services.is_empty() {
+            let noun = plural(services.len(), "service");
+            let text = format!("secret '{name}' is in use by the following {noun}: {}", services.join(", "));
             return Err(Status::failed_precondition(text));
         }
-        if let Some((tasks, service)) = held_secrets::holders(&snapshot.docker, &ids) {
+        if let Some(tasks) = held_secrets::remaining_tasks(&snapshot.docker, &version_ids) {
+            let service = tasks.first_service;
             return Err(Status::failed_precondition(format!(
                 "containers still have secret '{name}', and Docker does not replace them: {}; find the cause with \
                  `wardroom service ps --no-trunc {service}`, or stop them with `wardroom service scale {service}=0`",
-                tasks.join(", ")
+                tasks.descriptions.join(", ")
             )));
         }
+
         for version in secret.stored_versions() {
             self.engine.delete(&format!("/{}", secret.path_of(version))).await?;
         }
@@ -269,185 +308,282 @@ impl Swarm {
     }
 
     pub(super) async fn read_config(&self, request: v1::ReadConfigRequest) -> CallResult<v1::ReadConfigResponse> {
-        let secret = self.snapshot().await?.secret(&request.reference)?;
-        let number =
-            if request.version == 0 { secret.current().map_or(0, |version| version.number) } else { request.version };
-        let version = secret.versions.iter().find(|version| version.number == number);
-        let version = version.filter(|_| secret.name.starts_with(CONFIG));
-        let version = version.ok_or_else(|| missing("config", &request.reference))?;
-        let data = STANDARD.decode(&version.docker.spec.config_data);
-        let data = data.map_err(|error| Status::internal(error.to_string()))?;
-        Ok(v1::ReadConfigResponse { data, version: number })
+        let config = self.snapshot().await?.secret(&request.reference)?;
+        if !config.is_config() {
+            return Err(not_found("config", &request.reference));
+        }
+        let number = if request.version == 0 { config.current_number() } else { request.version };
+        let Some(version) = config.versions.iter().find(|version| version.number == number) else {
+            return Err(not_found("config", &request.reference));
+        };
+        Ok(v1::ReadConfigResponse { data: decode_config(version)?, version: number })
     }
 
+    /// Changes the labels of all versions of a secret. Docker has none of the other settings in the request.
     pub(super) async fn update_secret(&self, request: v1::UpdateSecretRequest) -> CallResult<v1::UpdateSecretResponse> {
-        let policy = v1::UpdateSecretRequest {
+        let labels_only = v1::UpdateSecretRequest {
             reference: request.reference.clone(),
             label_add: request.label_add.clone(),
             label_rm: request.label_rm.clone(),
             ..Default::default()
         };
-        if policy != request {
+        if request != labels_only {
             return Err(unsupported_by_docker("schedules, sources, leases or retention of old versions"));
         }
+
         let secret = self.snapshot().await?.secret(&request.reference)?;
         for version in secret.stored_versions() {
-            let object = secret.path_of(version);
-            self.engine.edit(&object, |spec| relabel(spec, &request.label_add, &request.label_rm)).await?;
+            let path = secret.path_of(version);
+            self.engine.edit(&path, |spec| relabel(spec, &request.label_add, &request.label_rm)).await?;
         }
         self.audit("secret.update", &secret.name, "labels").await;
         Ok(v1::UpdateSecretResponse { id: secret.id, index: self.read_index().await })
     }
 
+    /// Resumes or cancels an unfinished rotation. This process then runs the rotation, or its rollback.
     pub(super) async fn steer_rotation(
         &self,
         request: v1::SteerRotationRequest,
     ) -> CallResult<v1::SteerRotationResponse> {
         let secrets = self.snapshot().await?.docker.versioned_secrets();
-        let is_meant = |secret: &VersionedSecret, journal: &Journal| {
-            let names = [&secret.id, &secret.name, &journal.id];
-            !journal.is_over() && names.iter().any(|name| name.eq_ignore_ascii_case(&request.reference))
+        let Some(UnfinishedRotation { secret, version, mut journal }) = find_rotation(&secrets, &request.reference)
+        else {
+            return Err(not_found("running rotation", &request.reference));
         };
-        let found = secrets.values().find_map(|secret| {
-            secret.versions.iter().rev().find_map(|version| {
-                let journal = version.journal.clone().filter(|journal| is_meant(secret, journal))?;
-                Some((secret, version, journal))
-            })
-        });
-        let (secret, version, mut journal) = found.ok_or_else(|| missing("running rotation", &request.reference))?;
-        let is_same_way = request.action() == RotationAction::Resume || journal.phase == Phase::Back;
-        if let Some(label) = OwnerLabel::from_labels(version.labels()).filter(|_| is_same_way) {
-            return Err(Status::failed_precondition(label.owner.refusal(&secret.name)));
+        let keeps_direction = request.action() == RotationAction::Resume || journal.phase == Phase::Back;
+        if keeps_direction {
+            self.check_may_resume(secret, version, &journal.id).await?;
         }
-        if is_same_way && !active_rotations::contains(&journal.id) && !is_abandoned(&self.poller, &journal.id).await? {
-            let text = "another process is running this rotation; wait until it finishes, or cancel it";
-            return Err(Status::failed_precondition(text));
-        }
-        let action = match (request.action(), journal.phase) {
-            (RotationAction::Resume, _) => "rotation.resume",
-            (RotationAction::Cancel, Phase::Back) => "rotation.cancel",
-            (RotationAction::Cancel, Phase::Erasing) => {
-                return Err(Status::failed_precondition(
-                    "every service has the new version, and the previous version is being removed and cannot be \
-                     restored; rotate again instead",
-                ));
-            }
-            (RotationAction::Cancel, before) => {
-                journal.phase = Phase::Back;
-                "called off".clone_into(&mut journal.why);
-                if !journal.write(&self.engine, &version.docker.id, before).await? {
-                    return Err(Status::aborted(
-                        "the rotation has changed in the meantime; check its progress and try again",
-                    ));
-                }
+
+        let audit_action = match request.action() {
+            RotationAction::Resume => "rotation.resume",
+            RotationAction::Cancel => {
+                self.cancel_rotation(version, &mut journal).await?;
                 "rotation.cancel"
             }
             _ => return Err(unsupported_by_docker("pause for a rotation")),
         };
-        let name = version.name();
+        let new_version = version.name();
         let rotation_id = journal.id.clone();
-        self.audit(action, &name.name, "").await;
-        if let Some(active) = ActiveRotation::begin(&journal.id) {
-            self.spawn_rotation(active, name, journal);
+        self.audit(audit_action, &new_version.name, "").await;
+
+        if let Some(guard) = ActiveRotation::begin(&journal.id) {
+            self.spawn_rotation(guard, new_version, journal);
         } else if journal.phase == Phase::Back {
-            // A task of this process that still rolls forwards sees the new phase in the journal, and stops.
-            let swarm = self.clone();
-            tokio::spawn(async move {
-                let active = loop {
-                    match ActiveRotation::begin(&journal.id) {
-                        Some(active) => break active,
-                        None => tokio::time::sleep(std::time::Duration::from_millis(200)).await,
-                    }
-                };
-                swarm.spawn_rotation(active, name, journal);
-                swarm.read_index().await;
-            });
+            self.spawn_rollback_when_stopped(new_version, journal);
         }
         Ok(v1::SteerRotationResponse { rotation_id, index: self.read_index().await })
     }
-}
 
-/// Docker returns no value, so a secret that has a placeholder already needs the label, too.
-fn placeholder_refusal(secret: &VersionedSecret, new: Option<&v1::Value>) -> Option<String> {
-    let value::Source::Bytes(new) = new?.source.as_ref()? else { return None };
-    let latest = secret.latest().filter(|_| !secret.name.starts_with(CONFIG))?;
-    Placeholder::refusal(new, None, &secret.name, latest.labels())
-}
-
-/// The data to which the rollback of a config returns.
-fn earlier_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<u8>> {
-    if !secret.name.starts_with(CONFIG) {
-        return Err(unsupported_by_docker(ROLLBACK));
+    /// Fails if a sync task or another process is responsible for running the rotation to `version`.
+    async fn check_may_resume(&self, secret: &VersionedSecret, version: &Version, rotation_id: &str) -> CallResult<()> {
+        if let Some(label) = OwnerLabel::from_labels(version.labels()) {
+            return Err(Status::failed_precondition(label.owner.refusal(&secret.name)));
+        }
+        if !active_rotations::contains(rotation_id) && !is_abandoned(&self.poller, rotation_id).await? {
+            let text = "another process is running this rotation; wait until it finishes, or cancel it";
+            return Err(Status::failed_precondition(text));
+        }
+        Ok(())
     }
-    let is_kept = |version: &&Version| version.number == number && !version.labels().contains_key(REVOKED_LABEL);
-    let version = secret.stored_versions().find(is_kept);
-    let version = version.ok_or_else(|| missing("kept version", &format!("{}@{number}", secret.name)))?;
+
+    /// Switches the journal of the rotation to `version` to a rollback, unless it is already rolling back.
+    async fn cancel_rotation(&self, version: &Version, journal: &mut Journal) -> CallResult<()> {
+        let old_phase = journal.phase;
+        if old_phase == Phase::Back {
+            return Ok(());
+        }
+        if old_phase == Phase::Erasing {
+            return Err(Status::failed_precondition(
+                "every service has the new version, and the previous version is being removed and cannot be restored; \
+                 rotate again instead",
+            ));
+        }
+
+        journal.phase = Phase::Back;
+        "called off".clone_into(&mut journal.why);
+        let was_written = journal.write(&self.engine, &version.docker.id, old_phase).await?;
+        if !was_written {
+            return Err(Status::aborted("the rotation has changed in the meantime; check its progress and try again"));
+        }
+        Ok(())
+    }
+
+    /// Starts the rollback of a rotation that this process is still running. The running rotation stops when it sees
+    /// the new phase in the journal, and the rollback waits in the background for that.
+    fn spawn_rollback_when_stopped(&self, new_version: VersionName, journal: Journal) {
+        let swarm = self.clone();
+        tokio::spawn(async move {
+            let guard = loop {
+                match ActiveRotation::begin(&journal.id) {
+                    Some(guard) => break guard,
+                    None => tokio::time::sleep(Duration::from_millis(200)).await,
+                }
+            };
+            swarm.spawn_rotation(guard, new_version, journal);
+            swarm.read_index().await;
+        });
+    }
+}
+
+/// Creates the journal for a new rotation away from the version `from`, with a random id.
+fn new_journal(secret: &VersionedSecret, from: &Version, services: Vec<RotatedService>, erases_old: bool) -> Journal {
+    let mut random = [0; 8];
+    OsRandom.fill(&mut random);
+    let caller = audit_log::caller();
+    Journal {
+        id: format!("r{}", hex(&random)),
+        from: from.name(),
+        from_number: from.number,
+        phase: Phase::Rolling,
+        erases: erases_old,
+        why: String::new(),
+        by: format!("{}@{}", caller.user, caller.host),
+        began_ms: Timestamp::now().as_millisecond(),
+        ended_ms: 0,
+        services,
+        is_config: secret.is_config(),
+        waiting: None,
+    }
+}
+
+struct UnfinishedRotation<'a> {
+    secret: &'a VersionedSecret,
+    /// The version that the rotation has created.
+    version: &'a Version,
+    journal: Journal,
+}
+
+/// Finds an unfinished rotation by its own id, or the newest one of a secret by the secret's id or name.
+fn find_rotation<'a>(
+    secrets: &'a BTreeMap<String, VersionedSecret>,
+    reference: &str,
+) -> Option<UnfinishedRotation<'a>> {
+    for secret in secrets.values() {
+        for version in secret.versions.iter().rev() {
+            let Some(journal) = &version.journal else { continue };
+            let names = [&secret.id, &secret.name, &journal.id];
+            if !journal.is_over() && names.iter().any(|name| name.eq_ignore_ascii_case(reference)) {
+                return Some(UnfinishedRotation { secret, version, journal: journal.clone() });
+            }
+        }
+    }
+    None
+}
+
+/// Returns an error message if the new value of a secret is a placeholder that the secret's labels do not allow.
+///
+/// A wardroom cluster also accepts a placeholder that replaces a similar one. That is not possible here, because Docker
+/// does not return the current value.
+fn placeholder_refusal(secret: &VersionedSecret, new_value: Option<&v1::Value>) -> Option<String> {
+    if secret.is_config() {
+        return None;
+    }
+    let Some(value::Source::Bytes(bytes)) = &new_value?.source else { return None };
+    Placeholder::refusal(bytes, None, &secret.name, secret.latest()?.labels())
+}
+
+/// Returns the content of version `number` of a config, for a rollback. Fails for a secret, whose value is unreadable.
+fn earlier_config_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<u8>> {
+    if !secret.is_config() {
+        return Err(unsupported_by_docker(ROLLBACK_FEATURE));
+    }
+    match secret.stored_versions().find(|version| version.number == number && !version.is_revoked()) {
+        Some(version) => decode_config(version),
+        None => Err(not_found("kept version", &format!("{}@{number}", secret.name))),
+    }
+}
+
+fn decode_config(version: &Version) -> CallResult<Vec<u8>> {
     STANDARD.decode(&version.docker.spec.config_data).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// Number and name of the next version, from `least` on. Skips names that other secrets in the swarm already have.
-pub(crate) fn next_version(docker: &EngineObjects, secret: &VersionedSecret, least: u32) -> (u32, String) {
-    let is_free = |name: &str| {
-        let mut others = docker.versions().map(|version| &version.spec.name);
-        !others.any(|other| other.eq_ignore_ascii_case(name))
-    };
-    let mut names = (secret.next_number().max(least)..).map(|number| (number, secret.docker_name_for(number)));
-    names.find(|(_, name)| is_free(name)).unwrap_or_default()
+/// Returns the number and Docker's name for the secret's next version. The number is at least `number_min`, and is
+/// increased until no other secret or config in the Swarm has the name.
+pub(crate) fn next_version(docker: &EngineObjects, secret: &VersionedSecret, number_min: u32) -> (u32, String) {
+    let mut number = secret.next_number().max(number_min);
+    loop {
+        let name = secret.docker_name_for(number);
+        let is_taken = docker.versions().any(|other| other.spec.name.eq_ignore_ascii_case(&name));
+        if !is_taken {
+            return (number, name);
+        }
+        number += 1;
+    }
 }
 
-/// Plans which services get the new version.
+/// Plans a rotation of the secret: which services get the new version, what may delay them, and what blocks it.
 pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases_old: bool) -> PlannedChange {
+    let docker = &snapshot.docker;
     let effect = if erases_old {
         "fails if the old version is `external`, and restores it if it has a `file`"
     } else {
         "restores the old version"
     };
-    let next_deployment = format!(
-        "the next `docker stack deploy` {effect}; write `external: true` and `name: {}` in the stack file, or use \
-         `wardroom stack deploy`, which keeps the new version",
-        next_version(&snapshot.docker, secret, 0).1
+    let (_, new_name) = next_version(docker, secret, 0);
+    let stack_warning = format!(
+        "the next `docker stack deploy` {effect}; write `external: true` and `name: {new_name}` in the stack file, or \
+         use `wardroom stack deploy`, which keeps the new version"
     );
     let detail = "with the new version in the same files";
-    let mut planned = plan_replacement(snapshot, &secret.version_ids(), PlanAction::Restart, detail, &next_deployment);
-    planned.services = rotated_services(&snapshot.docker, secret);
-    for service in planned.services.iter().filter_map(|rotated| snapshot.docker.service(&rotated.id)) {
-        if let Some(text) = deployments::rotation_warning(&snapshot.docker, service) {
-            planned.plan.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
+    let mut change = plan_replacement(snapshot, &secret.version_ids(), PlanAction::Restart, detail, &stack_warning);
+
+    change.services = rotated_services(docker, secret);
+    for service in change.services.iter().filter_map(|entry| docker.service(&entry.id)) {
+        if let Some(text) = deployments::rotation_warning(docker, service) {
+            change.plan.checks.push(warning(text));
         }
     }
+
     if let Some(owner) = secret.owner() {
-        planned.block(owner.refusal(&secret.name));
+        change.block(owner.refusal(&secret.name));
     }
-    if let Some(driver) = secret.current().map(|it| &it.docker.spec.driver.name).filter(|name| !name.is_empty()) {
-        planned.block(format!(
+    if let Some(current) = secret.current()
+        && current.has_driver()
+    {
+        let driver = &current.docker.spec.driver.name;
+        change.block(format!(
             "the driver {driver} provides the value of this secret; change the value in the driver's store, and \
              restart the services"
         ));
     }
     if let Some(journal) = secret.journals().find(|journal| !journal.is_over()) {
-        planned.block(format!("rotation {} has not finished; resume or cancel it first", journal.id));
+        change.block(format!("rotation {} has not finished; resume or cancel it first", journal.id));
     }
-    planned
+    change
 }
 
-/// Plans a revocation. That of a single version is blocked during a rotation, which could restore the version or fail
-/// because it is missing.
-fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String], is_whole: bool) -> PlannedChange {
-    let next_deployment = "the next `docker stack deploy` restores the revoked value; `wardroom stack deploy` does not";
-    let mut planned = plan_replacement(snapshot, ids, PlanAction::Cut, "without the secret", next_deployment);
+/// Plans the revocation of these versions. Revoking a single version is blocked while a rotation depends on it, because
+/// the rotation could restore the version, or fail without it.
+fn plan_revocation(
+    snapshot: &SwarmSnapshot,
+    secret: &VersionedSecret,
+    version_ids: &[String],
+    revokes_all: bool,
+) -> PlannedChange {
+    let stack_warning = "the next `docker stack deploy` restores the revoked value; `wardroom stack deploy` does not";
+    let mut change = plan_replacement(snapshot, version_ids, PlanAction::Cut, "without the secret", stack_warning);
     if let Some(owner) = secret.owner() {
-        planned.block(owner.refusal(&secret.name));
+        change.block(owner.refusal(&secret.name));
     }
-    let concerns = |version: &Version| {
-        let journal = version.journal.as_ref().filter(|journal| !journal.is_over() && !journal.is_stuck())?;
-        ids.iter().any(|id| *id == version.docker.id || journal.may_restore(id)).then(|| journal.id.clone())
-    };
-    if let Some(rotation) = secret.versions.iter().find_map(concerns).filter(|_| !is_whole) {
-        planned.block(format!(
-            "rotation {rotation} has not finished; wait for it, run `wardroom rotation cancel {}`, or revoke all \
-             versions",
-            secret.name
+    if !revokes_all && let Some(journal) = rotation_depending_on(secret, version_ids) {
+        change.block(format!(
+            "rotation {} has not finished; wait for it, run `wardroom rotation cancel {}`, or revoke all versions",
+            journal.id, secret.name
         ));
     }
-    planned
+    change
+}
+
+/// Finds a running rotation of the secret that has created one of these versions, or may roll back to one.
+fn rotation_depending_on<'a>(secret: &'a VersionedSecret, version_ids: &[String]) -> Option<&'a Journal> {
+    for version in &secret.versions {
+        if let Some(journal) = &version.journal
+            && journal.is_running()
+            && version_ids.iter().any(|id| *id == version.docker.id || journal.may_restore(id))
+        {
+            return Some(journal);
+        }
+    }
+    None
 }

@@ -1,16 +1,16 @@
-//! Updates, rolls back and removes services of a Docker Swarm, and changes their grants. Keeps spec fields that
-//! wardroom does not know.
+//! Updates, rolls back and removes the services of a Docker Swarm, and changes their grants. Fields of a spec that
+//! wardroom does not know are left unchanged.
 
 use serde_json::{Value, json};
 use tonic::Status;
-use wardroom_api::v1::{self, CheckLevel, Grant, PlanAction, ServiceSpec};
+use wardroom_api::v1::{self, Grant, PlanAction, ServiceSpec};
 use wardroom_engine::settings::field;
 use wardroom_engine::{OUTDATED, json};
 
-use super::{CallResult, Swarm, missing};
+use super::plan::warning;
+use super::{CallResult, Swarm, not_found};
 use crate::names::{CONFIG, VersionName, is_own_label};
 use crate::objects::{self, Reference, change_files};
-use crate::rotation_journal::Journal;
 use crate::service_spec::reference;
 use crate::snapshot::SwarmSnapshot;
 use crate::snapshot::versions::{Version, VersionedSecret};
@@ -26,54 +26,64 @@ impl Swarm {
                  --with-registry-auth`",
             ));
         }
+
         let snapshot = self.snapshot().await?;
         let service = snapshot.service(&request.reference)?;
         let id = service.id.clone();
-        let name = service.spec.name.clone();
+        let name = &service.spec.name;
         if request.expected.is_some_and(|expected| service.version.index != expected) {
             return Err(Status::aborted(OUTDATED));
         }
-        let before = snapshot.spec(&id);
+
+        let before = snapshot.service_spec(&id);
         let mut after = request.spec.unwrap_or_else(|| ServiceSpec {
-            grants: regranted(&before.grants, &request.remove, &request.add),
+            grants: changed_grants(&before.grants, &request.remove, &request.add),
             ..before.clone()
         });
         after.replicas = request.replicas.unwrap_or(after.replicas);
-        let changed = GrantChanges::between(&snapshot, &before.grants, &after.grants)?;
-        // Checked first, so that an unsupported change changes nothing.
-        let is_spec_changed = apply_spec_changes(&mut service.spec.raw.clone(), &before, &after)?;
+        let grant_changes = GrantChanges::between(&snapshot, &before.grants, &after.grants)?;
+        // The changes are tried on a copy first, so that nothing is written if one of them is unsupported.
+        let changes_settings = apply_spec_changes(&mut service.spec.raw.clone(), &before, &after)?;
         if request.plan_only {
-            let plan = snapshot
-                .single_step_plan(&name, is_spec_changed || !changed.removed.is_empty() || !changed.new.is_empty());
+            let is_changed = changes_settings || !grant_changes.removed.is_empty() || !grant_changes.added.is_empty();
+            let action = if is_changed { PlanAction::Restart } else { PlanAction::Keep };
+            let plan = snapshot.single_step_plan(name, action);
             return Ok(v1::UpdateServiceResponse { id, index: snapshot.index, plan: Some(plan) });
         }
-        let change = |spec: &mut Value| {
-            let is_spec_changed = apply_spec_changes(spec, &before, &after).unwrap_or(false);
-            changed.apply(spec, &snapshot) | is_spec_changed
-        };
-        self.engine.edit_version(&format!("services/{id}"), request.expected, change).await?;
-        self.audit("service.update", &name, "").await;
+
+        let path = format!("services/{id}");
+        let edit = self.engine.edit_version(&path, request.expected, |spec| {
+            let has_changed_settings = apply_spec_changes(spec, &before, &after).unwrap_or(false);
+            let has_changed_grants = grant_changes.apply(spec, &snapshot);
+            has_changed_settings || has_changed_grants
+        });
+        edit.await?;
+        self.audit("service.update", name, "").await;
         Ok(v1::UpdateServiceResponse { id, index: self.read_index().await, plan: None })
     }
 
+    /// Changes the grants of several services. All changes are checked before the first service is updated.
     pub(super) async fn update_grants(&self, request: v1::UpdateGrantsRequest) -> CallResult<v1::UpdateGrantsResponse> {
         let snapshot = self.snapshot().await?;
         let mut steps = Vec::new();
         let mut edits = Vec::new();
         for change in &request.changes {
             let service = snapshot.service(&change.service)?;
-            let before = snapshot.spec(&service.id).grants;
-            let changed = GrantChanges::between(&snapshot, &before, &regranted(&before, &change.remove, &change.add))?;
+            let before = snapshot.service_spec(&service.id).grants;
+            let after = changed_grants(&before, &change.remove, &change.add);
+            let difference = GrantChanges::between(&snapshot, &before, &after)?;
             steps.push(v1::PlanStep {
                 action: PlanAction::Restart.into(),
                 subject: format!("service {}", service.spec.name),
-                detail: format!("secrets: {} added, {} removed", changed.new.len(), changed.removed.len()),
+                detail: format!("secrets: {} added, {} removed", difference.added.len(), difference.removed.len()),
             });
-            edits.push((service, changed));
+            edits.push((service, difference));
         }
+
         if !request.plan_only {
-            for (service, changed) in &edits {
-                self.engine.edit(&format!("services/{}", service.id), |spec| changed.apply(spec, &snapshot)).await?;
+            for (service, difference) in &edits {
+                let path = format!("services/{}", service.id);
+                self.engine.edit(&path, |spec| difference.apply(spec, &snapshot)).await?;
                 self.audit("service.update", &service.spec.name, "secrets").await;
             }
         }
@@ -100,7 +110,7 @@ impl Swarm {
         let service = snapshot.service(&request.reference)?;
         let id = service.id.clone();
         let name = service.spec.name.clone();
-        let mut plan = snapshot.single_step_plan(&name, true);
+        let mut plan = snapshot.single_step_plan(&name, PlanAction::Restart);
         plan.checks = check_rollback(&snapshot, service)?;
         if !request.plan_only {
             let path = format!("/services/{id}/update?version={}&rollback=previous", service.version.index);
@@ -111,99 +121,98 @@ impl Swarm {
     }
 }
 
-/// Docker's previous spec names fixed versions, so a rollback can undo a rotation or a revocation. That is refused.
-/// Returns a warning for each other old version that comes back.
+/// Refuses a rollback of the service that would undo a rotation or a revocation. That can happen because Docker's
+/// previous spec refers to fixed versions. Returns a warning for every other old version that the service would get.
 fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Result<Vec<v1::PlanCheck>, Status> {
     let name = &service.spec.name;
-    let Some(previous) = &service.previous_spec else {
+    let Some(previous_spec) = &service.previous_spec else {
         return Err(Status::failed_precondition(format!("service {name} does not have a previous spec")));
     };
+
     let mut warnings = Vec::new();
-    for VersionName { id, name: docker_name } in
-        previous.task_template.container_spec.references().map(Reference::version)
-    {
-        if service.spec.has_version(&id) {
+    for previous in previous_spec.task_template.container_spec.references().map(Reference::version) {
+        if service.spec.has_version(&previous.id) {
             continue;
         }
-        let refusal = |cause: &str| {
-            Status::failed_precondition(format!(
-                "a rollback would give service {name} access to {docker_name} again, which {cause}; change the service \
-                 with `wardroom service update` instead"
-            ))
-        };
         let secrets = snapshot.docker.versioned_secrets();
-        let found =
-            secrets.values().find_map(|secret| Some((secret, secret.stored_versions().find(|it| it.docker.id == id)?)));
-        let (secret, version) = found.ok_or_else(|| refusal("was removed"))?;
+        let secret_and_version =
+            secrets.values().find_map(|secret| Some((secret, secret.stored_version(&previous.id)?)));
+        let Some((secret, version)) = secret_and_version else {
+            return Err(rollback_refusal(name, &previous.name, "was removed"));
+        };
         if version.is_revoked() {
-            return Err(refusal("is revoked"));
+            return Err(rollback_refusal(name, &previous.name, "is revoked"));
         }
-        if secret.current().is_some_and(|current| current.docker.id == id) {
+        if secret.current().is_some_and(|current| current.docker.id == previous.id) {
             continue;
         }
-        let is_rotation = |journal: &Journal| journal.from_number >= version.number && !journal.is_rollback();
-        if !secret.name.starts_with(CONFIG) && secret.journals().any(is_rotation) {
-            return Err(refusal("was replaced by a rotation"));
+        if !secret.is_config() && was_replaced_by_rotation(secret, version) {
+            return Err(rollback_refusal(name, &previous.name, "was replaced by a rotation"));
         }
-        let text =
-            format!("service {name} returns to version {} of {}, which is not current", version.number, secret.name);
-        warnings.push(v1::PlanCheck { level: CheckLevel::Warn.into(), text });
+        warnings.push(warning(format!(
+            "service {name} returns to version {} of {}, which is not current",
+            version.number, secret.name
+        )));
     }
     Ok(warnings)
 }
 
-/// The grants after removals, by the secret's name or id, and additions.
-fn regranted(before: &[Grant], remove: &[String], add: &[Grant]) -> Vec<Grant> {
-    let stays = |grant: &&Grant| !remove.contains(&grant.secret_name) && !remove.contains(&grant.secret_id);
-    before.iter().filter(stays).chain(add).cloned().collect()
+/// Whether a rotation that was not rolled back has replaced this version or a later one.
+fn was_replaced_by_rotation(secret: &VersionedSecret, version: &Version) -> bool {
+    secret.journals().any(|journal| journal.from_number >= version.number && !journal.is_rollback())
 }
 
-/// A change of a service's grants.
+fn rollback_refusal(service_name: &str, version_name: &str, problem: &str) -> Status {
+    Status::failed_precondition(format!(
+        "a rollback would give service {service_name} access to {version_name} again, which {problem}; change the \
+         service with `wardroom service update` instead"
+    ))
+}
+
+/// Returns `grants` without those for the secrets whose names or ids are in `remove`, followed by `add`.
+fn changed_grants(grants: &[Grant], remove: &[String], add: &[Grant]) -> Vec<Grant> {
+    let remaining_grants =
+        grants.iter().filter(|grant| !remove.contains(&grant.secret_name) && !remove.contains(&grant.secret_id));
+    remaining_grants.chain(add).cloned().collect()
+}
+
+/// The difference between a service's old and new grants.
 #[derive(Debug, Default)]
 pub(crate) struct GrantChanges {
     pub(crate) removed: Vec<Grant>,
-    /// Each with its version.
-    pub(crate) new: Vec<(Grant, VersionName)>,
+    /// The new grants, each with the Docker secret or config that it resolves to.
+    pub(crate) added: Vec<(Grant, VersionName)>,
 }
 
 impl GrantChanges {
+    /// Compares two lists of grants. Fails if a new grant refers to a version that is missing or revoked.
     fn between(snapshot: &SwarmSnapshot, before: &[Grant], after: &[Grant]) -> Result<Self, Status> {
-        let is_in = |grants: &[Grant], grant: &Grant| {
-            let parts = |it: &Grant| (it.secret_name.clone(), it.target.clone(), it.uid, it.gid, it.mode, it.pinned);
-            grants.iter().any(|other| parts(other) == parts(grant))
-        };
-        let mut new = Vec::new();
-        let mut replaced = Vec::new();
-        for grant in after.iter().filter(|grant| !is_in(before, grant)) {
+        let mut added = Vec::new();
+        let mut added_files = Vec::new();
+        for grant in after.iter().filter(|grant| !contains_grant(before, grant)) {
             let secret = snapshot.secret(&grant.secret_name)?;
-            let version = named(&secret, grant).ok_or_else(|| {
-                let number = if grant.pinned == 0 { String::new() } else { format!("@{}", grant.pinned) };
-                missing("secret", &format!("{}{number}", grant.secret_name))
-            })?;
-            if version.is_unusable {
-                return Err(Status::failed_precondition(format!(
-                    "version {} of {name} is revoked; give the secret a new value with `wardroom secret rotate {name}`",
-                    version.number,
-                    name = secret.name
-                )));
-            }
-            new.push((grant.clone(), version.name()));
-            replaced.push((secret.name, grant.target.clone()));
+            added.push((grant.clone(), usable_version(&secret, grant)?.name()));
+            added_files.push((secret.name, grant.target.clone()));
         }
-        let is_replaced = |grant: &Grant| replaced.contains(&(grant.secret_name.clone(), grant.target.clone()));
-        let removed = before.iter().filter(|grant| !is_in(after, grant) || is_replaced(grant));
-        Ok(Self { removed: removed.cloned().collect(), new })
+
+        let mut removed = Vec::new();
+        for grant in before {
+            // A file has only one version, so a new grant for the same secret and file replaces the old grant.
+            let is_replaced = added_files.contains(&(grant.secret_name.clone(), grant.target.clone()));
+            if is_replaced || !contains_grant(after, grant) {
+                removed.push(grant.clone());
+            }
+        }
+        Ok(Self { removed, added })
     }
 
+    /// Applies the changes to a service's JSON spec. Returns whether the spec has changed.
     pub(crate) fn apply(&self, spec: &mut Value, snapshot: &SwarmSnapshot) -> bool {
-        let is_gone = |file: &str, id: &str| {
-            let mut removed = self.removed.iter().filter(|grant| grant.target == file);
-            removed.any(|grant| {
-                snapshot.secret(&grant.secret_name).is_ok_and(|secret| secret.version_ids().iter().any(|own| own == id))
-            })
-        };
-        let is_changed = change_files(spec, &|file, version| (!is_gone(file, &version.id)).then(|| version.clone()));
-        for (grant, VersionName { id, name }) in &self.new {
+        let has_removed_files = change_files(spec, &|file_name, version| {
+            if self.removes_file(snapshot, file_name, &version.id) { None } else { Some(version.clone()) }
+        });
+
+        for (grant, VersionName { id, name }) in &self.added {
             let noun = if grant.secret_name.starts_with(CONFIG) { "Config" } else { "Secret" };
             let list = field(spec, &format!("/TaskTemplate/ContainerSpec/{noun}s"));
             if !list.is_array() {
@@ -211,34 +220,80 @@ impl GrantChanges {
             }
             list.as_array_mut().expect("the list was created above").push(reference(noun, id, name, grant));
         }
-        is_changed || !self.new.is_empty()
+        has_removed_files || !self.added.is_empty()
+    }
+
+    /// Whether one of the removed grants is for this file, and for the secret that the version belongs to.
+    fn removes_file(&self, snapshot: &SwarmSnapshot, file_name: &str, version_id: &str) -> bool {
+        self.removed.iter().filter(|grant| grant.target == file_name).any(|grant| {
+            let Ok(secret) = snapshot.secret(&grant.secret_name) else { return false };
+            secret.versions.iter().any(|version| version.docker.id == version_id)
+        })
     }
 }
 
-/// The version of a grant: by its number, by Docker's name for it, or else the latest one.
-fn named<'a>(secret: &'a VersionedSecret, grant: &Grant) -> Option<&'a Version> {
+/// Whether `grants` has a grant that equals `grant` in all fields that matter on a Docker Swarm.
+fn contains_grant(grants: &[Grant], grant: &Grant) -> bool {
+    grants.iter().any(|other| {
+        other.secret_name == grant.secret_name
+            && other.target == grant.target
+            && other.uid == grant.uid
+            && other.gid == grant.gid
+            && other.mode == grant.mode
+            && other.pinned == grant.pinned
+    })
+}
+
+/// Returns the version that a new grant gets. Fails if that version is missing or revoked.
+fn usable_version<'a>(secret: &'a VersionedSecret, grant: &Grant) -> Result<&'a Version, Status> {
+    let Some(version) = requested_version(secret, grant) else {
+        let version_suffix = if grant.pinned == 0 { String::new() } else { format!("@{}", grant.pinned) };
+        return Err(not_found("secret", &format!("{}{version_suffix}", grant.secret_name)));
+    };
+    if version.is_unusable {
+        return Err(Status::failed_precondition(format!(
+            "version {} of {name} is revoked; give the secret a new value with `wardroom secret rotate {name}`",
+            version.number,
+            name = secret.name
+        )));
+    }
+    Ok(version)
+}
+
+/// Returns the version that a grant refers to: by a pinned number, by Docker's name for it, or else the latest one.
+fn requested_version<'a>(secret: &'a VersionedSecret, grant: &Grant) -> Option<&'a Version> {
     let mut versions = secret.versions.iter();
     if grant.pinned > 0 {
         return versions.find(|version| version.number == grant.pinned);
     }
-    let is_meant = |version: &&Version| version.docker.spec.name.eq_ignore_ascii_case(&grant.secret_name);
-    let by_name = versions.find(is_meant).filter(|_| grant.secret_name != secret.name);
-    by_name.or_else(|| secret.latest())
+    // The secret's own name means its latest version, even if the first version has that name in Docker.
+    let name = &grant.secret_name;
+    if *name != secret.name
+        && let Some(version) = versions.find(|version| version.docker.spec.name.eq_ignore_ascii_case(name))
+    {
+        return Some(version);
+    }
+    secret.latest()
 }
 
-/// Applies the changes of a service that wardroom supports, and refuses all others, which `docker service update` can
-/// make.
+/// Applies the differences between `before` and `after` to a service's JSON spec, except for the grants. Returns
+/// whether the spec has changed. Fails if they differ in a setting that only `docker service update` can change.
 pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: &ServiceSpec) -> Result<bool, Status> {
-    let old = before.run.clone().unwrap_or_default();
-    let new = after.run.clone().unwrap_or_default();
-    let known = ServiceSpec {
+    let old_run = before.run.clone().unwrap_or_default();
+    let new_run = after.run.clone().unwrap_or_default();
+    let with_supported_changes = ServiceSpec {
         labels: after.labels.clone(),
         replicas: after.replicas,
         grants: after.grants.clone(),
-        run: Some(v1::RunSpec { image: new.image.clone(), env: new.env.clone(), force: new.force, ..old.clone() }),
+        run: Some(v1::RunSpec {
+            image: new_run.image.clone(),
+            env: new_run.env.clone(),
+            force: new_run.force,
+            ..old_run.clone()
+        }),
         ..before.clone()
     };
-    if known != *after {
+    if with_supported_changes != *after {
         return Err(Status::failed_precondition(
             "on a Docker Swarm, wardroom can change only a service's replicas, image, variables, labels and secrets; \
              use `docker service update` for other settings",
@@ -248,26 +303,28 @@ pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: 
     if before.replicas != after.replicas && docker.mode.replicated.is_none() {
         return Err(Status::invalid_argument("scale can only be used with replicated mode"));
     }
-    let mut all = docker.labels;
-    all.retain(|label, _| is_own_label(label));
-    all.extend(after.labels.clone());
-    let raw = spec.clone();
-    if old.image != new.image {
-        *field(spec, "/TaskTemplate/ContainerSpec/Image") = json!(new.image);
+
+    let original_spec = spec.clone();
+    if old_run.image != new_run.image {
+        *field(spec, "/TaskTemplate/ContainerSpec/Image") = json!(new_run.image);
     }
-    if old.env != new.env {
-        *field(spec, "/TaskTemplate/ContainerSpec/Env") = json!(new.env);
+    if old_run.env != new_run.env {
+        *field(spec, "/TaskTemplate/ContainerSpec/Env") = json!(new_run.env);
     }
-    if old.force != new.force {
-        *field(spec, "/TaskTemplate/ForceUpdate") = json!(new.force);
+    if old_run.force != new_run.force {
+        *field(spec, "/TaskTemplate/ForceUpdate") = json!(new_run.force);
     }
     if before.labels != after.labels {
-        *field(spec, "/Labels") = json!(all);
+        // Clients do not see wardroom's internal labels, so those are kept from Docker's spec.
+        let mut labels = docker.labels;
+        labels.retain(|label, _| is_own_label(label));
+        labels.extend(after.labels.clone());
+        *field(spec, "/Labels") = json!(labels);
     }
     if before.replicas != after.replicas {
         *field(spec, "/Mode/Replicated/Replicas") = json!(after.replicas);
     }
-    Ok(*spec != raw)
+    Ok(*spec != original_spec)
 }
 
 #[cfg(test)]
@@ -304,13 +361,13 @@ mod tests {
             let after = [grant("jwt", 0), grant(name, pinned)];
             let changed = GrantChanges::between(&snapshot, &before, &after).unwrap_or_default();
             assert_eq!(
-                (changed.removed.as_slice(), changed.new.len()),
+                (changed.removed.as_slice(), changed.added.len()),
                 (&before[..], 1),
                 "{name}: one file has one version"
             );
-            assert_eq!(changed.new[0].1.id, id);
+            assert_eq!(changed.added[0].1.id, id);
         }
-        let current = GrantChanges::between(&snapshot, &[], &before).unwrap_or_default().new;
+        let current = GrantChanges::between(&snapshot, &[], &before).unwrap_or_default().added;
         assert_eq!(current[0].1.id, "c");
         assert!(GrantChanges::between(&snapshot, &before, &[grant("jwt", 9)]).is_err());
     }

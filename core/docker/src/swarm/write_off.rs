@@ -1,9 +1,10 @@
-//! Writes off the copies on the nodes that were removed from a Docker Swarm.
+//! Writes off copies on nodes that were removed from a Docker Swarm, so that wardroom stops reporting them.
 
 use tonic::Status;
 use wardroom_api::audit::{Event, Versions};
-use wardroom_api::v1::{self, CheckLevel, PlanAction, PlanCheck, PlanStep};
+use wardroom_api::v1::{self, PlanAction, PlanStep};
 
+use super::plan::warning;
 use super::{CallResult, Swarm};
 use crate::lost_copies::{self, LostCopy};
 
@@ -16,26 +17,25 @@ impl Swarm {
         if reference.is_empty() && hostname.is_empty() {
             return Err(Status::invalid_argument("specify a secret, a machine, or both"));
         }
+
         let snapshot = self.snapshot().await?;
-        let id = snapshot.secret(reference).map(|secret| secret.id).unwrap_or_default();
-        let matches = |wanted: &str, name: &str| wanted.is_empty() || wanted.eq_ignore_ascii_case(name);
+        // The secret may no longer exist. Its copies are then found by their recorded name.
+        let secret_id = snapshot.secret(reference).map(|secret| secret.id).unwrap_or_default();
         let mut copies = snapshot.docker.lost_copies.clone();
-        copies.retain(|copy| copy.secret_id == id || matches(reference, &copy.secret_name));
-        copies.retain(|copy| matches(hostname, &copy.hostname) && (*version == 0 || copy.version == *version));
+        copies.retain(|copy| {
+            let matches_secret = copy.secret_id == secret_id || matches_filter(reference, &copy.secret_name);
+            let matches_version = *version == 0 || copy.version == *version;
+            matches_secret && matches_version && matches_filter(hostname, &copy.hostname)
+        });
         if copies.is_empty() {
             return Err(Status::not_found(
                 "there is no matching copy to write off; only copies on a node that was removed with `wardroom node \
                  rm` can be written off",
             ));
         }
-        let step = |copy: &LostCopy| PlanStep {
-            action: PlanAction::WriteOff.into(),
-            subject: format!("{} v{}", copy.secret_name, copy.version),
-            detail: copy.location(),
-        };
-        let mut plan = snapshot.plan(copies.iter().map(step).collect());
-        let text = "nothing is erased: wardroom only stops reporting these copies".to_owned();
-        plan.checks.push(PlanCheck { level: CheckLevel::Warn.into(), text });
+
+        let mut plan = snapshot.plan(copies.iter().map(plan_step).collect());
+        plan.checks.push(warning("nothing is erased: wardroom only stops reporting these copies".to_owned()));
         if !request.plan_only {
             lost_copies::remove(&self.engine, &copies).await?;
             let reason = if reason.is_empty() { "no reason given" } else { reason };
@@ -46,5 +46,18 @@ impl Swarm {
         }
         let written_off = plan.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect();
         Ok(v1::WriteOffCopiesResponse { plan: Some(plan), written_off, index: self.read_index().await })
+    }
+}
+
+/// Whether `name` equals the filter, ignoring case. An empty filter matches every name.
+fn matches_filter(filter: &str, name: &str) -> bool {
+    filter.is_empty() || filter.eq_ignore_ascii_case(name)
+}
+
+fn plan_step(copy: &LostCopy) -> PlanStep {
+    PlanStep {
+        action: PlanAction::WriteOff.into(),
+        subject: format!("{} v{}", copy.secret_name, copy.version),
+        detail: copy.location(),
     }
 }

@@ -1,13 +1,13 @@
-//! Decides whether a service may sync a secret or config of some name, before it writes that one.
+//! Decides whether a service may write a secret or config into the Swarm under a given name.
 
 use super::SyncedFile;
-use crate::names::{CONFIG, REMOVED_LABEL, SECRET_LABEL, shown};
+use crate::names::{CONFIG, SECRET_LABEL, shown};
 use crate::owner::Owner;
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
 use crate::{audit_log, lost_copies};
 
-/// Docker allows 64 characters, and the names of later versions end in `_v` and a number.
+/// The longest base name. Docker allows 64 characters, and later versions need space for `_v` and their number.
 const NAME_MAX: usize = 57;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,54 +35,60 @@ pub(super) enum Refusal {
     Owned { name: String, owner: Owner },
 }
 
-/// `secret` is what Docker stores under the file's name.
+/// Checks that the service `owner` may write `file` into the Swarm. `existing` is the secret that Docker already stores
+/// under the file's name, if any.
 pub(super) fn check(
     docker: &EngineObjects,
-    secret: Option<&VersionedSecret>,
+    existing: Option<&VersionedSecret>,
     file: &SyncedFile,
     owner: &Owner,
-    takes_over: bool,
+    may_take_over: bool,
 ) -> Result<(), Refusal> {
-    let name = file.name.as_str();
-    let plain = shown(name);
-    if !is_valid(plain) {
-        return Err(Refusal::Name(plain.to_owned()));
+    let name = shown(&file.name);
+    let is_config = file.name.starts_with(CONFIG);
+    check_name(docker, name, is_config)?;
+
+    let Some(existing) = existing else { return Ok(()) };
+    if let Some(version) = existing.stored_versions().find(|version| version.has_driver()) {
+        return Err(Refusal::Driver { name: name.to_owned(), driver: version.docker.spec.driver.name.clone() });
     }
-    let taken = |other: &str| Err(Refusal::NameTaken { name: plain.to_owned(), other: other.to_owned() });
-    let is_config = name.starts_with(CONFIG);
-    if is_config && [audit_log::NAME, lost_copies::NAME].contains(&plain) {
-        return taken("wardroom's own records");
-    }
-    // Docker ignores the case of names.
-    let objects = if is_config { &docker.configs } else { &docker.secrets };
-    let stored = objects.iter().filter(|object| !object.spec.labels.contains_key(REMOVED_LABEL));
-    for object in stored.filter(|object| object.spec.name.eq_ignore_ascii_case(plain)) {
-        let secret = object.spec.labels.get(SECRET_LABEL).unwrap_or(&object.spec.name);
-        if secret != plain {
-            return taken(secret);
-        }
-    }
-    let Some(secret) = secret else { return Ok(()) };
-    if let Some(driver) =
-        secret.stored_versions().map(|version| &version.docker.spec.driver.name).find(|it| !it.is_empty())
-    {
-        return Err(Refusal::Driver { name: plain.to_owned(), driver: driver.clone() });
-    }
-    match secret.owner() {
-        Some(other) if other != *owner => Err(Refusal::Owned { name: name.to_owned(), owner: other }),
-        None if !takes_over => {
+    match existing.owner() {
+        Some(other) if other != *owner => Err(Refusal::Owned { name: file.name.clone(), owner: other }),
+        None if !may_take_over => {
             let noun = if is_config { "config" } else { "secret" };
             let secret_id = file.values.first().map(|value| value.secret_id.clone()).unwrap_or_default();
-            Err(Refusal::Exists { noun, name: plain.to_owned(), secret_id, service: owner.service.clone() })
+            Err(Refusal::Exists { noun, name: name.to_owned(), secret_id, service: owner.service.clone() })
         }
         _ => Ok(()),
     }
 }
 
-fn is_valid(name: &str) -> bool {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric();
+/// Checks that Docker accepts `name`, and that neither wardroom's own records nor a different secret use it.
+fn check_name(docker: &EngineObjects, name: &str, is_config: bool) -> Result<(), Refusal> {
+    if !is_valid_name(name) {
+        return Err(Refusal::Name(name.to_owned()));
+    }
+    if is_config && [audit_log::NAME, lost_copies::NAME].contains(&name) {
+        return Err(Refusal::NameTaken { name: name.to_owned(), other: "wardroom's own records".to_owned() });
+    }
+
+    let objects = if is_config { &docker.configs } else { &docker.secrets };
+    for object in objects {
+        // Docker ignores the case of names.
+        if object.is_removed() || !object.spec.name.eq_ignore_ascii_case(name) {
+            continue;
+        }
+        let secret_name = object.spec.labels.get(SECRET_LABEL).unwrap_or(&object.spec.name);
+        if secret_name != name {
+            return Err(Refusal::NameTaken { name: name.to_owned(), other: secret_name.clone() });
+        }
+    }
+    Ok(())
+}
+
+fn is_valid_name(name: &str) -> bool {
     name.len() <= NAME_MAX
-        && name.starts_with(is_plain)
-        && name.ends_with(is_plain)
-        && name.chars().all(|letter| is_plain(letter) || "._-".contains(letter))
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.ends_with(|last: char| last.is_ascii_alphanumeric())
+        && name.chars().all(|character| character.is_ascii_alphanumeric() || "._-".contains(character))
 }

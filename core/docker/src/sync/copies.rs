@@ -1,7 +1,7 @@
-//! Knows which of Docker's objects contain which values, and reports where each value is.
+//! Tracks which Docker objects contain which of the cluster's values, and reports where each value is.
 //!
-//! Labels alone would not do: a container keeps a secret that Docker has removed, and Docker forgets the tasks of a
-//! removed node. So the managers store what was reported, and each task starts from that.
+//! Docker's labels are not enough for that: a container keeps a secret that Docker has deleted, and Docker forgets the
+//! tasks of a removed node. The managers therefore record each report, and a new sync task starts from their records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,219 +9,291 @@ use wardroom_api::{LostSwarmNode, v1};
 
 use super::SyncedFile;
 use crate::deployments;
-use crate::names::REMOVED_LABEL;
 use crate::objects::{Node, Reference, Service, Task};
 use crate::owner::{Owner, OwnerLabel, ValueId};
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{EngineObjects, held_secrets, runs_once};
 
-/// A report names this many of the nodes on which a service has a value.
+/// The maximum number of hostnames that a report lists for one service and value.
 const HOSTNAMES_MAX: usize = 8;
 
+/// What a sync task knows about the copies of the cluster's values in the Swarm.
 #[derive(Default)]
 pub(super) struct Copies {
-    /// The values in each object, by Docker's id.
+    /// The values in each Docker secret or config, by Docker's id of that object.
     contents: BTreeMap<String, Vec<ValueId>>,
-    /// The nodes that had a container with a value when they were last seen to respond.
-    holders: BTreeSet<Holder>,
+    /// The copies in containers, as they were when each node was last reachable.
+    on_nodes: BTreeSet<NodeCopy>,
+    /// The values that the wardroom cluster has destroyed.
     destroyed: BTreeSet<ValueId>,
+    /// The values that the wardroom cluster has revoked.
     revoked: BTreeSet<ValueId>,
-    /// When a service was last moved forward to an object, by the service's name and the object's id.
-    reverted_at_ms: BTreeMap<(String, String), i64>,
-    /// By id. The containers of a removed service take a moment to stop, and Docker no longer has its name then.
+    /// When a chore last moved a service forward to a version, by the service's name and Docker's id of the version.
+    moved_forward_at_ms: BTreeMap<(String, String), i64>,
+    /// The name of each service, by its id. Docker forgets the name of a removed service before its containers stop.
     service_names: BTreeMap<String, String>,
 }
 
+/// A copy of a value in a container on one node of the Swarm.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Holder {
+struct NodeCopy {
     value: ValueId,
     swarm_id: String,
     hostname: String,
-    /// The managers record only the hostname, which a new machine may reuse.
+    /// Tells the node apart from a new machine with the same hostname. `None` if the node was removed, or if the copy
+    /// comes from the managers' records, which have only the hostname.
     node_id: Option<String>,
-    state: HolderState,
+    node_state: NodeState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum HolderState {
+enum NodeState {
     Ready,
     Down,
     Removed,
 }
 
-impl Holder {
-    /// Returns `None` if the node responds, so that its tasks show what it has.
-    fn if_lost(mut self, docker: &EngineObjects) -> Option<Self> {
+impl NodeCopy {
+    /// Returns the copy with the current state of its node, if that node is down or was removed.
+    ///
+    /// Returns `None` if the copy belongs to another Swarm, or if the node is ready. The tasks of a ready node show
+    /// which values it has, so nothing needs to be remembered about it.
+    fn keep_if_unreachable(mut self, docker: &EngineObjects) -> Option<Self> {
         if self.swarm_id != docker.swarm.id {
             return None;
         }
-        if self.state == HolderState::Removed {
+        if self.node_state == NodeState::Removed {
             return Some(self);
         }
-        let is_it = |node: &&Node| match &self.node_id {
-            Some(id) => node.id == *id,
-            None => node.description.hostname == self.hostname,
-        };
-        match docker.nodes.iter().filter(is_it).min_by_key(|node| node.is_ready()) {
+
+        // If several nodes have the hostname, assume that the copy is on one that is down.
+        let node = docker.nodes.iter().filter(|node| self.is_on(node)).min_by_key(|node| node.is_ready());
+        match node {
             Some(node) if node.is_ready() => return None,
-            Some(node) => (self.state, self.node_id) = (HolderState::Down, Some(node.id.clone())),
-            None => (self.state, self.node_id) = (HolderState::Removed, None),
+            Some(node) => {
+                self.node_state = NodeState::Down;
+                self.node_id = Some(node.id.clone());
+            }
+            None => {
+                self.node_state = NodeState::Removed;
+                self.node_id = None;
+            }
         }
         Some(self)
+    }
+
+    fn is_on(&self, node: &Node) -> bool {
+        match &self.node_id {
+            Some(id) => node.id == *id,
+            None => node.description.hostname == self.hostname,
+        }
     }
 }
 
 impl Copies {
-    pub(super) fn start_from(&mut self, recorded: &[v1::SwarmValue]) {
-        // Only a new task knows less about the nodes than the managers do.
+    /// Replaces the contents of Docker's objects, and the destroyed and revoked values, with the managers' records.
+    pub(super) fn load_records(&mut self, records: &[v1::SwarmValue]) {
+        // A task that has already seen the Swarm knows more about its nodes than the managers do.
         let is_new_task = self.contents.is_empty();
-        let Self { holders, reverted_at_ms, service_names, .. } = std::mem::take(self);
-        *self = Self { holders, reverted_at_ms, service_names, ..Self::default() };
-        for record in recorded {
+        self.contents.clear();
+        self.destroyed.clear();
+        self.revoked.clear();
+
+        for record in records {
             let value = ValueId { secret_id: record.secret_id.clone(), version: record.version };
             let copy = record.copy.clone().unwrap_or_default();
             if is_new_task {
-                self.holders.extend(recorded_holders(&value, &copy));
+                self.on_nodes.extend(recorded_node_copies(&value, &copy));
             }
             for id in copy.ids {
                 self.contents.entry(id).or_default().push(value.clone());
             }
-            self.destroyed.extend(record.destroyed.then(|| value.clone()));
-            self.revoked.extend(copy.revoked.then_some(value));
+            if record.destroyed {
+                self.destroyed.insert(value.clone());
+            }
+            if copy.revoked {
+                self.revoked.insert(value);
+            }
         }
     }
 
+    /// Updates the copies from a new read of the Swarm. Only the labels that the service `owner` has written count.
     pub(super) fn observe(&mut self, docker: &EngineObjects, owner: &Owner) {
         for object in docker.versions() {
-            let label = OwnerLabel::from_labels(&object.spec.labels).filter(|label| label.owner == *owner);
-            if let Some(label) = label.filter(|label| !label.values.is_empty()) {
+            if let Some(label) = OwnerLabel::from_labels(&object.spec.labels)
+                && label.owner == *owner
+                && !label.values.is_empty()
+            {
                 self.contents.insert(object.id.clone(), label.values);
             }
         }
-        let with_tasks: BTreeSet<&String> = docker.tasks.iter().map(|task| &task.service_id).collect();
-        self.service_names.retain(|id, _| with_tasks.contains(id));
-        self.service_names.extend(docker.services.iter().map(|it| (it.id.clone(), it.spec.name.clone())));
-        let known: BTreeSet<&ValueId> = self.contents.values().flatten().collect();
-        let earlier = std::mem::take(&mut self.holders).into_iter().filter(|holder| known.contains(&holder.value));
-        self.holders = earlier.filter_map(|holder| holder.if_lost(docker)).collect();
+        self.update_service_names(docker);
+        self.keep_only_unreachable_copies(docker);
+        self.add_copies_in_containers(docker);
+    }
+
+    /// Records the names of all services. The name of a removed service is kept for as long as Docker lists its tasks.
+    fn update_service_names(&mut self, docker: &EngineObjects) {
+        let services_with_tasks: BTreeSet<&String> = docker.tasks.iter().map(|task| &task.service_id).collect();
+        self.service_names.retain(|id, _| services_with_tasks.contains(id));
+        for service in &docker.services {
+            self.service_names.insert(service.id.clone(), service.spec.name.clone());
+        }
+    }
+
+    /// Forgets the copies on nodes, except copies of tracked values on nodes that are down or were removed.
+    fn keep_only_unreachable_copies(&mut self, docker: &EngineObjects) {
+        let tracked_values: BTreeSet<&ValueId> = self.contents.values().flatten().collect();
+        self.on_nodes = std::mem::take(&mut self.on_nodes)
+            .into_iter()
+            .filter(|copy| tracked_values.contains(&copy.value))
+            .filter_map(|copy| copy.keep_if_unreachable(docker))
+            .collect();
+    }
+
+    /// Records a copy for each value in each container that Docker lists.
+    fn add_copies_in_containers(&mut self, docker: &EngineObjects) {
         for task in docker.tasks.iter().filter(|task| task.has_container()) {
             let Some(node) = docker.node_of(task) else { continue };
-            let ids = task.spec.container_spec.references().map(Reference::version_id);
-            for value in ids.filter_map(|id| self.contents.get(id)).flatten() {
-                self.holders.insert(Holder {
+            let version_ids = task.spec.container_spec.references().map(Reference::version_id);
+            for value in version_ids.filter_map(|id| self.contents.get(id)).flatten() {
+                self.on_nodes.insert(NodeCopy {
                     value: value.clone(),
                     swarm_id: docker.swarm.id.clone(),
                     hostname: node.description.hostname.clone(),
                     node_id: Some(node.id.clone()),
-                    state: if node.is_ready() { HolderState::Ready } else { HolderState::Down },
+                    node_state: if node.is_ready() { NodeState::Ready } else { NodeState::Down },
                 });
             }
         }
     }
 
-    /// The ids of the secrets whose values in the file are not in all versions of it. Those are being synced.
-    pub(super) fn new_secrets(&self, secret: Option<&VersionedSecret>, file: &SyncedFile) -> Vec<String> {
-        let versions: Vec<&Version> = secret.into_iter().flat_map(VersionedSecret::stored_versions).collect();
-        let is_new = |value: &&ValueId| versions.iter().any(|version| !self.values_of(version).contains(value));
-        let mut new: Vec<&ValueId> = file.values.iter().filter(is_new).collect();
-        if new.is_empty() {
-            new.extend(&file.values);
+    /// Returns the ids of the cluster's secrets that count as syncing while `file` is being written.
+    ///
+    /// A template can contain the values of several secrets. Only the values that some stored version of `secret` lacks
+    /// are new. If no value is new in that sense, as for a file that Docker does not have yet, all of them count.
+    pub(super) fn syncing_secret_ids(&self, secret: Option<&VersionedSecret>, file: &SyncedFile) -> Vec<String> {
+        let mut new_values: Vec<&ValueId> = Vec::new();
+        if let Some(secret) = secret {
+            for value in &file.values {
+                if secret.stored_versions().any(|version| !self.values_of(version).contains(value)) {
+                    new_values.push(value);
+                }
+            }
         }
-        new.into_iter().map(|value| value.secret_id.clone()).collect()
+        if new_values.is_empty() {
+            new_values.extend(&file.values);
+        }
+        new_values.into_iter().map(|value| value.secret_id.clone()).collect()
     }
 
+    /// Returns the cluster's values that the version contains. There are none if its value did not come from there.
     pub(super) fn values_of(&self, version: &Version) -> &[ValueId] {
-        self.contents.get(&version.docker.id).map_or(&[], Vec::as_slice)
+        self.contents.get(&version.docker.id).map(Vec::as_slice).unwrap_or_default()
     }
 
+    /// Whether the version contains a value that the cluster has revoked.
     pub(super) fn is_revoked(&self, version: &Version) -> bool {
         self.values_of(version).iter().any(|value| self.revoked.contains(value))
     }
 
+    /// Whether the version contains a value that the cluster has destroyed.
     pub(super) fn is_destroyed(&self, version: &Version) -> bool {
         self.values_of(version).iter().any(|value| self.destroyed.contains(value))
     }
 
-    pub(super) fn note_reverted(&mut self, service: &str, moved_to: &str, now_ms: i64) {
-        self.reverted_at_ms.insert((service.to_owned(), moved_to.to_owned()), now_ms);
+    /// Records for the report that a service had reverted to an earlier version, and was moved forward to `version_id`.
+    pub(super) fn record_move_forward(&mut self, service_name: &str, version_id: &str, now_ms: i64) {
+        self.moved_forward_at_ms.insert((service_name.to_owned(), version_id.to_owned()), now_ms);
     }
 
-    /// Lists every value that is in the Swarm, and the `unwritten` ones, which may arrive there before the next report.
-    pub(super) fn report(&self, docker: &EngineObjects, unwritten: &[&ValueId]) -> v1::SwarmReport {
+    /// Reports where each value is in the Swarm. The `pending_values` are listed even if they have no copy yet, because
+    /// they may be written before the next report.
+    pub(super) fn report(&self, docker: &EngineObjects, pending_values: &[&ValueId]) -> v1::SwarmReport {
         let mut ids_by_value: BTreeMap<&ValueId, Vec<String>> =
-            unwritten.iter().map(|value| (*value, Vec::new())).collect();
+            pending_values.iter().map(|value| (*value, Vec::new())).collect();
         for (id, values) in &self.contents {
             for value in values {
                 ids_by_value.entry(value).or_default().push(id.clone());
             }
         }
+
         let mut values = Vec::new();
         for (value, ids) in ids_by_value {
-            let stored =
-                docker.versions().filter(|it| ids.contains(&it.id) && !it.spec.labels.contains_key(REMOVED_LABEL));
-            let mut names: Vec<String> = stored.map(|object| object.spec.name.clone()).collect();
-            names.sort();
-            let services = self.services(docker, value, &ids);
-            let unreachable = self.lost_nodes(value);
-            if names.is_empty() && services.is_empty() && unreachable.is_empty() && !unwritten.contains(&value) {
-                continue;
+            let names = stored_names(docker, &ids);
+            let services = self.services_with_value(docker, value, &ids);
+            let unreachable = self.unreachable_nodes_with(value);
+            let has_copy = !names.is_empty() || !services.is_empty() || !unreachable.is_empty();
+            if has_copy || pending_values.contains(&value) {
+                let copy = Some(v1::SwarmCopy { names, ids, services, unreachable, ..v1::SwarmCopy::default() });
+                let ValueId { secret_id, version } = value.clone();
+                values.push(v1::SwarmValue { secret_id, version, copy, destroyed: false });
             }
-            let copy = Some(v1::SwarmCopy { names, ids, services, unreachable, ..v1::SwarmCopy::default() });
-            let ValueId { secret_id, version } = value.clone();
-            values.push(v1::SwarmValue { secret_id, version, copy, destroyed: false });
         }
         v1::SwarmReport { swarm_id: docker.swarm.id.clone(), values, is_complete: true, syncing: Vec::new() }
     }
 
-    fn lost_nodes(&self, value: &ValueId) -> Vec<String> {
+    /// Lists the nodes that went down or were removed while they had the value.
+    fn unreachable_nodes_with(&self, value: &ValueId) -> Vec<String> {
         let mut nodes = BTreeSet::new();
-        for holder in self.holders.iter().filter(|it| it.value == *value && it.state != HolderState::Ready) {
-            let node = LostSwarmNode { hostname: &holder.hostname, is_removed: holder.state == HolderState::Removed };
-            nodes.insert(node.to_string());
+        for copy in &self.on_nodes {
+            if copy.value == *value && copy.node_state != NodeState::Ready {
+                let is_removed = copy.node_state == NodeState::Removed;
+                nodes.insert(LostSwarmNode { hostname: &copy.hostname, is_removed }.to_string());
+            }
         }
         nodes.into_iter().collect()
     }
 
-    /// Whether Docker's store or a service still has a revoked value.
-    pub(super) fn has_revoked(&self, report: &v1::SwarmReport) -> bool {
-        report.values.iter().any(|listed| {
-            let is_in_reach = listed.copy.as_ref().is_some_and(|it| !it.names.is_empty() || !it.services.is_empty());
-            is_in_reach
-                && self.revoked.contains(&ValueId { secret_id: listed.secret_id.clone(), version: listed.version })
+    /// Whether the report shows a revoked value in Docker's store or in a service. Copies on unreachable nodes do not
+    /// count, because the task cannot remove them.
+    pub(super) fn has_revoked_value(&self, report: &v1::SwarmReport) -> bool {
+        report.values.iter().any(|value| {
+            let Some(copy) = &value.copy else { return false };
+            let is_stored_or_used = !copy.names.is_empty() || !copy.services.is_empty();
+            is_stored_or_used
+                && self.revoked.contains(&ValueId { secret_id: value.secret_id.clone(), version: value.version })
         })
     }
 
-    /// The services whose specs or containers have one of these objects, or whose deployment may return to it.
-    fn services(&self, docker: &EngineObjects, value: &ValueId, ids: &[String]) -> Vec<v1::SwarmService> {
-        let mut users: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
-        for service in docker.services.iter().filter(|service| ids.iter().any(|id| may_use(docker, service, id))) {
-            users.entry(&service.spec.name).or_default();
+    /// Lists the services that have the value in their spec or in a container on a ready node, or that may roll back to
+    /// it. `ids` are the Docker objects that contain the value.
+    fn services_with_value(&self, docker: &EngineObjects, value: &ValueId, ids: &[String]) -> Vec<v1::SwarmService> {
+        let mut tasks_by_service: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
+        for service in &docker.services {
+            if ids.iter().any(|id| may_use(docker, service, id)) {
+                tasks_by_service.entry(&service.spec.name).or_default();
+            }
         }
-        let containers = docker.tasks.iter().filter(|task| task.has_container() && is_reachable(docker, task));
-        for task in containers.filter(|task| ids.iter().any(|id| task.has_version(id))) {
-            let name = self.service_names.get(&task.service_id).unwrap_or(&task.service_id);
-            users.entry(name).or_default().push(task);
+        for task in &docker.tasks {
+            if task.has_container() && docker.is_on_ready_node(task) && task.has_any_version(ids) {
+                let name = self.service_names.get(&task.service_id).unwrap_or(&task.service_id);
+                tasks_by_service.entry(name).or_default().push(task);
+            }
         }
-        let service = |(name, tasks): (&str, Vec<&Task>)| {
+
+        let mut services = Vec::new();
+        for (name, tasks) in tasks_by_service {
             let hostnames: BTreeSet<&str> = tasks.iter().filter_map(|task| docker.hostname_of(task)).collect();
-            let reverts = ids.iter().filter_map(|id| self.reverted_at_ms.get(&(name.to_owned(), id.clone())));
+            let move_times = ids.iter().filter_map(|id| self.moved_forward_at_ms.get(&(name.to_owned(), id.clone())));
             let problem = match docker.services.iter().find(|service| service.spec.name == name) {
-                Some(service) if self.revoked.contains(value) => why_kept(docker, service, &tasks, ids),
+                Some(service) if self.revoked.contains(value) => why_not_removed(docker, service, &tasks, ids),
                 Some(service) => self.why_not_moved(docker, service, value, ids),
                 None => None,
             };
-            v1::SwarmService {
+            services.push(v1::SwarmService {
                 name: name.to_owned(),
                 tasks: u32::try_from(tasks.len()).unwrap_or(u32::MAX),
                 hostnames: hostnames.into_iter().take(HOSTNAMES_MAX).map(str::to_owned).collect(),
-                reverted_at_ms: reverts.max().copied().unwrap_or(0),
+                reverted_at_ms: move_times.max().copied().unwrap_or(0),
                 problem: problem.unwrap_or_default(),
-            }
-        };
-        users.into_iter().map(service).collect()
+            });
+        }
+        services
     }
 
-    /// Why the service could not get another value in place of this one at once.
+    /// Explains what would delay or prevent replacing `value` in the service, or returns `None` if nothing would. `ids`
+    /// are the Docker objects that contain the value.
     fn why_not_moved(
         &self,
         docker: &EngineObjects,
@@ -229,16 +301,18 @@ impl Copies {
         value: &ValueId,
         ids: &[String],
     ) -> Option<String> {
-        let name = &service.spec.name;
-        let in_spec = service.spec.version_ids().into_iter().filter_map(|id| self.contents.get(id));
-        let has_later = in_spec.flatten().any(|it| it.secret_id == value.secret_id && it.version > value.version);
-        let is_in_spec = ids.iter().any(|id| service.spec.has_version(id));
-        let mut tasks = docker.tasks_of(&service.id);
-        let is_in_task = tasks.any(|task| task.is_wanted() && ids.iter().any(|id| task.has_version(id)));
-        // The service means to have both, or its last containers with the value are stopping.
-        if (is_in_spec && has_later) || (!is_in_spec && !is_in_task) {
+        let is_in_spec = service.spec.has_any_version(ids);
+        if is_in_spec && self.has_later_version(service, value) {
+            // The service uses both versions on purpose.
             return None;
         }
+        let is_in_wanted_task = docker.tasks_of(&service.id).any(|task| task.is_wanted() && task.has_any_version(ids));
+        if !is_in_spec && !is_in_wanted_task {
+            // The last containers with the value are already stopping.
+            return None;
+        }
+
+        let name = &service.spec.name;
         if runs_once(docker, service) {
             return Some(format!(
                 "{name} keeps its version, because a change would run it again; remove it with `docker service rm \
@@ -248,43 +322,72 @@ impl Copies {
         if is_in_spec || deployments::find_obstacle(docker, service).is_some_and(|obstacle| obstacle.needs_operator()) {
             return deployments::rotation_warning(docker, service);
         }
-        let is_paused = service.update_status.state == "paused";
-        is_paused
-            .then(|| format!("Docker has paused the update of {name} to another version, because a task has failed"))
+        if service.update_status.state == "paused" {
+            return Some(format!(
+                "Docker has paused the update of {name} to another version, because a task has failed"
+            ));
+        }
+        None
+    }
+
+    /// Whether the service's spec contains a later version of the secret that `value` belongs to.
+    fn has_later_version(&self, service: &Service, value: &ValueId) -> bool {
+        let mut values_in_spec =
+            service.spec.version_ids().into_iter().filter_map(|id| self.contents.get(id)).flatten();
+        values_in_spec.any(|other| other.secret_id == value.secret_id && other.version > value.version)
     }
 }
 
-fn recorded_holders(value: &ValueId, copy: &v1::SwarmCopy) -> Vec<Holder> {
-    let holder = |hostname: &str, state| Holder {
+/// Returns the sorted names of the objects with these ids that Docker has not deleted.
+fn stored_names(docker: &EngineObjects, ids: &[String]) -> Vec<String> {
+    let stored_objects = docker.versions().filter(|object| ids.contains(&object.id) && !object.is_removed());
+    let mut names: Vec<String> = stored_objects.map(|object| object.spec.name.clone()).collect();
+    names.sort();
+    names
+}
+
+/// Converts the managers' record of where a value is into one copy for each node that the record lists.
+fn recorded_node_copies(value: &ValueId, record: &v1::SwarmCopy) -> Vec<NodeCopy> {
+    let ready_hostnames = record.services.iter().flat_map(|service| &service.hostnames);
+    let mut nodes: Vec<(&str, NodeState)> =
+        ready_hostnames.map(|hostname| (hostname.as_str(), NodeState::Ready)).collect();
+    for text in &record.unreachable {
+        let node = LostSwarmNode::parse(text);
+        let node_state = if node.is_removed { NodeState::Removed } else { NodeState::Down };
+        nodes.push((node.hostname, node_state));
+    }
+
+    let copies = nodes.into_iter().map(|(hostname, node_state)| NodeCopy {
         value: value.clone(),
-        swarm_id: copy.swarm_id.clone(),
+        swarm_id: record.swarm_id.clone(),
         hostname: hostname.to_owned(),
         node_id: None,
-        state,
-    };
-    let hostnames = copy.services.iter().flat_map(|service| &service.hostnames);
-    let mut holders: Vec<Holder> = hostnames.map(|hostname| holder(hostname, HolderState::Ready)).collect();
-    for node in copy.unreachable.iter().map(|text| LostSwarmNode::parse(text)) {
-        holders.push(holder(node.hostname, if node.is_removed { HolderState::Removed } else { HolderState::Down }));
+        node_state,
+    });
+    copies.collect()
+}
+
+/// Whether the service starts tasks with the version, now or after the rollback of an unfinished update.
+fn may_use(docker: &EngineObjects, service: &Service, version_id: &str) -> bool {
+    if service.spec.has_version(version_id) {
+        return true;
     }
-    holders
+    service.previous_spec_has_version(version_id)
+        && !runs_once(docker, service)
+        && deployments::may_roll_back(docker, service)
 }
 
-/// Whether the service starts tasks with the object, now or after the rollback of an unfinished update.
-fn may_use(docker: &EngineObjects, service: &Service, id: &str) -> bool {
-    let may_return = service.previous_spec_has_version(id) && !runs_once(docker, service);
-    service.spec.has_version(id) || (may_return && deployments::may_roll_back(docker, service))
-}
-
-/// Why a service still has one of these objects, which are revoked.
-fn why_kept(docker: &EngineObjects, service: &Service, containers: &[&Task], ids: &[String]) -> Option<String> {
+/// Explains why a service still has one of the revoked versions. `tasks` are its tasks that have one in a container.
+fn why_not_removed(
+    docker: &EngineObjects,
+    service: &Service,
+    tasks: &[&Task],
+    revoked_ids: &[String],
+) -> Option<String> {
     if runs_once(docker, service) {
         return Some(format!("{} runs once, and a change would run it again; remove it", service.spec.name));
     }
-    let task = containers.iter().find(|task| task.should_run())?;
-    Some(held_secrets::why_still_running(docker, task, ids.iter().find(|id| task.has_version(id))?))
-}
-
-fn is_reachable(docker: &EngineObjects, task: &Task) -> bool {
-    docker.node_of(task).is_some_and(Node::is_ready)
+    let task = tasks.iter().find(|task| task.should_run())?;
+    let version_id = revoked_ids.iter().find(|id| task.has_version(id))?;
+    Some(held_secrets::why_still_running(docker, task, version_id))
 }

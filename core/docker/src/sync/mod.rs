@@ -1,15 +1,50 @@
-//! Keeps the files of a task of the swarm executor in a Docker Swarm, as its secrets and configs.
+//! Syncs secrets and configs from a wardroom cluster into a Docker Swarm.
+//!
+//! A wardroom service that uses the swarm executor runs no program. Instead, its task (the *sync task*) stores each of
+//! its files as a Docker secret or config, and keeps the Swarm's services on the current value. It works in rounds:
 //!
 //! ```text
-//! read the Swarm ──> for each `secret`: `write` or rotate it, then `tidy` up its `chores` ──> report `copies` ──> wait
+//! read the Swarm ──> take one step for each secret ──> report where each value is ──> wait for a change
 //! ```
 //!
-//! A round takes one step for each secret and never waits, so no secret holds up another. All progress is stored in the
-//! Swarm, so [`SwarmSync::run`] can be dropped at any point, and another task can go on.
+//! `secret` chooses the step. `write` stores or rotates a value, if `admission` allows that. `chores` decides what to
+//! clean up, and `tidy` does it. `copies` tracks which Docker objects, services and nodes have each value.
 //!
-//! A task changes the value of a secret only when that file changes. If it later finds another value, it ends: either
-//! the managers replace it with a task that repairs that, or they have replaced it already while it was cut off from
-//! them. So two tasks never undo each other's work.
+//! Docker's secrets are immutable, so each version is a Docker object with its own name: `db`, `db_v2` and so on. The
+//! name without a version suffix is the *base name*. Stack files use it, so it is created again with the current value
+//! after the earlier value has been deleted.
+//!
+//! # Guarantees
+//!
+//! - **No foreign secret is overwritten.** A value is written only under a name that is free or that this service owns.
+//!   A secret without an owner is taken over only if the operator has requested that, because Docker may have the only
+//!   copy of its value.
+//! - **A revoked value is removed** from the services and then deleted, without waiting for deployments. If the latest
+//!   version is revoked, the earlier versions are removed too, so that none of them becomes current again. A service
+//!   that runs only once is not changed, because that would run it again; the report lists it instead.
+//! - **A version that is not revoked is deleted only when it is no longer needed:** it is not the current version, no
+//!   service uses it, and no running rotation or unfinished update can roll back to it.
+//! - **Only a revocation interrupts somebody else's deployment.** All other changes to a service wait, because a write
+//!   would resume a paused deployment and replace the spec that its rollback needs.
+//! - **A value is reported until no copy is known to remain.** That includes containers that have outlived Docker's
+//!   secret, and nodes that went down or were removed with the value. The managers confirm erasures from this report.
+//! - **No secret holds up another,** because a step never waits for a service to be updated.
+//! - **[`SwarmSync::run`] can be dropped at any point.** Owners, contents and the progress of rotations are stored in
+//!   Docker's labels, so a sync task on any manager of the Swarm can continue the work.
+//! - **Two sync tasks never undo each other's work.** A task writes a value only when it receives a new file. If it
+//!   later finds a different value, it ends with [`SyncError::Changed`]. Either the managers then start a new task that
+//!   restores the value, or they have already replaced this task while it could not reach them.
+//!
+//! # Assumptions
+//!
+//! - The engine is an unlocked manager of the Swarm, because no other engine can read or change secrets.
+//! - Docker's labels are trusted, because Docker never returns a secret's value. Any client that may change the Swarm
+//!   can also change them.
+//! - Docker refuses to delete a secret that a service's spec uses, and to update an object from an outdated version.
+//!   Other clients change the Swarm at any time, and these two refusals protect the changes that a round has not seen.
+//! - The caller passes in the copies that the managers have recorded. Only they say which values are revoked or
+//!   destroyed, and Docker forgets deleted secrets and removed nodes.
+//! - The managers replace a sync task that ends, because nothing else retries after a [`SyncError`].
 
 mod admission;
 mod chores;
@@ -42,39 +77,42 @@ use crate::snapshot::{EVENT_DELAY, Poller};
 use crate::swarm::Swarm;
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// How long the Swarm may be out of reach before the task ends, so that the next one can try another manager.
+/// How long the Swarm may be unreachable before the task ends, so that the next task can try another manager.
 const UNREACHABLE_MAX: Duration = Duration::from_secs(30);
-/// Docker sends no events for tasks. So the Swarm is also read between events, ever more rarely.
-const PAUSE_MIN: Duration = Duration::from_millis(500);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// A rotation that needs an operator counts as idle.
-const PAUSE_WHILE_ROTATING: Duration = Duration::from_secs(1);
-/// A report follows the first round that has changed nothing, or this many.
+/// Docker sends no events for tasks, so the Swarm is also polled. While no event arrives, the interval grows from this
+/// minimum to the maximum.
+const IDLE_INTERVAL_MIN: Duration = Duration::from_millis(500);
+const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The polling interval while a secret is being synced, unless it is waiting for an operator.
+const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+/// The status is reported after this many rounds at the latest, even if every round has changed the Swarm.
 const ROUNDS_MAX: usize = 8;
 
 /// A secret or config that the Swarm should have.
 pub struct SyncedFile {
-    /// Docker's name of its first version. That of a config has the prefix [`crate::CONFIG`].
+    /// The base name in Docker. The name of a config has the prefix [`crate::CONFIG`].
     pub name: String,
     pub bytes: SecretBytes,
-    /// The file's own version, then those that its template has inserted.
+    /// The values that the file contains: first its own, then those that were inserted into it if it is a template.
     pub values: Vec<ValueId>,
 }
 
+/// The state of the sync after the latest round.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SyncStatus {
-    /// The secrets whose new values the Swarm's tasks do not run with yet, by their ids.
+    /// The progress of each secret whose new value has not reached all of the Swarm's tasks yet, by the secret's id.
     pub syncing: BTreeMap<String, Progress>,
+    /// Whether a revoked value is still in Docker's store or in a service.
     pub removes_revoked_value: bool,
-    /// Why the Swarm cannot be read or changed at the moment. It is tried again.
+    /// Why the Swarm cannot be read or changed at the moment. The task keeps retrying.
     pub errors: Vec<String>,
-    /// The files that the Swarm has not accepted, by name, each with the reason.
+    /// The reason for each file that the Swarm has not accepted, by the name of the file.
     pub failures: BTreeMap<String, String>,
-    /// `None` until the Swarm was read. Until then, nothing is known about any file.
+    /// Where each value is in the Swarm. `None` until the Swarm has been read; until then, no file counts as synced.
     pub report: Option<v1::SwarmReport>,
 }
 
-/// Why a task cannot start, or has to be replaced.
+/// Why a sync task cannot start, or has to be replaced.
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {
     #[error(
@@ -90,60 +128,74 @@ pub enum SyncError {
     Changed(String),
 }
 
-/// What one task remembers from one set of files to the next.
+/// The state of one sync task. It is kept when the task receives new files.
 pub struct SwarmSync {
     swarm: Swarm,
     owner: Owner,
-    takes_over: bool,
+    /// Whether the operator allows the task to take over existing secrets that no service syncs.
+    may_take_over: bool,
     copies: Copies,
-    /// By the name of the file.
+    /// How far each file has been synced, by the name of the file.
     files: BTreeMap<String, FileState>,
-    /// The contents that Docker has refused, with the reason. Only another task tries them again.
-    refused: BTreeMap<Vec<ValueId>, String>,
-    /// By the id of the rotation.
+    /// Docker's error message for each file content that it has refused. This task does not send those again.
+    refused_contents: BTreeMap<Vec<ValueId>, String>,
+    /// The timers of each unfinished rotation, by the id of the rotation.
     timers: BTreeMap<String, Timers>,
-    /// The last spec of each service that was moved forward, by the ids of the service and of its new version.
-    moved_specs: BTreeMap<(String, String), Value>,
+    /// The spec that a service had before a chore moved it to another version, by the service's id and that version's
+    /// id. If Docker rolls the service back to this spec, the move has failed and is not repeated.
+    specs_before_move: BTreeMap<(String, String), Value>,
+}
+
+struct RoundResult {
+    status: SyncStatus,
+    /// Whether the round has changed the Swarm, which makes `status` outdated.
+    has_changed: bool,
 }
 
 impl SwarmSync {
-    pub fn new(engine: &Engine, owner: Owner, takes_over: bool) -> Self {
+    pub fn new(engine: &Engine, owner: Owner, may_take_over: bool) -> Self {
         Self {
             swarm: connect(engine),
             owner,
-            takes_over,
+            may_take_over,
             copies: Copies::default(),
             files: BTreeMap::new(),
-            refused: BTreeMap::new(),
+            refused_contents: BTreeMap::new(),
             timers: BTreeMap::new(),
-            moved_specs: BTreeMap::new(),
+            specs_before_move: BTreeMap::new(),
         }
     }
 
-    /// Checks that this node can sync. Changes nothing.
+    /// Checks that this node's engine is a manager and can read the Swarm, without changing anything.
     pub async fn check(&self) -> Result<(), SyncError> {
         self.check_role().await?;
         self.swarm.poller.read().await.map(drop).map_err(SyncError::Read)
     }
 
-    /// Brings the files into the Swarm and keeps its services on them, until the task has to be replaced. `recorded`
-    /// are the copies that the managers know of.
+    /// Syncs `files` into the Swarm and publishes the progress in `status`. Returns only if the task has to be
+    /// replaced.
+    ///
+    /// `recorded_copies` are the copies in the Swarm that the managers have recorded from earlier reports.
     pub async fn run(
         &mut self,
         files: &[SyncedFile],
-        recorded: &[v1::SwarmValue],
+        recorded_copies: &[v1::SwarmValue],
         status: &watch::Sender<SyncStatus>,
     ) -> SyncError {
-        self.copies.start_from(recorded);
-        self.files.retain(|name, it| files.iter().any(|file| file.name == *name && file.values == it.values));
+        self.copies.load_records(recorded_copies);
+        // A file whose content has changed is synced from the start.
+        self.files.retain(|name, state| files.iter().any(|file| file.name == *name && file.values == state.values));
+
         let mut failing_since = None;
         loop {
-            let Err(error) = self.follow(files, status, &mut failing_since).await;
-            if let Err(role) = self.check_role().await {
-                return role;
+            let Err(error) = self.sync_until_error(files, status, &mut failing_since).await;
+            if let Err(role_error) = self.check_role().await {
+                return role_error;
             }
-            let is_passing = failing_since.get_or_insert_with(Instant::now).elapsed() < UNREACHABLE_MAX;
-            if !matches!(error, SyncError::Read(_)) || !is_passing {
+
+            let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
+            let should_retry = matches!(error, SyncError::Read(_)) && failing_for < UNREACHABLE_MAX;
+            if !should_retry {
                 return error;
             }
             status.send_modify(|status| status.errors = vec![error.to_string()]);
@@ -152,65 +204,73 @@ impl SwarmSync {
         }
     }
 
-    /// Does a round whenever the Swarm may have changed, and reports the result.
-    async fn follow(
+    /// Syncs the files whenever the Swarm may have changed, and publishes each result in `status`. Every success resets
+    /// `failing_since`.
+    async fn sync_until_error(
         &mut self,
         files: &[SyncedFile],
         status: &watch::Sender<SyncStatus>,
         failing_since: &mut Option<Instant>,
     ) -> Result<Infallible, SyncError> {
-        // Opened before the first read, so that no change is missed.
+        // The event stream is opened before the first read, so that no change is missed.
         let mut events = self.swarm.poller.events().await.map_err(SyncError::Read)?;
-        let mut idle_pause = PAUSE_MIN;
+        let mut idle_interval = IDLE_INTERVAL_MIN;
         loop {
-            let now = self.rounds(files).await?;
+            let new_status = self.run_rounds(files).await?;
             *failing_since = None;
-            let pause = if now.syncing.values().any(|progress| !progress.needs_operator) {
-                PAUSE_WHILE_ROTATING
-            } else {
-                idle_pause
-            };
-            status.send_if_modified(|status| std::mem::replace(status, now.clone()) != now);
-            match timeout(pause, events.frame()).await {
-                Ok(Some(Ok(_))) => {
-                    let burst = async { while let Some(Ok(_)) = events.frame().await {} };
-                    let _ = timeout(EVENT_DELAY, burst).await;
-                    idle_pause = PAUSE_MIN;
+            status.send_if_modified(|status| {
+                let old_status = std::mem::replace(status, new_status.clone());
+                old_status != new_status
+            });
+
+            let is_busy = new_status.syncing.values().any(|progress| !progress.needs_operator);
+            let interval = if is_busy { BUSY_INTERVAL } else { idle_interval };
+            match timeout(interval, events.frame()).await {
+                Ok(Some(Ok(_event))) => {
+                    // Events come in bursts, and one read is enough for a whole burst.
+                    let skip_events = async { while let Some(Ok(_)) = events.frame().await {} };
+                    let _ = timeout(EVENT_DELAY, skip_events).await;
+                    idle_interval = IDLE_INTERVAL_MIN;
                 }
                 Ok(_closed) => {
                     tokio::time::sleep(RETRY_DELAY).await;
                     events = self.swarm.poller.events().await.map_err(SyncError::Read)?;
                 }
-                Err(_elapsed) => idle_pause = idle_pause.mul_f32(1.25).min(PAUSE_MAX),
+                Err(_elapsed) => idle_interval = idle_interval.mul_f32(1.25).min(IDLE_INTERVAL_MAX),
             }
         }
     }
 
-    async fn rounds(&mut self, files: &[SyncedFile]) -> Result<SyncStatus, SyncError> {
+    /// Runs rounds until one of them changes nothing, but at most [`ROUNDS_MAX`]. Returns the status of the last round.
+    async fn run_rounds(&mut self, files: &[SyncedFile]) -> Result<SyncStatus, SyncError> {
         for _ in 1..ROUNDS_MAX {
-            let (status, has_changed) = self.round(files).await?;
-            if !has_changed {
-                return Ok(status);
+            let round = self.run_round(files).await?;
+            if !round.has_changed {
+                return Ok(round.status);
             }
-            // Somebody may undo the changes as fast as they are made.
+            // The delay prevents a busy loop if another client keeps undoing the changes.
             tokio::time::sleep(EVENT_DELAY).await;
         }
-        Ok(self.round(files).await?.0)
+        Ok(self.run_round(files).await?.status)
     }
 
-    /// Takes the next step for every secret. Also returns whether that has changed the Swarm.
-    async fn round(&mut self, files: &[SyncedFile]) -> Result<(SyncStatus, bool), SyncError> {
+    /// Reads the Swarm once, and takes the next step for every secret.
+    async fn run_round(&mut self, files: &[SyncedFile]) -> Result<RoundResult, SyncError> {
         let snapshot = self.swarm.poller.read().await.map_err(SyncError::Read)?;
         let docker = &snapshot.docker;
         self.copies.observe(docker, &self.owner);
-        let running: BTreeSet<String> = docker.unfinished_journals().map(|journal| journal.id).collect();
-        self.timers.retain(|rotation, _| running.contains(rotation));
+        let unfinished_rotations: BTreeSet<String> = docker.unfinished_journals().map(|journal| journal.id).collect();
+        self.timers.retain(|rotation_id, _| unfinished_rotations.contains(rotation_id));
+
         let secrets = docker.versioned_secrets();
         let mut status = SyncStatus::default();
         let mut has_changed = false;
-        let mut unwritten = Vec::new();
+        let mut pending_values = Vec::new();
         for file in files {
-            let secret = secrets.get(&file.name).filter(|secret| secret.stored_versions().next().is_some());
+            let secret = match secrets.get(&file.name) {
+                Some(secret) if secret.has_stored_version() => Some(secret),
+                _ => None,
+            };
             let progress = match self.sync_file(docker, secret, file).await {
                 Ok(SecretState::InSync) => continue,
                 Ok(SecretState::Refused(reason)) => {
@@ -222,33 +282,37 @@ impl SwarmSync {
                     has_changed = true;
                     Progress::default()
                 }
-                Err(SecretError::Changed) => return Err(SyncError::Changed(shown(&file.name).to_owned())),
+                Err(SecretError::ChangedByOtherClient) => return Err(SyncError::Changed(shown(&file.name).to_owned())),
                 Err(error) => {
                     status.errors.push(format!("{}: {error}", shown(&file.name)));
                     Progress { text: error.to_string(), needs_operator: true }
                 }
             };
             if !self.is_finished(file) {
-                unwritten.extend(&file.values);
-                status
-                    .syncing
-                    .extend(self.copies.new_secrets(secret, file).into_iter().map(|id| (id, progress.clone())));
+                pending_values.extend(&file.values);
+                for secret_id in self.copies.syncing_secret_ids(secret, file) {
+                    status.syncing.insert(secret_id, progress.clone());
+                }
             }
         }
-        let names: BTreeSet<&String> = files.iter().map(|file| &file.name).collect();
-        for secret in secrets.values().filter(|secret| !names.contains(&secret.name)) {
+
+        // A secret for which the task no longer has a file may still need a cleanup, for example after a revocation.
+        let file_names: BTreeSet<&String> = files.iter().map(|file| &file.name).collect();
+        for secret in secrets.values().filter(|secret| !file_names.contains(&secret.name)) {
             match self.sync_without_file(docker, secret).await {
                 Ok(state) => has_changed |= matches!(state, SecretState::Changed),
                 Err(error) => status.errors.push(format!("{}: {error}", shown(&secret.name))),
             }
         }
-        let report = self.copies.report(docker, &unwritten);
-        status.removes_revoked_value = self.copies.has_revoked(&report);
+
+        let report = self.copies.report(docker, &pending_values);
+        status.removes_revoked_value = self.copies.has_revoked_value(&report);
         status.report = Some(report);
-        Ok((status, has_changed))
+        Ok(RoundResult { status, has_changed })
     }
 
-    /// Fails if the engine says that it cannot manage the Swarm. One that is starting or silent may do so again.
+    /// Fails if the engine reports that it is locked, or not a manager. An engine that is starting or unreachable
+    /// passes the check, because it may recover.
     async fn check_role(&self) -> Result<(), SyncError> {
         let Ok(info) = self.swarm.engine.info().await else { return Ok(()) };
         match info.swarm.local_node_state.as_str() {
@@ -259,6 +323,7 @@ impl SwarmSync {
     }
 }
 
+/// Creates a new client of the engine. It negotiates the API version again, in case the engine was upgraded.
 fn connect(engine: &Engine) -> Swarm {
     let engine = engine.fresh();
     Swarm { poller: Poller::on_demand(engine.clone()), engine }

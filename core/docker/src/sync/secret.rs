@@ -1,4 +1,4 @@
-//! Takes the next step for one secret: continues its rotation, writes its value, or does its chores, in this order.
+//! Chooses the next step for one secret. A running rotation comes first, then writing a new value, then the cleanup.
 
 use tonic::Status;
 use wardroom_engine::EngineError;
@@ -13,7 +13,7 @@ use crate::snapshot::versions::VersionedSecret;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SecretError {
     #[error("another client has changed it")]
-    Changed,
+    ChangedByOtherClient,
     #[error("Docker: {0}")]
     Engine(#[from] EngineError),
     #[error("{}", .0.message())]
@@ -24,96 +24,131 @@ pub(super) enum SecretError {
 
 /// The state of one secret after a round.
 pub(super) enum SecretState {
-    /// Something was written, so the Swarm has to be read again.
+    /// The step has written to the Swarm, which therefore has to be read again.
     Changed,
+    /// A rotation of the secret is waiting for a service.
     Waiting(Progress),
-    /// The Swarm does not accept the file, for this reason.
+    /// The Swarm does not accept the file. The text is the reason.
     Refused(String),
+    /// There is nothing to do at the moment.
     InSync,
 }
 
-/// How far the task is with the present content of a file.
+/// How far the current content of a file has been synced.
 pub(super) struct FileState {
+    /// The values in the content that this state refers to.
     pub(super) values: Vec<ValueId>,
-    /// The id of the rotation that was running when the content arrived, or that was begun for it.
-    rotation: Option<String>,
+    /// The rotation that this task has started for the content, or that was already running when the content arrived.
+    /// Any other rotation of the secret was started by another client.
+    rotation_id: Option<String>,
     stage: Stage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
+    /// The content has not been written to the Swarm yet.
     New,
-    /// The task has given the content to the Swarm, or has found it there.
+    /// The task has written the content to the Swarm, or has found that it is already there.
     Written,
-    /// The services have been moved to it. Later chores do not count as syncing.
+    /// The services have been moved to the content. Later chores are not reported as syncing.
     Finished,
 }
 
 impl SwarmSync {
+    /// Takes the next step that brings `file` into the Swarm. `secret` is what Docker stores under the file's name.
     pub(super) async fn sync_file(
         &mut self,
         docker: &EngineObjects,
         secret: Option<&VersionedSecret>,
         file: &SyncedFile,
     ) -> Result<SecretState, SecretError> {
-        let running = secret.and_then(VersionedSecret::running_rotation).map(|(_, journal)| journal.id.clone());
-        let new = || FileState { values: file.values.clone(), rotation: running.clone(), stage: Stage::New };
-        let FileState { rotation, stage, .. } = self.files.entry(file.name.clone()).or_insert_with(new);
-        let (rotation, stage) = (rotation.clone(), *stage);
-        if let Some(secret) = secret.filter(|secret| self.owns(secret)) {
-            if running.is_some() && running != rotation {
-                return Err(SecretError::Changed);
+        let running_rotation_id =
+            secret.and_then(VersionedSecret::running_rotation).map(|(_, journal)| journal.id.clone());
+        let file_state = self.files.entry(file.name.clone()).or_insert_with(|| FileState {
+            values: file.values.clone(),
+            rotation_id: running_rotation_id.clone(),
+            stage: Stage::New,
+        });
+        let expected_rotation_id = file_state.rotation_id.clone();
+        let is_unwritten = file_state.stage == Stage::New;
+
+        if let Some(secret) = secret
+            && self.owns(secret)
+        {
+            if running_rotation_id.is_some() && running_rotation_id != expected_rotation_id {
+                return Err(SecretError::ChangedByOtherClient);
             }
-            if let Some(rotating) = self.continue_rotation(docker, secret, Some(file)).await? {
-                return Ok(rotating);
+            if let Some(state) = self.continue_rotation(docker, secret, Some(file)).await? {
+                return Ok(state);
             }
         }
-        let rolled_back = secret.and_then(|secret| self.rollback_reason(secret, rotation.as_deref()?, file));
-        let written = match rolled_back {
-            Some(reason) => SecretState::Refused(reason),
-            None if stage == Stage::New => self.write(docker, secret, file).await?,
-            None => SecretState::InSync,
+
+        let state = if let Some(secret) = secret
+            && let Some(rotation_id) = &expected_rotation_id
+            && let Some(reason) = self.rollback_reason(secret, rotation_id, file)
+        {
+            SecretState::Refused(reason)
+        } else if is_unwritten {
+            self.write(docker, secret, file).await?
+        } else {
+            SecretState::InSync
         };
-        match (written, secret) {
+
+        match (state, secret) {
             (SecretState::InSync, Some(secret)) => self.keep_in_sync(docker, secret, file).await,
-            (SecretState::InSync, None) => Err(SecretError::Changed),
-            // A value that the Swarm does not accept must not hold up the revoke of an earlier one.
-            (refused @ SecretState::Refused(_), Some(secret)) => {
+            // The file was written in an earlier round, so somebody has deleted the secret since.
+            (SecretState::InSync, None) => Err(SecretError::ChangedByOtherClient),
+            // A value that the Swarm does not accept must not hold up the revocation of an earlier value.
+            (SecretState::Refused(reason), Some(secret)) => {
                 self.sync_without_file(docker, secret).await?;
-                Ok(refused)
+                Ok(SecretState::Refused(reason))
             }
-            (other, _) => Ok(other),
+            (state, _) => Ok(state),
         }
     }
 
-    /// Why the rotation was rolled back, if it was about the file's content.
-    fn rollback_reason(&self, secret: &VersionedSecret, rotation: &str, file: &SyncedFile) -> Option<String> {
-        let versions = secret.stored_versions().filter(|version| self.copies.values_of(version) == file.values);
-        let mut journals = versions.filter_map(|version| version.journal.as_ref());
-        journals.find(|journal| journal.id == rotation && journal.is_rollback()).map(|journal| journal.why.clone())
+    /// If the rotation `rotation_id` tried to deliver the file's content and was rolled back, returns the reason.
+    fn rollback_reason(&self, secret: &VersionedSecret, rotation_id: &str, file: &SyncedFile) -> Option<String> {
+        for version in secret.stored_versions() {
+            if self.copies.values_of(version) == file.values
+                && let Some(journal) = &version.journal
+                && journal.id == rotation_id
+                && journal.is_rollback()
+            {
+                return Some(journal.why.clone());
+            }
+        }
+        None
     }
 
+    /// Does the chores of a secret whose file has been written. Fails if the current version no longer has the file's
+    /// content.
     async fn keep_in_sync(
         &mut self,
         docker: &EngineObjects,
         secret: &VersionedSecret,
         file: &SyncedFile,
     ) -> Result<SecretState, SecretError> {
-        let Some(current) = secret.current().filter(|current| self.copies.values_of(current) == file.values) else {
-            return Err(SecretError::Changed);
-        };
-        if self.tidy(docker, secret, Some(current), Some(file)).await? {
+        let Some(current) = secret.current() else { return Err(SecretError::ChangedByOtherClient) };
+        if self.copies.values_of(current) != file.values {
+            return Err(SecretError::ChangedByOtherClient);
+        }
+
+        let has_changed = self.tidy(docker, secret, Some(current), Some(file)).await?;
+        if has_changed {
             return Ok(SecretState::Changed);
         }
-        self.note(file, Stage::Finished, None);
+        self.set_stage(file, Stage::Finished, None);
         Ok(SecretState::InSync)
     }
 
-    pub(super) fn note(&mut self, file: &SyncedFile, stage: Stage, rotation: Option<String>) {
-        self.files.insert(file.name.clone(), FileState { values: file.values.clone(), rotation, stage });
+    /// Records how far the file has been synced, and which rotation this task has started for it, if any.
+    pub(super) fn set_stage(&mut self, file: &SyncedFile, stage: Stage, rotation_id: Option<String>) {
+        self.files.insert(file.name.clone(), FileState { values: file.values.clone(), rotation_id, stage });
     }
 
-    /// Looks after a secret whose grant was removed, or that has no value that could be synced.
+    /// Takes the next step for a secret that the task has no value for, for example because its grant was removed or
+    /// its value was revoked. Does nothing unless this service owns the secret.
     pub(super) async fn sync_without_file(
         &mut self,
         docker: &EngineObjects,
@@ -133,6 +168,7 @@ impl SwarmSync {
         secret.owner().as_ref() == Some(&self.owner)
     }
 
+    /// Whether the services have been moved to the current content of the file.
     pub(super) fn is_finished(&self, file: &SyncedFile) -> bool {
         self.files.get(&file.name).is_some_and(|state| state.stage == Stage::Finished)
     }

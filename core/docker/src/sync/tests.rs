@@ -41,21 +41,25 @@ fn recorded(version: u32, revoked: bool) -> v1::SwarmValue {
     v1::SwarmValue { secret_id: "s".into(), version, copy: Some(copy), destroyed: true }
 }
 
-/// The chores in short. `has_file` says whether the task has a file for `db`.
+/// Describes the chores for the secret `db` in one line each. `has_file` says whether the task has a file for it.
 fn chores(secrets: &[Value], services: &[Value], recorded: &[v1::SwarmValue], has_file: bool) -> Vec<String> {
     let now_ms = 1_600_000_000_000;
     let docker = EngineObjects { secrets: list(secrets), services: list(services), now_ms, ..EngineObjects::default() };
     let mut copies = Copies::default();
-    copies.start_from(recorded);
+    copies.load_records(recorded);
     copies.observe(&docker, &owner());
     let secret = &docker.versioned_secrets()["db"];
-    let text = |chore: Chore<'_>| match chore {
+    let current = if has_file { secret.current() } else { None };
+    chores::plan(&docker, secret, current, &copies).iter().map(describe).collect()
+}
+
+fn describe(chore: &Chore<'_>) -> String {
+    match chore {
         Chore::Move { service, from, to } => format!("move {} from {from:?} to {}", service.id, to.name),
         Chore::Remove { service, from } => format!("remove {from:?} from {}", service.id),
         Chore::DropPreviousSpec(service) => format!("rewrite {}", service.id),
         Chore::Delete(version) => format!("delete {}", version.docker.spec.name),
-    };
-    chores::of(&docker, secret, secret.current().filter(|_| has_file), &copies).into_iter().map(text).collect()
+    }
 }
 
 fn with_update(mut service: Value, state: &str) -> Value {
@@ -164,7 +168,7 @@ fn a_new_task_notices_the_nodes_that_were_removed_before_it_started() {
     let service = v1::SwarmService { hostnames: vec!["m2".into()], ..v1::SwarmService::default() };
     let copy = v1::SwarmCopy { ids: vec!["v1".into()], services: vec![service], ..v1::SwarmCopy::default() };
     let mut copies = Copies::default();
-    copies.start_from(&[v1::SwarmValue { copy: Some(copy), ..recorded(1, true) }]);
+    copies.load_records(&[v1::SwarmValue { copy: Some(copy), ..recorded(1, true) }]);
     let docker = EngineObjects::default();
     copies.observe(&docker, &owner());
     let reported = copies.report(&docker, &[]).values.into_iter().filter_map(|value| value.copy);

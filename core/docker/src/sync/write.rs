@@ -1,11 +1,11 @@
-//! Gives a file's value to the Swarm: creates the secret, or rotates it as `secret rotate` does on a Swarm.
+//! Writes a file's value to the Swarm: creates the secret, or rotates it in the same way as `wardroom secret rotate`.
 
 use serde_json::Value;
 use tonic::{Code, Status};
 use wardroom_engine::json;
 
 use super::secret::{SecretError, SecretState, Stage};
-use super::{Progress, SwarmSync, SyncedFile, admission};
+use super::{SwarmSync, SyncedFile, admission};
 use crate::names::{labels_of, shown};
 use crate::objects::AnySpec;
 use crate::owner::{OWNER_LABEL, OwnerLabel, ValueId};
@@ -19,8 +19,8 @@ use crate::swarm::plan::rotated_services;
 use crate::swarm::secrets::{NewVersion, next_version};
 
 impl SwarmSync {
-    /// Takes the next step of the secret's rotation: forwards, unless its value is no longer wanted. Returns `None` if
-    /// no rotation is running.
+    /// Takes the next step of the secret's running rotation, or returns `None` if there is none. The rotation is rolled
+    /// back if its new value is no longer the one that the Swarm should have.
     pub(super) async fn continue_rotation(
         &mut self,
         docker: &EngineObjects,
@@ -29,133 +29,186 @@ impl SwarmSync {
     ) -> Result<Option<SecretState>, SecretError> {
         let Some((version, journal)) = secret.running_rotation() else { return Ok(None) };
         let engine = self.swarm.engine.clone();
-        let new = version.name();
-        let values = self.copies.values_of(version);
-        let is_wanted = file.map_or(!self.copies.is_revoked(version), |file| file.values == values);
-        let from = secret.stored_versions().find(|from| from.docker.id == journal.from.id);
-        let can_return = from.is_some_and(|from| !self.copies.is_revoked(from));
-        if let Some(mut redirected) = redirect(journal, is_wanted, can_return) {
-            rotation::store_journal(&engine, &new, &mut redirected, journal.phase).await?;
+        let new_version = version.name();
+
+        let is_new_value_wanted = match file {
+            Some(file) => file.values == self.copies.values_of(version),
+            None => !self.copies.is_revoked(version),
+        };
+        let old_version = secret.stored_version(&journal.from.id);
+        let can_roll_back = old_version.is_some_and(|old_version| !self.copies.is_revoked(old_version));
+        if let Some(mut new_journal) = interrupt_rotation(journal, is_new_value_wanted, can_roll_back) {
+            rotation::store_journal(&engine, &new_version, &mut new_journal, journal.phase).await?;
             return Ok(Some(SecretState::Changed));
         }
-        if self.tidy(docker, secret, secret.current(), None).await? {
+
+        // Revoked versions are removed first, because a rotation can wait for a long time.
+        let has_changed = self.tidy(docker, secret, secret.current(), None).await?;
+        if has_changed {
             return Ok(Some(SecretState::Changed));
         }
-        let rotation = Rotation { docker, secret, new: &new.id, journal };
+
+        let rotation = Rotation { docker, secret, new_id: &new_version.id, journal };
         let timers = self.timers.entry(journal.id.clone()).or_default();
-        let mut progress = match rotation::advance(&engine, rotation, &new, timers).await {
+        let mut progress = match rotation::advance(&engine, rotation, &new_version, timers).await {
             Ok((Round::Waiting(progress), _)) => progress,
-            // The journal says what has happened.
+            // After these two errors, the next round reads from the journal what has happened.
             Ok((Round::Changed, _)) | Err(RotationError::Stuck(_) | RotationError::TakenOver) => {
                 return Ok(Some(SecretState::Changed));
             }
             Err(error) => return Err(error.into()),
         };
         if journal.is_rollback() {
-            let text = format!("{} is being rolled back ({}): {}", new.name, journal.why, progress.text);
-            progress = Progress { text, ..progress };
+            progress.text = format!("{} is being rolled back ({}): {}", new_version.name, journal.why, progress.text);
         }
         Ok(Some(SecretState::Waiting(progress)))
     }
 
-    /// Stores the file's value, or begins its rotation. It is in sync if the Swarm's current version has it already.
+    /// Writes the file's value to the Swarm, unless this service may not use the name or Docker refuses the value.
+    /// Returns `InSync` if the current version already has the value.
     pub(super) async fn write(
         &mut self,
         docker: &EngineObjects,
         secret: Option<&VersionedSecret>,
         file: &SyncedFile,
     ) -> Result<SecretState, SecretError> {
-        if let Err(refusal) = admission::check(docker, secret, file, &self.owner, self.takes_over) {
+        if let Err(refusal) = admission::check(docker, secret, file, &self.owner, self.may_take_over) {
             return Ok(SecretState::Refused(refusal.to_string()));
         }
-        if let Some(reason) = self.refused.get(&file.values) {
+        if let Some(reason) = self.refused_contents.get(&file.values) {
             return Ok(SecretState::Refused(reason.clone()));
         }
-        match self.write_value(docker, secret, file).await {
-            // Docker refuses the value, for example for its size.
+
+        match self.create_or_rotate(docker, secret, file).await {
+            // Docker has refused the value itself, for example because it is too large. A retry would not help.
             Err(SecretError::Call(refusal)) if refusal.code() == Code::InvalidArgument => {
-                self.refused.insert(file.values.clone(), refusal.message().to_owned());
+                self.refused_contents.insert(file.values.clone(), refusal.message().to_owned());
                 Ok(SecretState::Refused(refusal.message().to_owned()))
             }
-            other => other,
+            result => result,
         }
     }
 
-    async fn write_value(
+    /// Creates the secret if Docker does not have it. Otherwise takes ownership of it, and starts a rotation unless its
+    /// current version already has the file's value.
+    async fn create_or_rotate(
         &mut self,
         docker: &EngineObjects,
         secret: Option<&VersionedSecret>,
         file: &SyncedFile,
     ) -> Result<SecretState, SecretError> {
-        // With the numbers of the cluster, a version has the same name there and in Docker.
-        let number = file.values.first().map_or(1, |value| value.version);
+        // Docker's versions get the cluster's version numbers where possible, so that operators can match them.
+        let cluster_number = match file.values.first() {
+            Some(value) => value.version,
+            None => 1,
+        };
         let Some(secret) = secret else {
-            self.create(file, number, &Value::Null).await?;
-            self.note(file, Stage::Written, None);
+            self.create_with_base_name(file, cluster_number, &Value::Null).await?;
+            self.set_stage(file, Stage::Written, None);
             return Ok(SecretState::Changed);
         };
-        let mut has_marked = false;
-        for version in secret.stored_versions().filter(|version| !version.labels().contains_key(OWNER_LABEL)) {
-            has_marked |= self.mark(secret, version, self.copies.values_of(version)).await?;
-        }
-        // A rotation that was begun before the take-over is continued in the next round.
-        if has_marked {
+
+        // A take-over ends the step, so that the next round can continue a rotation that was already running.
+        let has_taken_over = self.take_over(secret).await?;
+        if has_taken_over {
             return Ok(SecretState::Changed);
         }
+
         if compare_values::is_current(&self.swarm.engine, secret, &file.bytes).await? {
-            let current = secret.current().map(|current| current.number);
-            for version in secret.stored_versions().filter(|version| Some(version.number) == current) {
-                has_marked |= self.mark(secret, version, &file.values).await?;
-            }
-            self.note(file, Stage::Written, None);
-            return Ok(if has_marked { SecretState::Changed } else { SecretState::InSync });
+            let has_changed = self.label_current_version(secret, &file.values).await?;
+            self.set_stage(file, Stage::Written, None);
+            return Ok(if has_changed { SecretState::Changed } else { SecretState::InSync });
         }
-        let (number, name) = next_version(docker, secret, number);
-        let labels = [(OWNER_LABEL.to_owned(), self.label(&file.values))].into();
-        let new = NewVersion { number, name, value: &file.bytes, labels };
-        let (.., journal) = self.swarm.begin_rotation(secret, new, rotated_services(docker, secret), false).await?;
-        self.note(file, Stage::Written, Some(journal.id));
+
+        let (number, name) = next_version(docker, secret, cluster_number);
+        let labels = [(OWNER_LABEL.to_owned(), self.owner_label(&file.values))].into();
+        let new_version = NewVersion { number, name, value: &file.bytes, labels };
+        let services = rotated_services(docker, secret);
+        let erases_old = false; // The chores delete the old version.
+        let journal = self.swarm.begin_rotation(secret, new_version, services, erases_old).await?.journal;
+        self.set_stage(file, Stage::Written, Some(journal.id));
         Ok(SecretState::Changed)
     }
 
-    /// Stores the file under its first name.
-    pub(super) async fn create(&self, file: &SyncedFile, number: u32, templating: &Value) -> Result<(), Status> {
-        let name = shown(&file.name);
-        let mut labels = labels_of(name, number);
-        labels.insert(OWNER_LABEL.to_owned(), self.label(&file.values));
-        self.swarm.create_docker_secret(&file.name, name, &file.bytes, labels, templating).await?;
+    /// Labels every version of the secret that has no owner as this service's. Returns whether there was one.
+    async fn take_over(&self, secret: &VersionedSecret) -> Result<bool, SecretError> {
+        let mut has_changed = false;
+        for version in secret.stored_versions() {
+            if !version.labels().contains_key(OWNER_LABEL) {
+                has_changed |= self.set_owner_label(secret, version, self.copies.values_of(version)).await?;
+            }
+        }
+        Ok(has_changed)
+    }
+
+    /// Records in Docker that the current version contains `values`. Returns whether a label had to be changed.
+    async fn label_current_version(&self, secret: &VersionedSecret, values: &[ValueId]) -> Result<bool, SecretError> {
+        let Some(current) = secret.current() else { return Ok(false) };
+        let mut has_changed = false;
+        // Docker can have the current version twice: with its version suffix, and under the base name.
+        for version in secret.stored_versions().filter(|version| version.number == current.number) {
+            has_changed |= self.set_owner_label(secret, version, values).await?;
+        }
+        Ok(has_changed)
+    }
+
+    /// Stores the file in Docker as version `number`, under the secret's name without a version suffix.
+    pub(super) async fn create_with_base_name(
+        &self,
+        file: &SyncedFile,
+        number: u32,
+        templating: &Value,
+    ) -> Result<(), Status> {
+        let base_name = shown(&file.name);
+        let mut labels = labels_of(base_name, number);
+        labels.insert(OWNER_LABEL.to_owned(), self.owner_label(&file.values));
+        self.swarm.create_docker_secret(&file.name, base_name, &file.bytes, labels, templating).await?;
         self.swarm.audit("secret.create", &file.name, "").await;
         Ok(())
     }
 
-    fn label(&self, values: &[ValueId]) -> String {
+    /// Returns the text of the label which says that a version belongs to this service and contains `values`.
+    fn owner_label(&self, values: &[ValueId]) -> String {
         OwnerLabel { owner: self.owner.clone(), values: values.to_vec() }.to_json()
     }
 
-    /// Marks a version as this service's, with what it contains. Returns whether that has changed it. Fails if another
-    /// service has been faster.
-    async fn mark(&self, secret: &VersionedSecret, version: &Version, values: &[ValueId]) -> Result<bool, SecretError> {
-        let text = self.label(values);
-        if version.labels().get(OWNER_LABEL) == Some(&text) {
+    /// Labels a version as belonging to this service and containing `values`. Returns whether the label had to be
+    /// changed. Fails if another service has taken over the version since the Swarm was read.
+    async fn set_owner_label(
+        &self,
+        secret: &VersionedSecret,
+        version: &Version,
+        values: &[ValueId],
+    ) -> Result<bool, SecretError> {
+        let new_label = self.owner_label(values);
+        if version.labels().get(OWNER_LABEL) == Some(&new_label) {
             return Ok(false);
         }
-        let mark = |spec: &mut Value| {
-            let label = OwnerLabel::from_labels(&json::read::<AnySpec>(spec).labels);
-            spec["Labels"][OWNER_LABEL] = Value::from(text.as_str());
-            label.is_none_or(|label| label.owner == self.owner)
-        };
-        let is_marked = self.swarm.engine.edit(&secret.path_of(version), mark).await?;
-        if is_marked { Ok(true) } else { Err(RotationError::TakenOver.into()) }
+
+        let path = secret.path_of(version);
+        let edit = self.swarm.engine.edit(&path, |spec| {
+            if let Some(old_label) = OwnerLabel::from_labels(&json::read::<AnySpec>(spec).labels)
+                && old_label.owner != self.owner
+            {
+                return false;
+            }
+            spec["Labels"][OWNER_LABEL] = Value::from(new_label.as_str());
+            true
+        });
+        let was_written = edit.await?;
+        if was_written { Ok(true) } else { Err(RotationError::TakenOver.into()) }
     }
 }
 
-/// The journal of a rotation that must not go on as it is. Without a version to return to, it ends where it is, and the
-/// chores take the revoked one from the services.
-fn redirect(journal: &Journal, is_wanted: bool, can_return: bool) -> Option<Journal> {
+/// Returns the new journal for a rotation that must not continue as it is, or `None` if it may continue.
+///
+/// If the old version is revoked or deleted, the rotation ends where it is, and the chores remove any revoked version
+/// from the services. Otherwise, a rotation whose new value is no longer wanted is rolled back.
+fn interrupt_rotation(journal: &Journal, is_new_value_wanted: bool, can_roll_back: bool) -> Option<Journal> {
     match journal.phase {
-        Phase::Rolling if !can_return => Some(Journal { phase: Phase::Done, ..journal.clone() }),
-        Phase::Back if !can_return => Some(Journal { phase: Phase::RolledBack, ..journal.clone() }),
-        Phase::Rolling if !is_wanted => {
+        Phase::Rolling if !can_roll_back => Some(Journal { phase: Phase::Done, ..journal.clone() }),
+        Phase::Back if !can_roll_back => Some(Journal { phase: Phase::RolledBack, ..journal.clone() }),
+        Phase::Rolling if !is_new_value_wanted => {
             Some(Journal { phase: Phase::Back, why: "called off".to_owned(), ..journal.clone() })
         }
         _ => None,
