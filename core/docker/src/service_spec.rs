@@ -1,5 +1,5 @@
-//! Converts a service's spec between Docker's JSON and wardroom's, mostly by the table of settings. Omits empty fields,
-//! as Docker does.
+//! Converts a service's spec between Docker's JSON and wardroom's own type. Most fields are converted by the table of
+//! settings in the engine crate. Empty fields are omitted, as Docker omits them.
 
 use serde_json::{Value, json};
 use wardroom_api::Word;
@@ -8,65 +8,86 @@ use wardroom_api::v1::{
     SecretFile, ServiceSpec,
 };
 use wardroom_engine::json::WithRaw;
-use wardroom_engine::settings::{self, MOUNT, NETWORK_USE, POLICIES, SETTINGS, Setting};
+use wardroom_engine::settings::{self, MOUNT, NETWORK_USE, POLICIES, SETTINGS};
 
 use crate::names::{CONFIG, id_from_name, shown};
-use crate::objects::{self, Reference};
+use crate::objects::{self, PortConfig, Reference, UpdateConfig};
 
-/// The label with the parts of a spec that only its client knows. See `api::as_sent`.
+/// The label that stores the parts of a client's spec for which wardroom has no field. See `api::as_sent`.
 pub(crate) const AS_SENT_LABEL: &str = "com.wardroom.docker.spec";
 
-/// Adds Docker's settings to a spec that has none of them. `grant` converts a reference, whose ids it can resolve.
-pub(crate) fn read(
+/// Converts Docker's spec into wardroom's. `spec` supplies the settings that Docker does not have, and must not contain
+/// any that Docker has. `to_grant` converts each reference to a secret or config.
+pub(crate) fn from_docker(
     docker: &WithRaw<objects::ServiceSpec>,
     mut spec: ServiceSpec,
-    grant: &dyn Fn(&Reference) -> Grant,
+    to_grant: &dyn Fn(&Reference) -> Grant,
 ) -> ServiceSpec {
     let container = &docker.task_template.container_spec;
     let mode = &docker.mode;
     settings::read(SETTINGS, &docker.raw, &mut spec);
     spec.name.clone_from(&docker.name);
     spec.global = mode.global.is_some() || mode.global_job.is_some();
-    let completions = mode.replicated_job.as_ref().and_then(|job| job.total_completions);
-    let completions = completions.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
-    // A mode without a number means one task.
-    spec.replicas = mode.replicas().or(completions).unwrap_or(1);
-    spec.grants = container.references().map(grant).collect();
-    for (config, settings) in [(&docker.update_config, &mut spec.update), (&docker.rollback_config, &mut spec.rollback)]
-    {
-        if let Some(config) = config {
-            let settings = settings.get_or_insert_with(RollSettings::docker_default);
-            // Without this field, Docker updates all tasks at once. A monitor time of zero means Docker's default.
-            settings.parallelism = config.parallelism;
-            if settings.monitor_ms == 0 {
-                settings.monitor_ms = RollSettings::docker_default().monitor_ms;
-            }
-        }
+    spec.replicas = task_count(mode);
+    spec.grants = container.references().map(to_grant).collect();
+    if let Some(config) = &docker.update_config {
+        apply_update_config(config, spec.update.get_or_insert_with(RollSettings::docker_default));
     }
+    if let Some(config) = &docker.rollback_config {
+        apply_update_config(config, spec.rollback.get_or_insert_with(RollSettings::docker_default));
+    }
+
     let run = spec.run.get_or_insert_default();
     run.set_executor(Executor::Container);
     run.force = docker.task_template.force_update;
-    let mounts = container.mounts.iter().map(|raw| {
-        let mut mount = Mount { kind: MountKind::Volume.into(), ..Mount::default() };
-        settings::read(MOUNT, raw, &mut mount);
-        mount
-    });
-    run.mounts = mounts.collect();
-    let ports = docker.endpoint_spec.ports.iter().map(|port| Port {
+    run.mounts = container.mounts.iter().map(read_mount).collect();
+    run.ports = docker.endpoint_spec.ports.iter().map(read_port).collect();
+    run.options.get_or_insert_default().job = mode.is_job();
+
+    settings::normalize(&mut spec);
+    spec
+}
+
+/// Returns the number of replicas of a service, or of completions of a job. A mode without a number means one task.
+fn task_count(mode: &objects::Mode) -> u32 {
+    if let Some(replicas) = mode.replicas() {
+        return replicas;
+    }
+    if let Some(job) = &mode.replicated_job
+        && let Some(completions) = job.total_completions
+    {
+        return u32::try_from(completions).unwrap_or(u32::MAX);
+    }
+    1
+}
+
+/// Applies Docker's rules for the two fields of an update or rollback config whose absence has a special meaning.
+fn apply_update_config(config: &UpdateConfig, settings: &mut RollSettings) {
+    // A missing parallelism reads as 0, which updates all tasks at once.
+    settings.parallelism = config.parallelism;
+    if settings.monitor_ms == 0 {
+        settings.monitor_ms = RollSettings::docker_default().monitor_ms;
+    }
+}
+
+fn read_mount(raw: &Value) -> Mount {
+    let mut mount = Mount { kind: MountKind::Volume.into(), ..Mount::default() };
+    settings::read(MOUNT, raw, &mut mount);
+    mount
+}
+
+fn read_port(port: &PortConfig) -> Port {
+    Port {
         published: port.published_port,
         target: port.target_port,
         protocol: Protocol::of_word(&port.protocol).unwrap_or(Protocol::Tcp).into(),
         address: String::new(),
         on_host: port.publish_mode == "host",
-    });
-    run.ports = ports.collect();
-    run.options.get_or_insert_default().job = mode.is_job();
-    settings::normalize(&mut spec);
-    spec
+    }
 }
 
-/// The file of a reference to a secret or config, with Docker's id and name of the version.
-pub(crate) fn file(reference: &Reference) -> SecretFile {
+/// Converts a reference to a secret or config into a task's file. The file has Docker's id and name of the version.
+pub(crate) fn file_from_reference(reference: &Reference) -> SecretFile {
     let prefix = if reference.is_config() { CONFIG } else { "" };
     let version = reference.version();
     let file = &reference.file;
@@ -81,8 +102,8 @@ pub(crate) fn file(reference: &Reference) -> SecretFile {
     }
 }
 
-/// The grant that gives a task such a file.
-pub(crate) fn grant(file: SecretFile) -> Grant {
+/// Returns the grant that would give a task this file.
+pub(crate) fn grant_from_file(file: SecretFile) -> Grant {
     Grant {
         secret_id: file.secret_id,
         secret_name: file.secret_name,
@@ -96,45 +117,46 @@ pub(crate) fn grant(file: SecretFile) -> Grant {
     }
 }
 
-/// Docker's reference to a version of a secret or config, whose `noun` begins the names of its fields.
+/// Returns the JSON with which Docker's spec refers to a version. `noun` is `Secret` or `Config`, `id` and `name`
+/// identify the version, and `grant` describes the file.
+// RENAME: reference_json
 pub fn reference(noun: &str, id: &str, name: &str, grant: &Grant) -> Value {
     json!({
         format!("{noun}ID"): id,
         format!("{noun}Name"): name,
-        // With an empty owner or without a mode, every task fails.
+        // Docker's tasks fail to start if the owner is empty or the mode is missing.
         "File": {
             "Name": grant.target, "UID": grant.uid.to_string(), "GID": grant.gid.to_string(), "Mode": grant.mode,
         },
     })
 }
 
-/// The spec without policies that are Docker's defaults.
-pub(crate) fn plain(spec: &ServiceSpec) -> Value {
-    let mut usual = RestartPolicy::docker_default();
+/// Converts the spec into Docker's JSON, and omits the restart, update and rollback policies that equal Docker's
+/// defaults.
+pub(crate) fn to_docker_without_defaults(spec: &ServiceSpec) -> Value {
+    let mut default_restart = RestartPolicy::docker_default();
     if spec.is_job() {
-        usual.set_condition(RestartCondition::OnFailure);
+        default_restart.set_condition(RestartCondition::OnFailure);
     }
-    let is_usual = [
-        spec.restart_or_default() == usual,
-        spec.update_or_default() == RollSettings::docker_default(),
-        spec.rollback_or_default() == RollSettings::docker_default(),
-    ];
-    let usual = POLICIES.into_iter().zip(is_usual).filter_map(|(policy, is_usual)| is_usual.then_some(policy));
-    write(spec, &usual.collect::<Vec<_>>())
+
+    let [restart_path, update_path, rollback_path] = POLICIES;
+    let mut default_policies = Vec::new();
+    if spec.restart_or_default() == default_restart {
+        default_policies.push(restart_path);
+    }
+    if spec.update_or_default() == RollSettings::docker_default() {
+        default_policies.push(update_path);
+    }
+    if spec.rollback_or_default() == RollSettings::docker_default() {
+        default_policies.push(rollback_path);
+    }
+    to_docker(spec, &default_policies)
 }
 
-/// The spec without these policies.
-pub(crate) fn write(spec: &ServiceSpec, left_out: &[&str]) -> Value {
+/// Converts the spec into Docker's JSON. `omitted_policies` are the JSON paths of the policies to leave out.
+pub(crate) fn to_docker(spec: &ServiceSpec, omitted_policies: &[&str]) -> Value {
     let run = spec.run.clone().unwrap_or_default();
-    let mode = match (spec.global, spec.is_job()) {
-        (true, false) => json!({ "Global": {} }),
-        (true, true) => json!({ "GlobalJob": {} }),
-        (false, false) => json!({ "Replicated": { "Replicas": spec.replicas } }),
-        (false, true) => {
-            json!({ "ReplicatedJob": { "MaxConcurrent": spec.replicas, "TotalCompletions": spec.replicas } })
-        }
-    };
-    let mut written = json!({
+    let mut docker = json!({
         "Name": spec.name,
         "Labels": {},
         "TaskTemplate": {
@@ -144,50 +166,71 @@ pub(crate) fn write(spec: &ServiceSpec, left_out: &[&str]) -> Value {
             "ForceUpdate": run.force,
             "Runtime": "container",
         },
-        "Mode": mode,
+        "Mode": mode_json(spec),
         "EndpointSpec": { "Mode": "vip" },
     });
-    let mut own = spec.clone();
-    own.labels.remove(AS_SENT_LABEL);
-    let is_wanted = |setting: &&Setting| !left_out.iter().any(|policy| setting.field.starts_with(policy));
-    settings::write(SETTINGS.iter().filter(is_wanted), &mut own, &mut written);
-    let ports = run.ports.iter().map(|port| {
-        json!({
-            "Protocol": port.protocol().word(),
-            "TargetPort": port.target,
-            "PublishedPort": port.published,
-            "PublishMode": if port.on_host { "host" } else { "ingress" },
-        })
-    });
-    let joined = run.options.iter().flat_map(|options| &options.networks);
-    let networks = run.networks.iter().map(|name| {
-        let used = joined.clone().find(|used| used.name == *name);
-        let mut written = used.map_or_else(|| json!({}), |used| settings::object(NETWORK_USE, used));
-        written["Target"] = id_from_name(name).into();
-        written
-    });
+
+    let mut visible_spec = spec.clone();
+    visible_spec.labels.remove(AS_SENT_LABEL);
+    let included_settings =
+        SETTINGS.iter().filter(|setting| !omitted_policies.iter().any(|policy| setting.field.starts_with(policy)));
+    settings::write(included_settings, &mut visible_spec, &mut docker);
+
     let (configs, secrets): (Vec<&Grant>, _) =
         spec.grants.iter().partition(|grant| grant.secret_name.starts_with(CONFIG));
-    let files = |noun: &str, grants: Vec<&Grant>| {
-        let files = grants.into_iter().map(|it| reference(noun, &it.secret_id, shown(&it.secret_name), it));
-        files.collect::<Vec<_>>()
-    };
-    for (field, list) in [
-        ("/EndpointSpec/Ports", ports.collect::<Vec<_>>()),
-        ("/TaskTemplate/Networks", networks.collect()),
+    for (path, list) in [
+        ("/EndpointSpec/Ports", run.ports.iter().map(port_json).collect::<Vec<_>>()),
+        ("/TaskTemplate/Networks", run.networks.iter().map(|name| network_json(&run, name)).collect()),
         ("/TaskTemplate/ContainerSpec/Mounts", run.mounts.iter().map(|mount| settings::object(MOUNT, mount)).collect()),
-        ("/TaskTemplate/ContainerSpec/Secrets", files("Secret", secrets)),
-        ("/TaskTemplate/ContainerSpec/Configs", files("Config", configs)),
+        ("/TaskTemplate/ContainerSpec/Secrets", references_json("Secret", &secrets)),
+        ("/TaskTemplate/ContainerSpec/Configs", references_json("Config", &configs)),
     ] {
         if !list.is_empty() {
-            *settings::field(&mut written, field) = list.into();
+            *settings::field(&mut docker, path) = list.into();
         }
     }
-    written
+    docker
 }
 
-/// Docker's `ContainerSpec` of a task.
-pub(crate) fn container(run: RunSpec, grants: Vec<Grant>) -> Value {
+fn mode_json(spec: &ServiceSpec) -> Value {
+    match (spec.global, spec.is_job()) {
+        (true, false) => json!({ "Global": {} }),
+        (true, true) => json!({ "GlobalJob": {} }),
+        (false, false) => json!({ "Replicated": { "Replicas": spec.replicas } }),
+        (false, true) => {
+            json!({ "ReplicatedJob": { "MaxConcurrent": spec.replicas, "TotalCompletions": spec.replicas } })
+        }
+    }
+}
+
+fn port_json(port: &Port) -> Value {
+    json!({
+        "Protocol": port.protocol().word(),
+        "TargetPort": port.target,
+        "PublishedPort": port.published,
+        "PublishMode": if port.on_host { "host" } else { "ingress" },
+    })
+}
+
+/// Returns Docker's attachment to the network `name`, with the service's options for that network if it has any.
+fn network_json(run: &RunSpec, name: &str) -> Value {
+    let mut attachment = json!({});
+    if let Some(options) = &run.options
+        && let Some(network_use) = options.networks.iter().find(|network_use| network_use.name == name)
+    {
+        attachment = settings::object(NETWORK_USE, network_use);
+    }
+    attachment["Target"] = id_from_name(name).into();
+    attachment
+}
+
+/// Converts grants into Docker's references. `noun` is `Secret` or `Config`.
+fn references_json(noun: &str, grants: &[&Grant]) -> Vec<Value> {
+    grants.iter().map(|grant| reference(noun, &grant.secret_id, shown(&grant.secret_name), grant)).collect()
+}
+
+/// Returns Docker's `ContainerSpec` for a task with this run spec and these grants.
+pub(crate) fn container_spec_json(run: RunSpec, grants: Vec<Grant>) -> Value {
     let spec = ServiceSpec { run: Some(run), grants, ..ServiceSpec::default() };
-    write(&spec, &POLICIES)["TaskTemplate"]["ContainerSpec"].take()
+    to_docker(&spec, &POLICIES)["TaskTemplate"]["ContainerSpec"].take()
 }

@@ -1,6 +1,7 @@
-//! Returns a service's spec as the client has sent it. Wardroom's own spec has no field for some settings of Docker's
-//! API, such as names of ports, and a normal form for others, such as constraints. A label stores those parts, because
-//! a change of labels restarts no task.
+//! Returns a service's spec to Docker's clients in the form in which it was sent.
+//!
+//! wardroom's own spec has no field for some settings of Docker's API, such as the names of ports, and normalizes
+//! others, such as constraints. Those parts are stored in a label, because changing a label restarts no task.
 
 use std::collections::BTreeMap;
 
@@ -8,94 +9,116 @@ use serde_json::Value;
 use wardroom_api::v1::ServiceSpec;
 use wardroom_engine::settings::POLICIES;
 
-use super::request::{is_unset, service};
-use crate::service_spec::{AS_SENT_LABEL, plain, write};
+use super::request::{is_unset, parse_spec};
+use crate::service_spec::{AS_SENT_LABEL, to_docker, to_docker_without_defaults};
 
-/// The managers' limit for all labels of a service. Parts that do not fit are not stored.
+/// The managers' limit for the total size of a service's labels. If the parts exceed it, they are not stored.
 const LABELS_BYTES: usize = 64 * 1024;
 
-/// Stores the parts of a request that wardroom's own spec does not contain, by their path in Docker's spec.
-pub(super) fn keep(spec: &mut ServiceSpec, sent: &Value) {
+/// Parts of a spec in Docker's format, by their JSON path.
+type Parts = BTreeMap<String, Value>;
+
+/// Stores in a label of `spec` the parts of the client's JSON that were lost or changed in the conversion to `spec`.
+pub(super) fn store_differences(spec: &mut ServiceSpec, sent: &Value) {
     spec.labels.remove(AS_SENT_LABEL);
-    let mut parts = BTreeMap::new();
-    differences(&without_unset_fields(sent), &without_unset_fields(&plain(spec)), "", &mut parts);
-    let text = serde_json::to_string(&parts).unwrap_or_default();
-    let labels: usize = spec.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if !parts.is_empty() && labels + AS_SENT_LABEL.len() + text.len() <= LABELS_BYTES {
-        spec.labels.insert(AS_SENT_LABEL.to_owned(), text);
+    let converted = to_docker_without_defaults(spec);
+    let mut parts = Parts::new();
+    collect_differences(&without_unset_fields(sent), &without_unset_fields(&converted), "", &mut parts);
+
+    let label = serde_json::to_string(&parts).unwrap_or_default();
+    let other_labels_bytes: usize = spec.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let fits = other_labels_bytes + AS_SENT_LABEL.len() + label.len() <= LABELS_BYTES;
+    if !parts.is_empty() && fits {
+        spec.labels.insert(AS_SENT_LABEL.to_owned(), label);
     }
 }
 
-/// The spec as the client has sent it. `defaults` adds the policies that the client left out.
-pub(super) fn spec(spec: &ServiceSpec, defaults: bool) -> Value {
-    let mut written = restored(spec);
-    // Docker's client fails for a whole list if it cannot read one address, as an earlier release may have stored it.
-    if let Some(Value::Array(servers)) = written.pointer_mut("/TaskTemplate/ContainerSpec/DNSConfig/Nameservers") {
+/// Returns the spec in Docker's format, as the client has sent it.
+pub(super) fn spec_as_sent(spec: &ServiceSpec) -> Value {
+    let mut docker = with_stored_parts(spec);
+    // An earlier release may have stored an invalid address, which would make Docker's client reject the whole list.
+    if let Some(Value::Array(servers)) = docker.pointer_mut("/TaskTemplate/ContainerSpec/DNSConfig/Nameservers") {
         servers.retain(|server| server.as_str().is_some_and(wardroom_api::spec::mistakes::is_address));
     }
-    // Docker returns this share also if it is zero.
+    // Docker returns the failure ratio even if it is zero.
     for policy in ["UpdateConfig", "RollbackConfig"] {
-        if let Some(Value::Object(fields)) = written.get_mut(policy) {
+        if let Some(Value::Object(fields)) = docker.get_mut(policy) {
             fields.entry("MaxFailureRatio").or_insert(0.into());
         }
     }
-    if !defaults {
-        return written;
-    }
-    let all = write(spec, &[]);
-    for policy in POLICIES {
-        let mut whole = all.pointer(policy).cloned().unwrap_or_default();
-        if let (Some(Value::Object(own)), Value::Object(whole)) = (written.pointer(policy), &mut whole) {
-            whole.extend(own.clone());
-        }
-        put(&mut written, policy, whole);
-    }
-    written
+    docker
 }
 
-/// The spec with the stored parts. Leaves out a part that has another meaning than the spec, because the service has
-/// been changed since.
-fn restored(spec: &ServiceSpec) -> Value {
-    let written = plain(spec);
-    let parts =
-        spec.labels.get(AS_SENT_LABEL).and_then(|text| serde_json::from_str::<BTreeMap<String, Value>>(text).ok());
-    let Some(parts) = parts else { return written };
-    let meaning = |written: &Value| {
-        let mut spec = service(written, None);
-        // Every port is published on its host, whichever mode the client has sent.
-        spec.run.iter_mut().flat_map(|run| &mut run.ports).for_each(|port| port.on_host = false);
-        plain(&spec)
-    };
-    let now = meaning(&written);
-    let mut restored = written.clone();
+/// Returns the spec as the client has sent it, with defaults for what it omitted from the restart, update and rollback
+/// policies.
+pub(super) fn spec_with_defaults(spec: &ServiceSpec) -> Value {
+    let mut docker = spec_as_sent(spec);
+    let complete_spec = to_docker(spec, &[]);
+    for path in POLICIES {
+        let mut policy = complete_spec.pointer(path).cloned().unwrap_or_default();
+        if let Some(Value::Object(sent_fields)) = docker.pointer(path)
+            && let Value::Object(fields) = &mut policy
+        {
+            fields.extend(sent_fields.clone());
+        }
+        set_field(&mut docker, path, policy);
+    }
+    docker
+}
+
+/// Converts the spec into Docker's format, and puts the parts from its label back in. A part is skipped if it would
+/// change the meaning of the spec, which happens if the service was changed after the part was stored.
+fn with_stored_parts(spec: &ServiceSpec) -> Value {
+    let converted = to_docker_without_defaults(spec);
+    let Some(label) = spec.labels.get(AS_SENT_LABEL) else { return converted };
+    let Ok(parts) = serde_json::from_str::<Parts>(label) else { return converted };
+
+    let current_meaning = normal_form(&converted);
+    let mut result = converted.clone();
     for (path, part) in parts {
-        let mut changed = written.clone();
-        put(&mut changed, &path, part.clone());
-        if meaning(&changed) == now {
-            put(&mut restored, &path, part);
+        let mut with_part = converted.clone();
+        set_field(&mut with_part, &path, part.clone());
+        if normal_form(&with_part) == current_meaning {
+            set_field(&mut result, &path, part);
         }
     }
-    restored
+    result
 }
 
-fn put(spec: &mut Value, path: &str, part: Value) {
-    let Some((above, field)) = path.rsplit_once('/') else { return };
-    if let Some(fields) = spec.pointer_mut(above).and_then(Value::as_object_mut) {
-        fields.insert(field.to_owned(), part);
+/// Converts Docker's spec into wardroom's and back. Two specs with the same meaning have the same normal form.
+fn normal_form(docker: &Value) -> Value {
+    let mut spec = parse_spec(docker, None);
+    // The publish mode makes no difference, because wardroom publishes every port on the task's host.
+    if let Some(run) = &mut spec.run {
+        for port in &mut run.ports {
+            port.on_host = false;
+        }
+    }
+    to_docker_without_defaults(&spec)
+}
+
+/// Sets the field at a JSON path. Does nothing unless the field's parent exists and is an object.
+fn set_field(spec: &mut Value, path: &str, value: Value) {
+    let Some((parent_path, name)) = path.rsplit_once('/') else { return };
+    if let Some(Value::Object(fields)) = spec.pointer_mut(parent_path) {
+        fields.insert(name.to_owned(), value);
     }
 }
 
-/// Collects what is in `sent` and not in `own`, by path. Lists count as a whole.
-fn differences(sent: &Value, own: &Value, path: &str, parts: &mut BTreeMap<String, Value>) {
-    match (sent, own) {
-        (Value::Object(sent), Value::Object(own)) => {
-            // Networks are returned by their ids, as in Docker. A slash would end the name in a path.
-            for (field, value) in sent.iter().filter(|(field, _)| *field != "Networks" && !field.contains('/')) {
-                differences(value, own.get(field).unwrap_or(&Value::Null), &format!("{path}/{field}"), parts);
+/// Adds to `parts` every value in `sent` that differs from the value at the same path in `converted`. Arrays are
+/// compared as a whole.
+fn collect_differences(sent: &Value, converted: &Value, path: &str, parts: &mut Parts) {
+    if let (Value::Object(sent_fields), Value::Object(converted_fields)) = (sent, converted) {
+        for (name, sent_value) in sent_fields {
+            // Networks are always returned by id, as in Docker. A name with a slash cannot be part of a path.
+            if name == "Networks" || name.contains('/') {
+                continue;
             }
+            let converted_value = converted_fields.get(name).unwrap_or(&Value::Null);
+            collect_differences(sent_value, converted_value, &format!("{path}/{name}"), parts);
         }
-        _ if sent != own => drop(parts.insert(path.to_owned(), sent.clone())),
-        _ => {}
+    } else if sent != converted {
+        parts.insert(path.to_owned(), sent.clone());
     }
 }
 
@@ -119,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    /// A request that uses what wardroom's own spec does not contain.
+    /// A request with settings that wardroom's own spec drops or normalizes.
     fn sent() -> Value {
         let file = |name: &str| json!({ "Name": name, "UID": "0", "GID": "0", "Mode": 292 });
         json!({
@@ -150,15 +173,15 @@ mod tests {
         })
     }
 
-    fn kept(sent: &Value) -> ServiceSpec {
-        let mut spec = service(sent, None);
-        keep(&mut spec, sent);
+    fn stored_spec(sent: &Value) -> ServiceSpec {
+        let mut spec = parse_spec(sent, None);
+        store_differences(&mut spec, sent);
         spec
     }
 
     #[test]
     fn a_spec_is_returned_as_it_was_sent() {
-        let mut returned = super::spec(&kept(&sent()), false);
+        let mut returned = spec_as_sent(&stored_spec(&sent()));
         assert_eq!(returned["TaskTemplate"]["Resources"].take(), json!({}));
         returned["TaskTemplate"].as_object_mut().unwrap().retain(|_, value| !value.is_null());
         assert_eq!(returned, sent());
@@ -175,26 +198,26 @@ mod tests {
                 "Networks": [{ "Target": "front" }], "Resources": { "Limits": {}, "Reservations": {} },
             },
         });
-        assert_eq!(kept(&plain).labels, BTreeMap::new());
+        assert_eq!(stored_spec(&plain).labels, BTreeMap::new());
     }
 
     #[test]
     fn a_part_that_was_changed_since_is_returned_as_it_is_now() {
-        let mut spec = kept(&sent());
+        let mut spec = stored_spec(&sent());
         spec.constraints.push("node.id!=x".to_owned());
-        let returned = super::spec(&spec, false);
+        let returned = spec_as_sent(&spec);
         let constraints = json!(["node.role==worker", "node.labels.zone!=x", "node.id!=x"]);
         assert_eq!(returned["TaskTemplate"]["Placement"]["Constraints"], constraints);
         assert_eq!(returned["EndpointSpec"], sent()["EndpointSpec"]);
         assert_eq!(returned["Labels"], json!({ "a": "b" }));
         spec.labels.insert(AS_SENT_LABEL.to_owned(), r#"{"/Name/x":1,"":2,"/Mode":{"Global":{}}}"#.to_owned());
-        assert_eq!(super::spec(&spec, false), plain(&spec), "an edited label changes nothing");
+        assert_eq!(spec_as_sent(&spec), to_docker_without_defaults(&spec), "an edited label changes nothing");
     }
 
     #[test]
     fn a_long_part_is_not_stored() {
         let mut long = sent();
         long["TaskTemplate"]["ContainerSpec"]["Isolation"] = json!("x".repeat(LABELS_BYTES));
-        assert_eq!(kept(&long).labels.len(), 1);
+        assert_eq!(stored_spec(&long).labels.len(), 1);
     }
 }

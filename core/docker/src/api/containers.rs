@@ -1,5 +1,5 @@
-//! Passes requests about a task's container to this node's engine, and records each `exec` first, because its program
-//! can read the task's secrets.
+//! Forwards requests about a task's container to this node's Docker Engine. Each `exec` is first recorded in the audit
+//! log, because its program can read the task's secrets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,8 +23,8 @@ use super::routes::{ApiResult, list_all, ok, parse_body};
 use super::{ApiRequest, Body, ErrorResponse, json_response, logs};
 use crate::names::id_from_name;
 
-const TASK: &str = "com.docker.swarm.task.id";
-/// How long a list of tasks waits for the engine.
+const TASK_ID_LABEL: &str = "com.docker.swarm.task.id";
+/// How long a request for tasks waits for the engine's list of containers.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A container in the engine's list.
@@ -53,7 +53,7 @@ struct NetworkSettings {
     networks: BTreeMap<String, Endpoint>,
 }
 
-/// A container's addresses on one network. They are empty where it has none.
+/// A container's addresses on one network. An address that it does not have is empty.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Endpoint {
@@ -92,68 +92,80 @@ struct InspectedExec {
     container_id: String,
 }
 
-/// Empty for a container that belongs to no task.
+/// Returns the id of the task in a container's labels, or an empty string if the container belongs to no task.
 fn task_id(labels: &Labels) -> String {
-    labels.get(TASK).cloned().unwrap_or_default()
+    labels.get(TASK_ID_LABEL).cloned().unwrap_or_default()
 }
 
-/// Where a task runs, in the format of Docker's tasks.
+/// The container of a task on this machine, with its networks and ports in the JSON format of Docker's tasks.
 pub(super) struct Container {
     pub(super) id: String,
-    /// The networks on which the engine has given it an address.
+    /// The networks on which the container has an address.
     pub(super) networks: Vec<Value>,
+    /// The ports that are published on the host.
     pub(super) ports: Vec<Value>,
 }
 
 impl Container {
-    fn of(listed: ListedContainer) -> Self {
-        let networks = listed.network_settings.networks.iter().filter_map(|(name, endpoint)| {
-            let addresses = [
-                (&endpoint.ipv4_address, endpoint.ipv4_prefix_length),
-                (&endpoint.ipv6_address, endpoint.ipv6_prefix_length),
-            ];
-            let addresses = addresses.iter().filter(|(address, _)| !address.is_empty());
-            let addresses: Vec<String> = addresses.map(|(address, length)| format!("{address}/{length}")).collect();
-            let network = json!({ "ID": id_from_name(name), "Spec": { "Name": name } });
-            (!addresses.is_empty()).then(|| json!({ "Network": network, "Addresses": addresses }))
-        });
+    fn new(container: ListedContainer) -> Self {
+        let endpoints = container.network_settings.networks.iter();
+        let networks = endpoints.filter_map(|(name, endpoint)| attachment_json(name, endpoint)).collect();
+
         let mut ports = Vec::new();
-        for port in listed.ports.iter().filter(|port| port.public_port.is_some()) {
+        for port in container.ports.iter().filter(|port| port.public_port.is_some()) {
             let port = json!({
                 "Protocol": port.protocol, "TargetPort": port.private_port, "PublishedPort": port.public_port,
                 "PublishMode": "host",
             });
-            // The engine lists a port for IPv4 and for IPv6.
+            // The engine lists each port twice, for IPv4 and for IPv6.
             if !ports.contains(&port) {
                 ports.push(port);
             }
         }
-        Self { id: listed.id, networks: networks.collect(), ports }
+        Self { id: container.id, networks, ports }
     }
 }
 
-/// The containers of this machine's tasks, by task id. Only this machine's engine knows their addresses.
-pub(super) async fn of_tasks(engine: Option<&Engine>) -> BTreeMap<String, Container> {
+/// Returns Docker's JSON for a task's attachment to a network, or `None` if the container has no address there.
+fn attachment_json(network_name: &str, endpoint: &Endpoint) -> Option<Value> {
+    let mut addresses = Vec::new();
+    if !endpoint.ipv4_address.is_empty() {
+        addresses.push(format!("{}/{}", endpoint.ipv4_address, endpoint.ipv4_prefix_length));
+    }
+    if !endpoint.ipv6_address.is_empty() {
+        addresses.push(format!("{}/{}", endpoint.ipv6_address, endpoint.ipv6_prefix_length));
+    }
+    if addresses.is_empty() {
+        return None;
+    }
+    let network = json!({ "ID": id_from_name(network_name), "Spec": { "Name": network_name } });
+    Some(json!({ "Network": network, "Addresses": addresses }))
+}
+
+/// Returns the containers of the tasks on this machine, by task id. Returns none if the engine does not respond.
+pub(super) async fn by_task_id(engine: Option<&Engine>) -> BTreeMap<String, Container> {
     let Some(engine) = engine else { return BTreeMap::new() };
-    let running = format!("/containers/json?{}", filters(&[("label", &[TASK])]));
-    let found: Vec<ListedContainer> = match tokio::time::timeout(ENGINE_TIMEOUT, engine.read(&running)).await {
-        Ok(Ok(found)) => found,
+    let path = format!("/containers/json?{}", filters(&[("label", &[TASK_ID_LABEL])]));
+    let containers: Vec<ListedContainer> = match tokio::time::timeout(ENGINE_TIMEOUT, engine.read(&path)).await {
+        Ok(Ok(containers)) => containers,
         Ok(Err(error)) => {
             tracing::debug!(error = error.to_string(), "the addresses of tasks are unknown");
             Vec::new()
         }
         Err(_elapsed) => Vec::new(),
     };
-    found.into_iter().map(|listed| (task_id(&listed.labels), Container::of(listed))).collect()
+    containers.into_iter().map(|container| (task_id(&container.labels), Container::new(container))).collect()
 }
 
 impl From<EngineError> for ErrorResponse {
     fn from(error: EngineError) -> Self {
         let status = error.status().and_then(|status| StatusCode::from_u16(status).ok());
-        Self(status.unwrap_or(StatusCode::BAD_GATEWAY), error.to_string())
+        Self::new(status.unwrap_or(StatusCode::BAD_GATEWAY), error.to_string())
     }
 }
 
+/// Checks that the route is allowed, and that its container belongs to a task that the caller can access. Then forwards
+/// the request to the engine. Lists and logs are answered here instead.
 pub(super) async fn handle(
     request: &ApiRequest,
     upgrade: Option<OnUpgrade>,
@@ -161,93 +173,105 @@ pub(super) async fn handle(
     engine: &Engine,
 ) -> ApiResult {
     let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
-    let mut sent = request.body.to_vec();
+    let mut body = request.body.to_vec();
     match (&request.method, path.as_slice()) {
-        // Allows the images' metadata, but not their contents.
+        // Clients may read the metadata of images, but not their contents.
         (&Method::GET, ["images", .., "json"]) => {}
-        (&Method::GET, ["containers", "json"]) => {
-            let all: Vec<WithRaw<Summary>> = engine.read(&request.uri).await?;
-            let tasks = tasks(client).await?;
-            let ours = all.into_iter().filter(|container| tasks.contains(&task_id(&container.labels)));
-            return ok(&ours.map(|container| container.raw).collect());
-        }
+        (&Method::GET, ["containers", "json"]) => return list(request, client, engine).await,
         (&Method::GET, ["containers", id, "logs"]) => {
-            let task = task_of(id, client, engine).await?;
-            return logs::of_task(request, &task, client).await;
+            let task_id = require_task(id, client, engine).await?;
+            return logs::of_task(request, &task_id, client).await;
         }
         (&Method::GET, ["containers", id, "json" | "top" | "stats"])
         | (&Method::POST, ["containers", id, "resize" | "wait"]) => {
-            task_of(id, client, engine).await?;
+            require_task(id, client, engine).await?;
         }
         (&Method::POST, ["containers", id, "exec"]) => {
-            let task_id = task_of(id, client, engine).await?;
+            let task_id = require_task(id, client, engine).await?;
             let exec = WithRaw::<ExecRequest>::new(parse_body(request)?);
             // Only the program is recorded, because its arguments may contain a password.
             let program = exec.cmd.first().cloned().unwrap_or_default();
-            // Sends the parsed body, because the engine would also read a `cmd` field that was not recorded.
-            sent = exec.raw.to_string().into_bytes();
-            let message = v1::EnterTaskRequest { task_id, program };
-            client.call(message).await?;
+            // The parsed body is forwarded. The original could hide another command in a field `cmd` beside `Cmd`.
+            body = exec.raw.to_string().into_bytes();
+            client.call(v1::EnterTaskRequest { task_id, program }).await?;
         }
         (&Method::GET, ["exec", id, "json"]) | (&Method::POST, ["exec", id, "start" | "resize"]) => {
-            let known: InspectedExec = engine.read(&format!("/exec/{id}/json")).await?;
-            task_of(&known.container_id, client, engine).await?;
+            let exec: InspectedExec = engine.read(&format!("/exec/{id}/json")).await?;
+            require_task(&exec.container_id, client, engine).await?;
         }
         _ => {
             let text = "containers in this cluster are tasks of services: change the service, or use the node's Docker \
                         Engine directly";
-            return Err(ErrorResponse(StatusCode::FORBIDDEN, text.to_owned()));
+            return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
         }
     }
-    let headers = upgrade.as_ref().map(|_| wardroom_engine::upgrade()).unwrap_or_default();
-    let mut upstream = engine.pass(request.method.clone(), &request.uri, headers, sent).await?;
-    let status = upstream.status();
-    let kind = upstream.headers().get(CONTENT_TYPE).cloned();
+    forward(request, body, upgrade, engine).await
+}
+
+/// Responds with the engine's containers that belong to tasks which the caller can access.
+async fn list(request: &ApiRequest, client: &Client, engine: &Engine) -> ApiResult {
+    let mut containers: Vec<WithRaw<Summary>> = engine.read(&request.uri).await?;
+    let task_ids = accessible_task_ids(client).await?;
+    containers.retain(|container| task_ids.contains(&task_id(&container.labels)));
+    ok(&containers.into_iter().map(|container| container.raw).collect())
+}
+
+/// Sends the request with this body to the engine, and streams the engine's response back to the client.
+async fn forward(request: &ApiRequest, body: Vec<u8>, upgrade: Option<OnUpgrade>, engine: &Engine) -> ApiResult {
+    let headers = if upgrade.is_some() { wardroom_engine::upgrade() } else { Vec::new() };
+    let mut engine_response = engine.pass(request.method.clone(), &request.uri, headers, body).await?;
+    let status = engine_response.status();
+    let content_type = engine_response.headers().get(CONTENT_TYPE).cloned();
+
     let mut response = match upgrade {
-        Some(upgrade) if status == StatusCode::SWITCHING_PROTOCOLS => {
-            let engines = hyper::upgrade::on(&mut upstream);
-            tokio::spawn(async move {
-                if let (Ok(client_side), Ok(engine_side)) = tokio::join!(upgrade, engines) {
-                    let mut client_side = TokioIo::new(client_side);
-                    let mut engine_side = TokioIo::new(engine_side);
-                    let _ = tokio::io::copy_bidirectional(&mut client_side, &mut engine_side).await;
-                }
-            });
+        Some(client_upgrade) if status == StatusCode::SWITCHING_PROTOCOLS => {
+            tokio::spawn(relay(client_upgrade, hyper::upgrade::on(&mut engine_response)));
             let mut response = json_response(StatusCode::SWITCHING_PROTOCOLS, &Value::Null);
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
             response.headers_mut().insert(UPGRADE, HeaderValue::from_static("tcp"));
             response
         }
         _ => {
-            let mut response = Response::new(streamed(upstream.into_body()));
+            let mut response = Response::new(stream_body(engine_response.into_body()));
             *response.status_mut() = status;
             response
         }
     };
-    if let Some(kind) = kind {
-        response.headers_mut().insert(CONTENT_TYPE, kind);
+    if let Some(content_type) = content_type {
+        response.headers_mut().insert(CONTENT_TYPE, content_type);
     }
     Ok(response)
 }
 
-fn streamed(body: Incoming) -> Body {
-    let data = body.into_data_stream();
-    StreamBody::new(data.map(|data| data.map(Frame::data).map_err(std::io::Error::other))).boxed_unsync()
-}
-
-/// The containers of other teams are left out, because the engine shows their commands and variables.
-async fn tasks(client: &Client) -> Result<Vec<String>, ErrorResponse> {
-    Ok(list_all::<v1::Task>(client).await?.into_iter().filter(|task| !task.hidden).map(|task| task.id).collect())
-}
-
-/// The task of a container. Other containers of this engine are reported as missing.
-async fn task_of(container: &str, client: &Client, engine: &Engine) -> Result<String, ErrorResponse> {
-    let known: InspectedContainer = engine.read(&format!("/containers/{container}/json")).await?;
-    let task = task_id(&known.config.labels);
-    if tasks(client).await?.contains(&task) {
-        return Ok(task);
+/// Waits until both connections are upgraded, and then copies bytes between them in both directions.
+async fn relay(client_upgrade: OnUpgrade, engine_upgrade: OnUpgrade) {
+    if let (Ok(client_side), Ok(engine_side)) = tokio::join!(client_upgrade, engine_upgrade) {
+        let mut client_side = TokioIo::new(client_side);
+        let mut engine_side = TokioIo::new(engine_side);
+        let _ = tokio::io::copy_bidirectional(&mut client_side, &mut engine_side).await;
     }
-    Err(ErrorResponse(StatusCode::NOT_FOUND, format!("No such container: {container}")))
+}
+
+/// Turns the body of the engine's response into a body that is streamed to the client.
+fn stream_body(body: Incoming) -> Body {
+    let frames = body.into_data_stream().map(|chunk| chunk.map(Frame::data).map_err(std::io::Error::other));
+    StreamBody::new(frames).boxed_unsync()
+}
+
+/// Returns the ids of all tasks except those of other teams, whose commands and variables the engine would reveal.
+async fn accessible_task_ids(client: &Client) -> Result<Vec<String>, ErrorResponse> {
+    let tasks = list_all::<v1::Task>(client).await?;
+    Ok(tasks.into_iter().filter(|task| !task.hidden).map(|task| task.id).collect())
+}
+
+/// Returns the id of the container's task, if the caller can access it. Any other container is reported as missing.
+async fn require_task(container: &str, client: &Client, engine: &Engine) -> Result<String, ErrorResponse> {
+    let inspected: InspectedContainer = engine.read(&format!("/containers/{container}/json")).await?;
+    let task_id = task_id(&inspected.config.labels);
+    if accessible_task_ids(client).await?.contains(&task_id) {
+        return Ok(task_id);
+    }
+    Err(ErrorResponse::new(StatusCode::NOT_FOUND, format!("No such container: {container}")))
 }
 
 #[cfg(test)]
@@ -258,7 +282,7 @@ mod tests {
 
     #[test]
     fn only_known_addresses_and_open_ports_are_listed() {
-        let container = Container::of(read(&json!({
+        let container = Container::new(read(&json!({
             "Id": "c1",
             "NetworkSettings": { "Networks": {
                 "app_default": { "IPAddress": "172.18.0.2", "IPPrefixLen": 16, "GlobalIPv6Address": "" },

@@ -1,5 +1,5 @@
-//! Streams the cluster's changes as Docker's events. A client gets those from its request on; earlier ones are not
-//! stored.
+//! Streams the cluster's changes as Docker's events. A client receives only the events after its request, because
+//! earlier ones are not stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,168 +12,220 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use wardroom_api::v1::{Kind, Object, WatchMessage, change, object, watch_message};
+use wardroom_api::v1::{Kind, Node, Object, Secret, Service, WatchMessage, change, object, watch_message};
 use wardroom_api::{Client, FeedEvent, SOURCE, WatchFeed, Word};
 
-use super::ApiRequest;
 use super::request::Filters;
 use super::routes::ApiResult;
-use crate::names::{CONFIG, id_from_name};
+use super::{ApiRequest, ErrorResponse};
+use crate::names::{CONFIG, id_from_name, shown};
 
+/// The types of objects that have events. Each is also the name of a filter.
 const TYPES: [&str; 5] = ["service", "secret", "config", "node", NETWORK];
 const NETWORK: &str = "network";
-/// Filters on types that this cluster has no events of.
+/// The names of the other filters that Docker accepts.
 const OTHER_FILTERS: [&str; 9] =
     ["container", "daemon", "event", "image", "label", "plugin", "scope", "type", "volume"];
 
 pub(super) async fn handle(request: &ApiRequest, client: &Client) -> ApiResult {
-    let known: Vec<&str> = TYPES.into_iter().chain(OTHER_FILTERS).collect();
-    let filters = Filters::parse(request.query("filters"), &known)?;
-    let end = until(request.query("until"), Timestamp::now().as_millisecond()).map(|rest| Instant::now() + rest);
+    let filters = parse_filters(request.query("filters"))?;
+    let time_left = time_until(request.query("until"), Timestamp::now().as_millisecond());
+    let deadline = time_left.map(|time_left| Instant::now() + time_left);
+
+    // The response starts only after the first snapshot, so that the client misses no change that it makes afterwards.
     let mut feed = WatchFeed::new(client.clone(), &[Kind::Service, Kind::Secret, Kind::Node, Kind::Cluster], false);
     let mut objects = Objects::default();
-    // Answers after the first snapshot, so that the client misses no change that follows.
-    while !objects.is_complete {
+    while !objects.has_snapshot {
         match feed.event().await {
             FeedEvent::Connected => {}
             FeedEvent::Message(message) => drop(objects.apply(message)),
             FeedEvent::Lost(error) => return Err(error.into()),
         }
     }
-    let events = stream::unfold((feed, objects, filters), move |(mut feed, mut objects, filters)| async move {
-        loop {
-            let next = match end {
-                Some(end) => tokio::time::timeout_at(end, feed.event()).await.ok()?,
-                None => feed.event().await,
-            };
-            // The feed reconnects by itself.
-            let FeedEvent::Message(message) = next else { continue };
-            let now = Timestamp::now();
-            let mut text = String::new();
-            for event in objects.apply(message).iter().filter(|event| event.matches(&filters)) {
-                text.push_str(&event.written(now).to_string());
-                text.push('\n');
-            }
-            if !text.is_empty() {
-                return Some((Ok(Frame::data(Bytes::from(text))), (feed, objects, filters)));
-            }
-        }
+
+    let frames = stream::unfold(EventStream { feed, objects, filters, deadline }, |mut events| async move {
+        let lines = events.next_lines().await?;
+        Some((Ok(Frame::data(Bytes::from(lines))), events))
     });
-    let mut response = Response::new(StreamBody::new(events).boxed_unsync());
+    let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(response)
 }
 
-/// How long the client wants to wait, from `until` in seconds since 1970. `None` means for ever.
-fn until(query: &str, now_ms: i64) -> Option<Duration> {
-    let seconds = query.parse::<f64>().ok().filter(|seconds| *seconds > 0.0)?;
-    #[expect(clippy::cast_precision_loss, reason = "milliseconds since 1970 have 41 bits")]
-    let rest = seconds - now_ms as f64 / 1_000.0;
-    Some(Duration::try_from_secs_f64(rest.max(0.0)).unwrap_or(Duration::ZERO))
+fn parse_filters(query: &str) -> Result<Filters, ErrorResponse> {
+    let supported_names: Vec<&str> = TYPES.into_iter().chain(OTHER_FILTERS).collect();
+    Filters::parse(query, &supported_names)
 }
 
-/// What Docker's events say about an object.
+/// Returns the time left until `until`, which is a Unix time in seconds. Returns `None` if no end time is set.
+fn time_until(until: &str, now_ms: i64) -> Option<Duration> {
+    let end_seconds = match until.parse::<f64>() {
+        Ok(seconds) if seconds > 0.0 => seconds,
+        _ => return None,
+    };
+    #[expect(clippy::cast_precision_loss, reason = "milliseconds since 1970 have 41 bits")]
+    let seconds_left = end_seconds - now_ms as f64 / 1_000.0;
+    Some(Duration::try_from_secs_f64(seconds_left.max(0.0)).unwrap_or(Duration::ZERO))
+}
+
+/// The state of one client's stream of events.
+struct EventStream {
+    feed: WatchFeed,
+    objects: Objects,
+    filters: Filters,
+    /// When the client wants the stream to end.
+    deadline: Option<Instant>,
+}
+
+impl EventStream {
+    /// Waits for events that pass the filters, and returns them as lines of JSON. Returns `None` at the deadline.
+    async fn next_lines(&mut self) -> Option<String> {
+        loop {
+            let feed_event = match self.deadline {
+                Some(deadline) => tokio::time::timeout_at(deadline, self.feed.event()).await.ok()?,
+                None => self.feed.event().await,
+            };
+            // A lost connection needs no handling, because the feed reconnects by itself.
+            let FeedEvent::Message(message) = feed_event else { continue };
+
+            let now = Timestamp::now();
+            let mut lines = String::new();
+            for event in self.objects.apply(message).iter().filter(|event| event.matches(&self.filters)) {
+                lines.push_str(&event.to_json(now).to_string());
+                lines.push('\n');
+            }
+            if !lines.is_empty() {
+                return Some(lines);
+            }
+        }
+    }
+}
+
+/// The properties of an object that events report. Docker calls the object of an event its actor.
 #[derive(Clone, Debug, PartialEq)]
 struct Actor {
     kind: &'static str,
     name: String,
     version: u64,
-    /// Settings whose old and new value an update lists.
+    /// The settings whose old and new values are listed in an `update` event.
     settings: BTreeMap<&'static str, String>,
 }
 
-impl Actor {
-    /// What clients see of an object, by id. The cluster contains its networks.
-    fn of(object: &Object) -> BTreeMap<String, Self> {
-        let Some(object::Kind::Cluster(cluster)) = &object.kind else { return Self::one(object).into_iter().collect() };
-        let networks = cluster.networks.iter().map(|network| {
-            let shown = Self { kind: NETWORK, name: network.name.clone(), version: 0, settings: BTreeMap::new() };
-            (id_from_name(&network.name), shown)
-        });
-        networks.collect()
-    }
-
-    /// `None` for an object that clients do not see.
-    fn one(object: &Object) -> Option<(String, Self)> {
-        match object.kind.as_ref()? {
-            object::Kind::Service(service) => {
-                let spec = service.spec.as_ref().filter(|spec| !spec.one_off)?;
-                let image = spec.run.as_ref().map(|run| run.image.clone()).unwrap_or_default();
-                let mut settings = BTreeMap::from([("image", image)]);
-                if !spec.global {
-                    settings.insert("replicas", spec.replicas.to_string());
-                }
-                if let Some(status) = &service.update_status {
-                    settings.insert("updatestate", status.state().word().to_owned());
-                }
-                let shown = Self { kind: "service", name: spec.name.clone(), version: service.version_index, settings };
-                Some((service.id.clone(), shown))
+/// Returns the actors that Docker's clients see for an object, by id. The cluster object has one for each network.
+fn actors_of(object: &Object) -> BTreeMap<String, Actor> {
+    let mut actors = BTreeMap::new();
+    match &object.kind {
+        Some(object::Kind::Cluster(cluster)) => {
+            for network in &cluster.networks {
+                let actor = Actor { kind: NETWORK, name: network.name.clone(), version: 0, settings: BTreeMap::new() };
+                actors.insert(id_from_name(&network.name), actor);
             }
-            object::Kind::Secret(secret) if secret.current > 0 && !secret.name.starts_with(SOURCE) => {
-                let config = secret.name.strip_prefix(CONFIG);
-                let kind = if config.is_some() { "config" } else { "secret" };
-                let name = config.unwrap_or(&secret.name).to_owned();
-                Some((secret.id.clone(), Self { kind, name, version: secret.version_index, settings: BTreeMap::new() }))
-            }
-            object::Kind::Node(node) => {
-                let settings = [
-                    ("availability", node.availability().word()),
-                    ("role", node.role().word()),
-                    ("state", node.state().word()),
-                ];
-                let settings = settings.map(|(name, value)| (name, value.to_owned())).into();
-                let shown = Self { kind: "node", name: node.hostname.clone(), version: node.version_index, settings };
-                Some((node.id.clone(), shown))
-            }
-            _ => None,
         }
+        Some(object::Kind::Service(service)) => {
+            if let Some(actor) = service_actor(service) {
+                actors.insert(service.id.clone(), actor);
+            }
+        }
+        Some(object::Kind::Secret(secret)) if secret.current > 0 && !secret.name.starts_with(SOURCE) => {
+            actors.insert(secret.id.clone(), secret_actor(secret));
+        }
+        Some(object::Kind::Node(node)) => {
+            actors.insert(node.id.clone(), node_actor(node));
+        }
+        _ => {}
     }
+    actors
 }
 
-/// The objects that clients see, by id.
+/// Returns `None` for a one-off service, which Docker's clients do not see.
+fn service_actor(service: &Service) -> Option<Actor> {
+    let spec = service.spec.as_ref()?;
+    if spec.one_off {
+        return None;
+    }
+
+    let image = spec.run.as_ref().map(|run| run.image.clone()).unwrap_or_default();
+    let mut settings = BTreeMap::from([("image", image)]);
+    if !spec.global {
+        settings.insert("replicas", spec.replicas.to_string());
+    }
+    if let Some(status) = &service.update_status {
+        settings.insert("updatestate", status.state().word().to_owned());
+    }
+    Some(Actor { kind: "service", name: spec.name.clone(), version: service.version_index, settings })
+}
+
+fn secret_actor(secret: &Secret) -> Actor {
+    let kind = if secret.name.starts_with(CONFIG) { "config" } else { "secret" };
+    Actor { kind, name: shown(&secret.name).to_owned(), version: secret.version_index, settings: BTreeMap::new() }
+}
+
+fn node_actor(node: &Node) -> Actor {
+    let settings = BTreeMap::from([
+        ("availability", node.availability().word().to_owned()),
+        ("role", node.role().word().to_owned()),
+        ("state", node.state().word().to_owned()),
+    ]);
+    Actor { kind: "node", name: node.hostname.clone(), version: node.version_index, settings }
+}
+
+/// The last known state of the objects that clients see. Events are the differences from this state.
 #[derive(Default)]
 struct Objects {
-    shown: BTreeMap<String, Actor>,
-    /// Whether the first snapshot has arrived.
-    is_complete: bool,
+    /// The actor of each object, by the object's id.
+    actors: BTreeMap<String, Actor>,
+    has_snapshot: bool,
 }
 
 impl Objects {
-    /// Applies a message, and returns an event for each change. The first snapshot is no change.
+    /// Applies a message from the cluster, and returns an event for each change. The first snapshot causes no events.
     fn apply(&mut self, message: WatchMessage) -> Vec<Event> {
         match message.body {
             Some(watch_message::Body::Snapshot(snapshot)) => {
-                let events = self.replace(|_, _| true, snapshot.objects.iter().flat_map(Actor::of).collect());
-                if std::mem::replace(&mut self.is_complete, true) { events } else { Vec::new() }
+                let is_first_snapshot = !self.has_snapshot;
+                self.has_snapshot = true;
+                let events = self.replace(|_, _| true, snapshot.objects.iter().flat_map(actors_of).collect());
+                if is_first_snapshot { Vec::new() } else { events }
             }
             Some(watch_message::Body::Changes(changes)) => {
                 let actions = changes.changes.into_iter().filter_map(|change| change.action);
-                actions.flat_map(|action| self.change(action)).collect()
+                actions.flat_map(|action| self.apply_change(action)).collect()
             }
             _ => Vec::new(),
         }
     }
 
-    fn change(&mut self, action: change::Action) -> Vec<Event> {
+    /// Applies the change of one object, and returns its events.
+    fn apply_change(&mut self, action: change::Action) -> Vec<Event> {
         match action {
             change::Action::Put(object) => {
                 let key = object.key().unwrap_or_default();
-                let is_cluster = key.kind() == Kind::Cluster;
-                let is_part = |id: &str, shown: &Actor| if is_cluster { shown.kind == NETWORK } else { id == key.id };
-                self.replace(is_part, Actor::of(&object))
+                if key.kind() == Kind::Cluster {
+                    // The cluster object contains all networks.
+                    self.replace(|_, actor| actor.kind == NETWORK, actors_of(&object))
+                } else {
+                    self.replace(|id, _| id == key.id, actors_of(&object))
+                }
             }
             change::Action::Removed(key) => self.replace(|id, _| id == key.id, BTreeMap::new()),
         }
     }
 
-    /// Replaces the objects for which `is_old` is true, and returns an event for each difference.
-    fn replace(&mut self, is_old: impl Fn(&str, &Actor) -> bool, new: BTreeMap<String, Actor>) -> Vec<Event> {
-        let old = self.shown.iter().filter(|(id, shown)| is_old(id, shown)).map(|(id, _)| id.clone());
-        let old: Vec<String> = old.collect();
-        let old: BTreeMap<String, Actor> = old.iter().filter_map(|id| self.shown.remove_entry(id)).collect();
-        let ids: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-        let events = ids.into_iter().filter_map(|id| Event::between(id, old.get(id), new.get(id))).collect();
-        self.shown.extend(new);
+    /// Replaces the actors that `is_replaced` selects with `new_actors`, and returns an event for each difference.
+    fn replace(
+        &mut self,
+        is_replaced: impl Fn(&str, &Actor) -> bool,
+        new_actors: BTreeMap<String, Actor>,
+    ) -> Vec<Event> {
+        let old_ids: Vec<String> =
+            self.actors.iter().filter(|(id, actor)| is_replaced(id, actor)).map(|(id, _)| id.clone()).collect();
+        let old_actors: BTreeMap<String, Actor> =
+            old_ids.iter().filter_map(|id| self.actors.remove_entry(id)).collect();
+
+        let ids: BTreeSet<&String> = old_actors.keys().chain(new_actors.keys()).collect();
+        let events =
+            ids.into_iter().filter_map(|id| Event::between(id, old_actors.get(id), new_actors.get(id))).collect();
+        self.actors.extend(new_actors);
         events
     }
 }
@@ -187,38 +239,51 @@ struct Event {
 }
 
 impl Event {
-    /// `None` if clients see no difference.
+    /// Returns the event for an object that has changed from `old` to `new`, or `None` if they are equal.
     fn between(id: &str, old: Option<&Actor>, new: Option<&Actor>) -> Option<Self> {
-        let shown = new.or(old).filter(|_| old != new)?;
-        let mut attributes = BTreeMap::from([("name".to_owned(), shown.name.clone())]);
-        let action = match (old, new) {
-            (None, _) => "create",
-            (_, None) => "remove",
-            (Some(old), Some(new)) => {
-                for (name, value) in new.settings.iter().filter(|(name, value)| old.settings.get(*name) != Some(value))
-                {
-                    attributes.extend(old.settings.get(name).map(|before| (format!("{name}.old"), before.clone())));
-                    attributes.insert(format!("{name}.new"), value.clone());
-                }
-                "update"
+        match (old, new) {
+            (None, Some(new)) => Some(Self::new(id, new, "create")),
+            (Some(old), None) => Some(Self::new(id, old, "remove")),
+            (Some(old), Some(new)) if old != new => Some(Self::update(id, old, new)),
+            _ => None,
+        }
+    }
+
+    fn new(id: &str, actor: &Actor, action: &'static str) -> Self {
+        let attributes = BTreeMap::from([("name".to_owned(), actor.name.clone())]);
+        Self { kind: actor.kind, action, id: id.to_owned(), attributes }
+    }
+
+    /// Creates an `update` event that lists the old and new value of each changed setting.
+    fn update(id: &str, old: &Actor, new: &Actor) -> Self {
+        let mut event = Self::new(id, new, "update");
+        for (name, new_value) in &new.settings {
+            let old_value = old.settings.get(name);
+            if old_value == Some(new_value) {
+                continue;
             }
-        };
-        Some(Self { kind: shown.kind, action, id: id.to_owned(), attributes })
+            if let Some(old_value) = old_value {
+                event.attributes.insert(format!("{name}.old"), old_value.clone());
+            }
+            event.attributes.insert(format!("{name}.new"), new_value.clone());
+        }
+        event
     }
 
     fn matches(&self, filters: &Filters) -> bool {
         let name = &self.attributes["name"];
-        // Docker compares an event with the filters for objects of all types.
-        let objects = TYPES.into_iter().chain(["container", "daemon", "image", "plugin", "volume"]);
-        let is_it = |wanted: &str| self.id.starts_with(wanted) || name.starts_with(wanted);
-        objects.into_iter().all(|kind| filters.any(kind, is_it))
-            && filters.any("type", |wanted| wanted == self.kind)
-            && filters.any("event", |wanted| wanted == self.action)
-            && filters.any("scope", |wanted| wanted == "swarm")
-            && filters.labels("label", &self.attributes)
+        // Docker applies a filter such as `service=web` to the events of all types of objects.
+        let mut object_filters = TYPES.into_iter().chain(["container", "daemon", "image", "plugin", "volume"]);
+        let is_selected_object = object_filters
+            .all(|filter| filters.passes(filter, |prefix| self.id.starts_with(prefix) || name.starts_with(prefix)));
+        is_selected_object
+            && filters.passes("type", |kind| kind == self.kind)
+            && filters.passes("event", |action| action == self.action)
+            && filters.passes("scope", |scope| scope == "swarm")
+            && filters.passes_labels("label", &self.attributes)
     }
 
-    fn written(&self, now: Timestamp) -> Value {
+    fn to_json(&self, now: Timestamp) -> Value {
         json!({
             "Type": self.kind, "Action": self.action, "Actor": { "ID": self.id, "Attributes": self.attributes },
             "scope": "swarm", "time": now.as_second(),
@@ -231,9 +296,7 @@ impl Event {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
-    use wardroom_api::v1::{
-        Change, Changes, Cluster, ClusterNetwork, ObjectKey, Secret, Service, ServiceSpec, Snapshot,
-    };
+    use wardroom_api::v1::{Change, Changes, Cluster, ClusterNetwork, ObjectKey, ServiceSpec, Snapshot};
 
     use super::*;
 
@@ -317,10 +380,7 @@ mod tests {
         let mut objects = Objects::default();
         objects.apply(snapshot(Vec::new()));
         let event = objects.apply(changes(vec![change::Action::Put(service(1, 1))])).remove(0);
-        let matches = |query: &str| {
-            let known: Vec<&str> = TYPES.into_iter().chain(OTHER_FILTERS).collect();
-            event.matches(&Filters::parse(query, &known).ok().unwrap())
-        };
+        let matches = |query: &str| event.matches(&parse_filters(query).ok().unwrap());
         for query in ["", r#"{"type":["service"],"event":["create"]}"#, r#"{"service":{"we":true},"scope":["swarm"]}"#]
         {
             assert!(matches(query), "{query}");
@@ -332,9 +392,9 @@ mod tests {
 
     #[test]
     fn the_stream_ends_at_the_requested_time() {
-        assert_eq!(until("", 0), None);
-        assert_eq!(until("0", 0), None);
-        assert_eq!(until("1", 5_000), Some(Duration::ZERO));
-        assert_eq!(until("7.5", 5_000), Some(Duration::from_millis(2_500)));
+        assert_eq!(time_until("", 0), None);
+        assert_eq!(time_until("0", 0), None);
+        assert_eq!(time_until("1", 5_000), Some(Duration::ZERO));
+        assert_eq!(time_until("7.5", 5_000), Some(Duration::from_millis(2_500)));
     }
 }

@@ -1,5 +1,5 @@
-//! Streams the output of tasks in the format of Docker's log routes. It comes from the workers, which keep it masked
-//! and in memory.
+//! Streams the output of tasks in the format of Docker's log routes. The output comes from the workers, which mask
+//! secret values in it and keep it in memory.
 
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
@@ -13,72 +13,82 @@ use wardroom_api::{Client, LogFeed};
 use super::routes::{ApiResult, get_one};
 use super::{ApiRequest, ErrorResponse};
 
-/// Streams the output of one task until it has ended.
+/// Streams the output of one task until the task has ended.
 pub(super) async fn of_task(request: &ApiRequest, reference: &str, client: &Client) -> ApiResult {
     let task = get_one::<v1::Task>(client, reference).await?;
     let service = get_one::<v1::Service>(client, &task.service_id).await?;
-    read(request, task.id, true, &service, client).await
+    stream_logs(request, &service, Some(task.id), client).await
 }
 
+/// Streams the output of all tasks of a service.
 pub(super) async fn of_service(request: &ApiRequest, service: &v1::Service, client: &Client) -> ApiResult {
-    read(request, service.id.clone(), false, service, client).await
+    stream_logs(request, service, None, client).await
 }
 
-/// `reference` is the service or one of its tasks. Docker's clients expect plain lines from a terminal, and frames
-/// otherwise: the stream, the length, and the line with the requested details before it.
-async fn read(
+/// Streams the output of the task `task_id`, or without one, of the whole service.
+async fn stream_logs(
     request: &ApiRequest,
-    reference: String,
-    is_task: bool,
     service: &v1::Service,
+    task_id: Option<String>,
     client: &Client,
 ) -> ApiResult {
-    let stdout = request.is_set("stdout");
-    let stderr = request.is_set("stderr");
-    if !stdout && !stderr {
+    let wants_stdout = request.is_set("stdout");
+    let wants_stderr = request.is_set("stderr");
+    if !wants_stdout && !wants_stderr {
         return Err(ErrorResponse::bad_request("Bad parameters: you must choose at least one stream"));
     }
-    let since = request.query("since").parse::<f64>().unwrap_or(0.0);
+
+    let is_single_task = task_id.is_some();
+    let since_seconds = request.query("since").parse::<f64>().unwrap_or(0.0);
     let message = v1::LogsRequest {
-        references: vec![reference],
+        references: vec![task_id.unwrap_or_else(|| service.id.clone())],
         follow: request.is_set("follow"),
         tail: request.query("tail").parse().ok(),
         #[expect(clippy::cast_possible_truncation, reason = "seconds since 1970, in milliseconds")]
-        since_ms: (since * 1_000.0) as i64,
-        ends: is_task,
+        since_ms: (since_seconds * 1_000.0) as i64,
+        ends: is_single_task,
     };
     let feed = LogFeed::open(client.clone(), message).await?;
-    let run = service.spec.as_ref().and_then(|spec| spec.run.as_ref());
-    let is_terminal = run.and_then(|run| run.options.as_ref()).is_some_and(|options| options.tty);
     let format = LineFormat {
-        times: request.is_set("timestamps"),
-        details: request.is_set("details").then(|| service.id.clone()),
-        is_terminal,
+        has_timestamps: request.is_set("timestamps"),
+        details_service_id: if request.is_set("details") { Some(service.id.clone()) } else { None },
+        is_terminal: has_terminal(service),
     };
-    let kind = content_type(is_terminal, request.version);
-    let frames = stream::unfold(Some((feed, format)), move |reading| async move {
-        let (mut feed, format) = reading?;
+    let content_type = content_type(format.is_terminal, request.minor_version);
+
+    let frames = stream::unfold(Some((feed, format)), move |state| async move {
+        let (mut feed, format) = state?;
         loop {
-            match feed.line().await? {
-                Ok(line) if line.ended => return None,
-                Ok(line) if if line.error { stderr } else { stdout } => {
-                    let frame = Frame::data(format.written(&line));
-                    return Some((Ok(frame), Some((feed, format))));
-                }
-                Ok(_) => {}
-                // Ends the stream with an error, because a normal end would mean that there are no more lines.
+            let line = match feed.line().await? {
+                Ok(line) => line,
+                // The stream ends with an error, because a normal end would mean that there are no more lines.
                 Err(error) => return Some((Err(std::io::Error::other(error)), None)),
+            };
+            if line.ended {
+                return None;
+            }
+            let is_wanted = if line.error { wants_stderr } else { wants_stdout };
+            if is_wanted {
+                let frame = Frame::data(format.encode(&line));
+                return Some((Ok(frame), Some((feed, format))));
             }
         }
     });
     let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     Ok(response)
 }
 
-/// Docker names frames only to clients of API 1.42 and later.
-fn content_type(is_terminal: bool, version: u32) -> &'static str {
-    if is_terminal || version < 42 {
+/// Whether the service's containers run with a terminal.
+fn has_terminal(service: &v1::Service) -> bool {
+    let Some(spec) = &service.spec else { return false };
+    let Some(run) = &spec.run else { return false };
+    run.options.as_ref().is_some_and(|options| options.tty)
+}
+
+/// Returns the content type of a log. Before API 1.42, Docker also used the raw type for output that comes in frames.
+fn content_type(is_terminal: bool, minor_version: u32) -> &'static str {
+    if is_terminal || minor_version < 42 {
         "application/vnd.docker.raw-stream"
     } else {
         "application/vnd.docker.multiplexed-stream"
@@ -86,32 +96,35 @@ fn content_type(is_terminal: bool, version: u32) -> &'static str {
 }
 
 struct LineFormat {
-    times: bool,
-    /// The service's id, if each line begins with the ids.
-    details: Option<String>,
+    has_timestamps: bool,
+    /// The service's id, if the client has requested details. Each line then has the ids of its node, service and task.
+    details_service_id: Option<String>,
     is_terminal: bool,
 }
 
 impl LineFormat {
-    fn written(&self, line: &v1::LogLine) -> Bytes {
+    /// Encodes a line as Docker does: as plain text for a terminal, and otherwise as a frame, whose header has the
+    /// stream (1 for stdout, 2 for stderr) and the length.
+    fn encode(&self, line: &v1::LogLine) -> Bytes {
         let mut text = Vec::new();
-        if self.times {
+        if self.has_timestamps {
             let time = Timestamp::from_millisecond(line.at_ms).unwrap_or_default();
             text.extend_from_slice(format!("{time} ").as_bytes());
         }
-        if let Some(service) = &self.details {
-            let about = [("node", &line.node_id), ("service", service), ("task", &line.task_id)];
-            let about = about.map(|(noun, id)| format!("com.docker.swarm.{noun}.id={id}"));
-            text.extend_from_slice(format!("{} ", about.join(",")).as_bytes());
+        if let Some(service_id) = &self.details_service_id {
+            let ids = [("node", &line.node_id), ("service", service_id), ("task", &line.task_id)];
+            let details = ids.map(|(noun, id)| format!("com.docker.swarm.{noun}.id={id}"));
+            text.extend_from_slice(format!("{} ", details.join(",")).as_bytes());
         }
         text.extend_from_slice(&line.text);
         text.push(b'\n');
         if self.is_terminal {
             return text.into();
         }
+
+        let stream = if line.error { 2 } else { 1 };
         let length = u32::try_from(text.len()).unwrap_or(u32::MAX).to_be_bytes();
-        let header = [if line.error { 2 } else { 1 }, 0, 0, 0];
-        [&header[..], &length, &text].concat().into()
+        [&[stream, 0, 0, 0][..], &length, &text].concat().into()
     }
 }
 
@@ -135,14 +148,14 @@ mod tests {
             ..Default::default()
         };
         let format = |is_terminal, details: Option<&str>| LineFormat {
-            times: false,
-            details: details.map(str::to_owned),
+            has_timestamps: false,
+            details_service_id: details.map(str::to_owned),
             is_terminal,
         };
-        assert_eq!(format(true, None).written(&line), "up\n");
-        assert_eq!(format(false, None).written(&line), "\x02\0\0\0\0\0\0\x03up\n");
+        assert_eq!(format(true, None).encode(&line), "up\n");
+        assert_eq!(format(false, None).encode(&line), "\x02\0\0\0\0\0\0\x03up\n");
         assert_eq!(
-            format(true, Some("s")).written(&line),
+            format(true, Some("s")).encode(&line),
             "com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm.task.id=t up\n"
         );
     }

@@ -1,21 +1,24 @@
-//! Serves the swarm routes of Docker's Engine API for a wardroom cluster. Its clients have the same rights as other
-//! clients of the cluster.
+//! Serves the Swarm routes of Docker's Engine API for a wardroom cluster. Clients of this API have the same rights as
+//! other clients of the cluster.
 //!
-//! `routes` passes each request to the file of its noun. `request` reads what clients send, and `response` writes what
-//! they get.
+//! `routes` passes each request to the module for its kind of object. `request` parses what clients send, and
+//! `response` writes the JSON that they receive.
 
 mod as_sent;
 mod containers;
 mod events;
 mod logs;
 mod networks;
+mod nodes;
 mod read_only;
 mod request;
 mod response;
 mod routes;
 mod secrets;
+mod services;
 mod spec_version;
 mod swarm;
+mod tasks;
 
 use std::convert::Infallible;
 use std::ops::RangeInclusive;
@@ -36,112 +39,136 @@ use wardroom_api::{BoxStream, CallError, CallKind, Cause, Client};
 use wardroom_engine::Engine;
 use zeroize::Zeroizing;
 
-/// The API version that is announced. Clients with older versions down to `OLDEST` are accepted.
-const VERSION: &str = "1.47";
-const OLDEST: &str = "1.24";
-const LOGIN: &str = "x-registry-auth";
-/// A config has up to 1,000 KiB in Docker, and base64 adds a third.
+/// The newest version of Docker's API that is supported, and the one that is announced to clients.
+const API_VERSION: &str = "1.47";
+const API_VERSION_MIN: &str = "1.24";
+/// The header in which a client sends its credentials for an image registry.
+const REGISTRY_AUTH_HEADER: &str = "x-registry-auth";
+/// The limit for a request body. It fits Docker's largest config of 1,000 KiB, to which base64 adds a third.
 const BODY_BYTES_MAX: usize = 1_536 * 1024;
-/// How long a connection may wait for the whole head of its next request, and then for the whole body. A response has
-/// no time limit, because logs and events go on.
+/// How long a connection may wait for the headers of its next request, and then again for the body. Responses have no
+/// time limit, because logs and events are streamed.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Fails where a stream breaks off, so that the client does not take that for the end.
+/// The body of a response. A stream that breaks off ends with an error, so that the client knows it is incomplete.
 pub(crate) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// What the clients of a socket may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// All that their user may do in the cluster.
+    /// Clients may do everything that their user may do in the cluster.
     Full,
-    /// Only find services and their tasks.
+    /// Clients may only discover services, tasks, nodes and networks, and follow events.
     ReadOnly,
 }
 
-/// A service as `GET /services/ID` returns it, with all defaults.
+/// Returns the JSON of a service as `GET /services/ID` returns it, with all defaults filled in.
+// RENAME: service_json
 pub fn service(service: &Service) -> Value {
     response::service(service, true, None)
 }
 
-/// A service's spec as `GET /services/ID` returns it, with all defaults.
+/// Returns the JSON of a service's spec as `GET /services/ID` returns it, with all defaults filled in.
+// RENAME: service_spec_json
 pub fn service_spec(spec: &ServiceSpec) -> Value {
-    as_sent::spec(spec, true)
+    as_sent::spec_with_defaults(spec)
 }
 
-/// The status and the message with which a request is refused.
-pub(crate) struct ErrorResponse(pub(crate) StatusCode, pub(crate) String);
+/// The HTTP status and the message with which a request is refused.
+pub(crate) struct ErrorResponse {
+    status: StatusCode,
+    message: String,
+}
 
 impl ErrorResponse {
-    pub(crate) fn bad_request(text: impl Into<String>) -> Self {
-        Self(StatusCode::BAD_REQUEST, text.into())
+    pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into() }
+    }
+
+    pub(crate) fn bad_request(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
     }
 
     pub(crate) fn not_found(noun: &str, reference: &str) -> Self {
-        Self(StatusCode::NOT_FOUND, format!("{noun} {reference} not found"))
+        Self::new(StatusCode::NOT_FOUND, format!("{noun} {reference} not found"))
+    }
+
+    pub(crate) fn unknown_route() -> Self {
+        Self::new(StatusCode::NOT_FOUND, "page not found")
     }
 }
 
 impl From<CallError> for ErrorResponse {
+    /// Converts the cluster's error into the status and wording that Docker uses for the same problem.
     fn from(error: CallError) -> Self {
         let text = error.to_string();
         match error.kind() {
-            CallKind::NotFound => Self(StatusCode::NOT_FOUND, text),
+            CallKind::NotFound => Self::new(StatusCode::NOT_FOUND, text),
             CallKind::AlreadyExists => {
-                Self(StatusCode::CONFLICT, format!("rpc error: code = AlreadyExists desc = {text}"))
+                Self::new(StatusCode::CONFLICT, format!("rpc error: code = AlreadyExists desc = {text}"))
             }
-            CallKind::PermissionDenied => Self(StatusCode::FORBIDDEN, text),
-            // Ansible retries after this text.
-            CallKind::Conflict => Self(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "rpc error: code = Unknown desc = update out of sequence".to_owned(),
-            ),
-            // Ansible expects this status together with this text.
+            CallKind::PermissionDenied => Self::new(StatusCode::FORBIDDEN, text),
+            // Ansible retries a request that fails with this message.
+            CallKind::Conflict => {
+                Self::new(StatusCode::INTERNAL_SERVER_ERROR, "rpc error: code = Unknown desc = update out of sequence")
+            }
+            // Ansible expects this status from a node that is not a manager.
             CallKind::Precondition if error.cause() == Some(Cause::NotAManager) => {
-                Self(StatusCode::SERVICE_UNAVAILABLE, text)
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, text)
             }
             CallKind::Invalid | CallKind::Precondition => {
                 Self::bad_request(format!("rpc error: code = InvalidArgument desc = {text}"))
             }
-            _ => Self(StatusCode::INTERNAL_SERVER_ERROR, text),
+            _ => Self::new(StatusCode::INTERNAL_SERVER_ERROR, text),
         }
     }
 }
 
-/// A request, without the API version in its path.
+/// A request that has been read completely.
 pub(crate) struct ApiRequest {
     pub(crate) method: Method,
+    /// The decoded segments of the path, without the API version.
     pub(crate) path: Vec<String>,
-    /// Path and query as received.
+    /// The path and query as they were received, but without the API version.
     pub(crate) uri: String,
-    /// The minor number of the API version.
-    pub(crate) version: u32,
+    /// The minor number of the client's API version, such as 47 for 1.47.
+    pub(crate) minor_version: u32,
     pub(crate) query: Vec<(String, String)>,
-    pub(crate) login: Option<String>,
+    /// The client's credentials for an image registry, in base64.
+    pub(crate) registry_auth: Option<String>,
     pub(crate) body: Zeroizing<Vec<u8>>,
 }
 
 impl ApiRequest {
+    /// Returns the value of a query parameter, or an empty string if it is missing.
     pub(crate) fn query(&self, name: &str) -> &str {
-        let mut query = self.query.iter();
-        query.find(|(key, _)| key == name).map_or("", |(_, value)| value)
+        match self.query.iter().find(|(key, _)| key == name) {
+            Some((_, value)) => value,
+            None => "",
+        }
     }
 
+    /// Whether a boolean query parameter is true.
     pub(crate) fn is_set(&self, name: &str) -> bool {
         matches!(self.query(name), "1" | "t" | "T" | "true" | "True" | "TRUE")
     }
 
-    /// Refuses a change unless the client has read the object at one of these versions.
-    pub(crate) fn check_version(&self, noun: &str, current: &RangeInclusive<u64>) -> Result<(), ErrorResponse> {
-        let read: Result<u64, _> = self.query("version").parse();
-        match read {
-            Ok(read) if current.contains(&read) => Ok(()),
+    /// Refuses a change unless the query parameter `version` shows that the client has read the object's current spec.
+    pub(crate) fn check_version(
+        &self,
+        noun: &str,
+        current_versions: &RangeInclusive<u64>,
+    ) -> Result<(), ErrorResponse> {
+        match self.query("version").parse::<u64>() {
+            Ok(version) if current_versions.contains(&version) => Ok(()),
             Ok(_) => Err(CallError::Conflict(String::new()).into()),
             Err(_) => Err(ErrorResponse::bad_request(format!("invalid {noun} version: a number is expected"))),
         }
     }
 }
 
-/// Serves one connection until it is closed. `engine` is this node's, if it has one.
+/// Serves Docker's API on one connection until it is closed. `engine` is this node's Docker Engine, if it has one.
+// RENAME: serve_connection
 pub fn answer(stream: BoxStream, client: Client, engine: Option<Engine>, access: Access) -> BoxFuture<'static, ()> {
     Box::pin(serve(stream, client, engine.map(Engine::with_container_api), access, REQUEST_TIMEOUT))
 }
@@ -159,6 +186,7 @@ async fn serve(stream: BoxStream, client: Client, engine: Option<Engine>, access
     }
 }
 
+/// Reads one request, handles it, and returns the response with Docker's usual headers.
 async fn respond(
     mut request: Request<Incoming>,
     client: &Client,
@@ -167,15 +195,14 @@ async fn respond(
     timeout: Duration,
 ) -> Response<Body> {
     let is_head = request.method() == Method::HEAD;
-    let is_about = |noun| request.uri().path().split('/').any(|part| part == noun);
-    let has_login = request.headers().contains_key(LOGIN);
-    let carries_secret = has_login || is_about("secrets") && request.method() == Method::POST || is_about("swarm");
-    let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
-    let received = tokio::time::timeout(timeout, read(request)).await.unwrap_or_else(|_elapsed| {
+    let carries_secret = may_carry_secret(&request);
+    let upgrade = if request.headers().contains_key(UPGRADE) { Some(hyper::upgrade::on(&mut request)) } else { None };
+
+    let api_request = tokio::time::timeout(timeout, read_request(request)).await.unwrap_or_else(|_elapsed| {
         let text = format!("the request was not complete after {} seconds", timeout.as_secs());
-        Err(ErrorResponse(StatusCode::REQUEST_TIMEOUT, text))
+        Err(ErrorResponse::new(StatusCode::REQUEST_TIMEOUT, text))
     });
-    let result = match received {
+    let result = match api_request {
         Ok(request) if access == Access::ReadOnly => read_only::handle(&request, client, engine).await,
         Ok(request) => match (request.path.first().map(String::as_str), engine) {
             (Some("containers" | "exec" | "images"), Some(engine)) => {
@@ -185,75 +212,105 @@ async fn respond(
         },
         Err(error) => Err(error),
     };
-    let mut response =
-        result.unwrap_or_else(|ErrorResponse(status, message)| json_response(status, &json!({ "message": message })));
+
+    let mut response = result.unwrap_or_else(|error| json_response(error.status, &json!({ "message": error.message })));
     if is_head {
         *response.body_mut() = full_body(Bytes::new());
     }
     let headers = response.headers_mut();
     if carries_secret {
-        // Closes the connection, so that buffers with the secret's bytes are freed.
+        // Closing the connection frees the buffers that contain the secret's bytes.
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     for (name, value) in
-        [("api-version", VERSION), ("ostype", "linux"), ("docker-experimental", "false"), ("server", "wardroom")]
+        [("api-version", API_VERSION), ("ostype", "linux"), ("docker-experimental", "false"), ("server", "wardroom")]
     {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
     response
 }
 
-async fn read(request: Request<Incoming>) -> Result<ApiRequest, ErrorResponse> {
-    let (parts, body) = request.into_parts();
-    let mut path: Vec<String> = parts.uri.path().split('/').filter(|part| !part.is_empty()).map(decoded).collect();
-    let mut uri = parts.uri.to_string();
-    let number = |version: &str| version.split_once('.').and_then(|(_, minor)| minor.parse::<u32>().ok());
-    let mut minor = number(VERSION);
-    if let Some(version) =
-        path.first().and_then(|first| first.strip_prefix('v')).filter(|version| number(version).is_some())
-    {
-        if number(version) < number(OLDEST) {
-            return Err(ErrorResponse::bad_request(format!(
-                "client version {version} is too old. Minimum supported API version is {OLDEST}"
-            )));
-        }
-        if number(version) > number(VERSION) {
-            return Err(ErrorResponse::bad_request(format!(
-                "client version {version} is too new. Maximum supported API version is {VERSION}"
-            )));
-        }
-        minor = number(version);
-        path.remove(0);
-        let after = uri.trim_start_matches('/').find('/').map_or(uri.len(), |at| at + 1);
-        uri.drain(..after);
-    }
-    let query = parts.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
-    let login = parts.headers.get(LOGIN).and_then(|login| login.to_str().ok());
-    let query = query.map(|(key, value)| (decoded(key), decoded(value))).collect();
-    let login = login.map(str::to_owned);
-    let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-    let body = body
-        .map_err(|_| ErrorResponse(StatusCode::PAYLOAD_TOO_LARGE, "the request is larger than 1.5 MiB".to_owned()))?;
-    Ok(ApiRequest {
-        method: parts.method,
-        path,
-        uri,
-        version: minor.unwrap_or_default(),
-        query,
-        login,
-        body: Zeroizing::new(body.to_bytes().into()),
-    })
+/// Whether the request or its response may contain registry credentials, a secret value, a join token or an unlock key.
+fn may_carry_secret(request: &Request<Incoming>) -> bool {
+    let path = request.uri().path();
+    let sends_value = request.method() == Method::POST && path.split('/').any(|segment| segment == "secrets");
+    let is_about_swarm = path.split('/').any(|segment| segment == "swarm");
+    request.headers().contains_key(REGISTRY_AUTH_HEADER) || sends_value || is_about_swarm
 }
 
-/// Decodes a form value.
-fn decoded(text: &str) -> String {
+/// Reads the whole request, and removes the API version from its path. Fails if that version is not supported.
+async fn read_request(request: Request<Incoming>) -> Result<ApiRequest, ErrorResponse> {
+    let (parts, body) = request.into_parts();
+    let segments = parts.uri.path().split('/').filter(|segment| !segment.is_empty());
+    let mut path: Vec<String> = segments.map(url_decode).collect();
+    let mut uri = parts.uri.to_string();
+    let mut minor_version = parse_minor_version(API_VERSION).unwrap_or_default();
+    if let Some(first_segment) = path.first()
+        && let Some(version) = first_segment.strip_prefix('v')
+        && let Some(client_minor_version) = parse_minor_version(version)
+    {
+        check_api_version(version)?;
+        minor_version = client_minor_version;
+        path.remove(0);
+        remove_first_segment(&mut uri);
+    }
+
+    let parameters = parts.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
+    let query = parameters.map(|(key, value)| (url_decode(key), url_decode(value))).collect();
+    let registry_auth = match parts.headers.get(REGISTRY_AUTH_HEADER) {
+        Some(header) => header.to_str().ok().map(str::to_owned),
+        None => None,
+    };
+
+    let Ok(body) = Limited::new(body, BODY_BYTES_MAX).collect().await else {
+        return Err(ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, "the request is larger than 1.5 MiB"));
+    };
+    let body = Zeroizing::new(body.to_bytes().into());
+    Ok(ApiRequest { method: parts.method, path, uri, minor_version, query, registry_auth, body })
+}
+
+/// Returns 47 for `1.47`, or `None` if the text is not an API version.
+fn parse_minor_version(version: &str) -> Option<u32> {
+    let (_major, minor) = version.split_once('.')?;
+    minor.parse().ok()
+}
+
+/// Refuses an API version that is too old or too new, with Docker's wording.
+fn check_api_version(version: &str) -> Result<(), ErrorResponse> {
+    let minor_version = parse_minor_version(version);
+    if minor_version < parse_minor_version(API_VERSION_MIN) {
+        return Err(ErrorResponse::bad_request(format!(
+            "client version {version} is too old. Minimum supported API version is {API_VERSION_MIN}"
+        )));
+    }
+    if minor_version > parse_minor_version(API_VERSION) {
+        return Err(ErrorResponse::bad_request(format!(
+            "client version {version} is too new. Maximum supported API version is {API_VERSION}"
+        )));
+    }
+    Ok(())
+}
+
+/// Turns `/v1.47/services?a=b` into `/services?a=b`.
+fn remove_first_segment(uri: &mut String) {
+    let Some(segment_length) = uri.trim_start_matches('/').find('/') else {
+        uri.clear();
+        return;
+    };
+    uri.drain(..=segment_length);
+}
+
+/// Decodes the percent escapes in a part of a URL, and turns `+` into a space.
+fn url_decode(text: &str) -> String {
     percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
 }
 
+/// Returns a body that is sent at once instead of being streamed.
 pub(crate) fn full_body(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
+/// Returns a response with a JSON body. If `body` is null, the response has an empty body.
 pub(crate) fn json_response(status: StatusCode, body: &Value) -> Response<Body> {
     let text = if body.is_null() { String::new() } else { format!("{body}\n") };
     let mut response = Response::new(full_body(Bytes::from(text)));
@@ -291,7 +348,7 @@ mod tests {
 
     #[test]
     fn only_a_node_without_a_manager_is_unavailable() {
-        let status = |text: &str| ErrorResponse::from(CallError::Precondition(text.to_owned())).0;
+        let status = |text: &str| ErrorResponse::from(CallError::Precondition(text.to_owned())).status;
         let worker = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state.";
         assert_eq!(status(worker), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(status("secret db is in use by the following service: web"), StatusCode::BAD_REQUEST);

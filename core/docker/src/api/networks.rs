@@ -1,8 +1,10 @@
-//! Answers the routes for networks: those that clients have created, which the cluster stores, and those that services
-//! bring along. Workers create a network for the first task that needs it and remove it after the last one.
+//! Handles the routes for networks.
+//!
+//! There are networks that clients have created, which the cluster stores, and networks that are defined in the spec of
+//! a service. A worker creates a network for the first task that needs it, and removes it after the last one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
@@ -13,21 +15,23 @@ use wardroom_engine::json;
 use wardroom_engine::settings::{self, NETWORK, NETWORK_USE, SUBNET};
 
 use super::request::Filters;
-use super::routes::{ApiResult, find, list_all, ok, parse_body};
+use super::routes::{ApiResult, check_reference, find, list_all, ok, parse_body};
 use super::{ApiRequest, ErrorResponse, json_response, response};
 use crate::names::{STACK_LABEL, id_from_name};
 use crate::objects;
 
 const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
 
-/// The ids of listed networks that belong to services. To remove a stack, a client lists its networks, removes the
-/// services and then each network, which has gone with the services by then.
+/// The ids of the networks that clients have been shown in a list. Removing one of them succeeds even if it is gone.
+///
+/// To remove a stack, a client lists its networks, removes its services, and then removes each network. A network that
+/// was defined in those services has already disappeared with them.
 static LISTED_IDS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// Networks by name; `None` for one of the engines' own.
-type KnownNetworks = BTreeMap<String, Option<ClusterNetwork>>;
+/// All networks by name. The value is `None` for a network that belongs to the engines, and not to the cluster.
+type Networks = BTreeMap<String, Option<ClusterNetwork>>;
 
-/// The request that creates a network. The table [`NETWORK`] has its other fields.
+/// The request that creates a network. Its other fields are read with the table [`NETWORK`].
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct CreateRequest {
@@ -45,182 +49,228 @@ struct Ipam {
     config: Vec<Value>,
 }
 
-async fn known(client: &Client) -> Result<KnownNetworks, ErrorResponse> {
-    let cluster: v1::Cluster = list_all(client).await?.pop().unwrap_or_default();
-    Ok(networks(list_all(client).await?, cluster.networks))
+fn listed_ids() -> MutexGuard<'static, BTreeSet<String>> {
+    LISTED_IDS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn networks(services: Vec<Service>, created: Vec<ClusterNetwork>) -> KnownNetworks {
-    let mut known: KnownNetworks = PREDEFINED.map(|name| (name.to_owned(), None)).into();
+async fn fetch_networks(client: &Client) -> Result<Networks, ErrorResponse> {
+    let cluster: v1::Cluster = list_all(client).await?.pop().unwrap_or_default();
+    let services = list_all(client).await?;
+    Ok(collect_networks(services, cluster.networks))
+}
+
+/// Combines Docker's predefined networks, the networks that services use or define, and those that clients have
+/// created.
+fn collect_networks(services: Vec<Service>, created_networks: Vec<ClusterNetwork>) -> Networks {
+    let mut networks: Networks = PREDEFINED.map(|name| (name.to_owned(), None)).into();
     for spec in services.into_iter().filter_map(|service| service.spec) {
         let run = spec.run.unwrap_or_default();
         for name in run.networks {
-            known.entry(name).or_default();
+            networks.entry(name).or_default();
         }
-        let uses = run.options.map(|options| options.networks).unwrap_or_default();
-        for NetworkUse { name, own, .. } in uses {
-            let Some(mut network) = own else { continue };
+
+        let network_uses = run.options.map(|options| options.networks).unwrap_or_default();
+        for NetworkUse { name, own: definition, .. } in network_uses {
+            let Some(mut definition) = definition else { continue };
             // `docker stack deploy` finds the networks of a stack by this label.
             if let Some(stack) = spec.labels.get(STACK_LABEL) {
-                network.labels.entry(STACK_LABEL.to_owned()).or_insert_with(|| stack.clone());
+                definition.labels.entry(STACK_LABEL.to_owned()).or_insert_with(|| stack.clone());
             }
-            let driver = network.driver.clone();
-            let network = ClusterNetwork { network: Some(network), driver, ..ClusterNetwork::default() };
-            known.insert(name.clone(), Some(ClusterNetwork { name, ..network }));
+            let driver = definition.driver.clone();
+            let network = ClusterNetwork { name, network: Some(definition), driver, ..ClusterNetwork::default() };
+            networks.insert(network.name.clone(), Some(network));
         }
     }
-    known.extend(created.into_iter().map(|network| (network.name.clone(), Some(network))));
-    known
+    networks.extend(created_networks.into_iter().map(|network| (network.name.clone(), Some(network))));
+    networks
 }
 
-pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiResult {
-    let known = known(client).await?;
-    let one = |reference: &str| {
-        let names: Vec<(String, String)> = known.keys().map(|name| (id_from_name(name), name.clone())).collect();
-        let (id, name) = find(names, reference, "network", |(id, name)| [id, name])?;
-        super::routes::check_reference(request, reference, "network", [&id, &name]).map(|()| name)
-    };
-    let listed_ids = || LISTED_IDS.lock().unwrap_or_else(PoisonError::into_inner);
-    match (&request.method, rest) {
-        (&Method::GET, []) => {
-            let filters =
-                Filters::parse(request.query("filters"), &["id", "name", "label", "driver", "scope", "type"])?;
-            let listed = known.iter().filter(|(name, network)| is_meant(name, network.as_ref(), &filters));
-            listed_ids()
-                .extend(listed.clone().filter(|(_, network)| network.is_some()).map(|(name, _)| id_from_name(name)));
-            ok(&listed.map(|(name, network)| written(name, network.as_ref())).collect())
-        }
+pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Client) -> ApiResult {
+    let networks = fetch_networks(client).await?;
+    match (&request.method, subpath) {
+        (&Method::GET, []) => list(request, &networks),
         (&Method::GET, [reference]) => {
-            let name = one(reference)?;
-            ok(&written(&name, known[&name].as_ref()))
+            let name = resolve_name(request, &networks, reference)?;
+            ok(&network_json(&name, networks[&name].as_ref()))
         }
-        (&Method::POST, ["create"]) => {
-            let network = read(&parse_body(request)?);
-            let name = network.name.clone();
-            if name.is_empty() {
-                return Err(ErrorResponse::bad_request("a network needs a name"));
-            }
-            if known.contains_key(&name) {
-                let text = format!("network with name {name} already exists");
-                return Err(ErrorResponse(StatusCode::CONFLICT, text));
-            }
-            let message = v1::UpdateClusterRequest { network_add: vec![network], ..Default::default() };
-            client.call(message).await?;
-            Ok(json_response(StatusCode::CREATED, &json!({ "Id": id_from_name(&name), "Warning": "" })))
-        }
+        (&Method::POST, ["create"]) => create(request, &networks, client).await,
         (&Method::DELETE, [reference]) => {
-            let removed = || Ok(json_response(StatusCode::NO_CONTENT, &Value::Null));
-            let name = match one(reference) {
-                Ok(name) => name,
-                Err(_) if listed_ids().remove(*reference) => return removed(),
-                Err(missing) => return Err(missing),
-            };
-            if PREDEFINED.contains(&name.as_str()) {
-                let text = format!("{name} is a pre-defined network and cannot be removed");
-                return Err(ErrorResponse(StatusCode::FORBIDDEN, text));
-            }
-            let is_on_it = |service: &&Service| {
-                let run = service.spec.as_ref().and_then(|spec| spec.run.as_ref());
-                run.is_some_and(|run| run.networks.contains(&name))
-            };
-            if let Some(service) = list_all(client).await?.iter().find(is_on_it) {
-                let service = service.spec.as_ref().map_or("", |spec| &spec.name);
-                return Err(ErrorResponse::bad_request(format!("network {name} is in use by service {service}")));
-            }
-            listed_ids().remove(&id_from_name(&name));
-            let message = v1::UpdateClusterRequest { network_rm: vec![name], ..Default::default() };
-            client.call(message).await?;
-            removed()
+            remove(request, &networks, reference, client).await?;
+            Ok(json_response(StatusCode::NO_CONTENT, &Value::Null))
         }
-        _ => Err(ErrorResponse(StatusCode::NOT_FOUND, "page not found".to_owned())),
+        _ => Err(ErrorResponse::unknown_route()),
     }
 }
 
-fn driver<'a>(name: &str, known: Option<&'a ClusterNetwork>) -> &'a str {
-    match (name, known) {
+/// Returns the name of the network that has this name, id or id prefix.
+fn resolve_name(request: &ApiRequest, networks: &Networks, reference: &str) -> Result<String, ErrorResponse> {
+    let ids_and_names: Vec<(String, String)> = networks.keys().map(|name| (id_from_name(name), name.clone())).collect();
+    let (id, name) = find(ids_and_names, reference, "network", |(id, name)| [id, name])?;
+    check_reference(request, reference, "network", [&id, &name])?;
+    Ok(name)
+}
+
+/// Responds with the networks that pass the request's filters, and remembers the ids of those that the cluster manages.
+fn list(request: &ApiRequest, networks: &Networks) -> ApiResult {
+    let filters = Filters::parse(request.query("filters"), &["id", "name", "label", "driver", "scope", "type"])?;
+    let mut objects = Vec::new();
+    for (name, network) in networks {
+        if !passes_filters(name, network.as_ref(), &filters) {
+            continue;
+        }
+        if network.is_some() {
+            listed_ids().insert(id_from_name(name));
+        }
+        objects.push(network_json(name, network.as_ref()));
+    }
+    ok(&objects.into())
+}
+
+async fn create(request: &ApiRequest, networks: &Networks, client: &Client) -> ApiResult {
+    let network = parse_network(&parse_body(request)?);
+    let name = network.name.clone();
+    if name.is_empty() {
+        return Err(ErrorResponse::bad_request("a network needs a name"));
+    }
+    if networks.contains_key(&name) {
+        return Err(ErrorResponse::new(StatusCode::CONFLICT, format!("network with name {name} already exists")));
+    }
+
+    let message = v1::UpdateClusterRequest { network_add: vec![network], ..Default::default() };
+    client.call(message).await?;
+    Ok(json_response(StatusCode::CREATED, &json!({ "Id": id_from_name(&name), "Warning": "" })))
+}
+
+/// Removes a network from the cluster, unless it is predefined or a service uses it.
+async fn remove(
+    request: &ApiRequest,
+    networks: &Networks,
+    reference: &str,
+    client: &Client,
+) -> Result<(), ErrorResponse> {
+    let name = match resolve_name(request, networks, reference) {
+        Ok(name) => name,
+        Err(error) => {
+            // A network that was listed earlier has disappeared with its services, so it counts as removed.
+            let was_listed = listed_ids().remove(reference);
+            return if was_listed { Ok(()) } else { Err(error) };
+        }
+    };
+    if PREDEFINED.contains(&name.as_str()) {
+        let text = format!("{name} is a pre-defined network and cannot be removed");
+        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
+    }
+    let services: Vec<Service> = list_all(client).await?;
+    for spec in services.iter().filter_map(|service| service.spec.as_ref()) {
+        if spec.run.as_ref().is_some_and(|run| run.networks.contains(&name)) {
+            return Err(ErrorResponse::bad_request(format!("network {name} is in use by service {}", spec.name)));
+        }
+    }
+
+    listed_ids().remove(&id_from_name(&name));
+    let message = v1::UpdateClusterRequest { network_rm: vec![name], ..Default::default() };
+    client.call(message).await?;
+    Ok(())
+}
+
+/// Returns the name of the driver that Docker's clients see for the network.
+fn driver<'a>(name: &str, network: Option<&'a ClusterNetwork>) -> &'a str {
+    match (name, network) {
         ("host", _) => "host",
         ("none", _) => "null",
-        (_, Some(known)) if !known.driver.is_empty() => &known.driver,
+        (_, Some(network)) if !network.driver.is_empty() => &network.driver,
         _ => "bridge",
     }
 }
 
-fn scope(known: Option<&ClusterNetwork>) -> &'static str {
-    if known.is_some() { "swarm" } else { "local" }
+/// Returns `swarm` for a network that the cluster manages, and `local` for one that belongs to the engines.
+fn scope(network: Option<&ClusterNetwork>) -> &'static str {
+    if network.is_some() { "swarm" } else { "local" }
 }
 
-fn is_meant(name: &str, known: Option<&ClusterNetwork>, filters: &Filters) -> bool {
+fn passes_filters(name: &str, network: Option<&ClusterNetwork>, filters: &Filters) -> bool {
     let kind = if PREDEFINED.contains(&name) { "builtin" } else { "custom" };
-    let settings = known.and_then(|known| known.network.as_ref());
-    filters.any("id", |wanted| id_from_name(name).starts_with(wanted))
-        && filters.any("name", |wanted| name.contains(wanted))
-        && filters.any("driver", |wanted| wanted == driver(name, known))
-        && filters.any("scope", |wanted| wanted == scope(known))
-        && filters.any("type", |wanted| wanted == kind)
-        && filters.labels("label", &settings.map(|settings| settings.labels.clone()).unwrap_or_default())
+    let settings = network.and_then(|network| network.network.as_ref());
+    filters.passes("id", |prefix| id_from_name(name).starts_with(prefix))
+        && filters.passes("name", |part| name.contains(part))
+        && filters.passes("driver", |value| value == driver(name, network))
+        && filters.passes("scope", |value| value == scope(network))
+        && filters.passes("type", |value| value == kind)
+        && filters.passes_labels("label", &settings.map(|settings| settings.labels.clone()).unwrap_or_default())
 }
 
-fn read(body: &Value) -> ClusterNetwork {
+/// Parses the body of a request that creates a network.
+fn parse_network(body: &Value) -> ClusterNetwork {
     let CreateRequest { name, driver, attachable, ipam } = json::read(body);
     let mut network = v1::Network::default();
     settings::read(NETWORK, body, &mut network);
-    // Networks do not span machines here. On one engine, a bridge does the same as an overlay.
+    // wardroom's networks do not span machines. Workers create a default bridge, which acts like an overlay on one
+    // host.
     if matches!(driver.as_str(), "overlay" | "bridge") {
         network.driver.clear();
     }
-    let subnets = ipam.config.iter().map(|raw| {
-        let mut subnet = Subnet::default();
-        settings::read(SUBNET, raw, &mut subnet);
-        subnet
-    });
-    network.subnets = subnets.collect();
+    network.subnets = ipam.config.iter().map(parse_subnet).collect();
     ClusterNetwork { name, network: Some(network), driver, attachable, created_at_ms: 0 }
 }
 
-fn written(name: &str, known: Option<&ClusterNetwork>) -> Value {
-    let ClusterNetwork { network, attachable, created_at_ms, .. } = known.cloned().unwrap_or_default();
+fn parse_subnet(raw: &Value) -> Subnet {
+    let mut subnet = Subnet::default();
+    settings::read(SUBNET, raw, &mut subnet);
+    subnet
+}
+
+/// Returns Docker's JSON for a network. `cluster_network` is `None` for a network that belongs to the engines.
+fn network_json(name: &str, cluster_network: Option<&ClusterNetwork>) -> Value {
+    let ClusterNetwork { network, attachable, created_at_ms, .. } = cluster_network.cloned().unwrap_or_default();
     let network = network.unwrap_or_default();
-    // Docker's client fails for the whole list if it cannot read one subnet.
-    let subnets = network.subnets.iter().filter(|subnet| spec::mistakes::of_subnet(subnet).is_empty());
-    let subnets = subnets.map(|subnet| settings::object(SUBNET, subnet));
-    let mut written = json!({
+    // An invalid subnet is left out, because it would make Docker's client reject the whole list.
+    let valid_subnets = network.subnets.iter().filter(|subnet| spec::mistakes::of_subnet(subnet).is_empty());
+    let subnets: Vec<Value> = valid_subnets.map(|subnet| settings::object(SUBNET, subnet)).collect();
+
+    let mut object = json!({
         "Name": name, "Id": id_from_name(name),
-        "Scope": scope(known), "Driver": driver(name, known), "EnableIPv6": network.ipv6,
+        "Scope": scope(cluster_network), "Driver": driver(name, cluster_network), "EnableIPv6": network.ipv6,
         "Internal": network.internal, "Attachable": attachable, "Ingress": false, "ConfigOnly": false,
-        "IPAM": { "Driver": "default", "Config": subnets.collect::<Vec<_>>() },
+        "IPAM": { "Driver": "default", "Config": subnets },
         "Containers": {}, "Options": network.driver_options, "Labels": network.labels,
     });
     if created_at_ms > 0 {
-        written["Created"] = response::time(created_at_ms);
+        object["Created"] = response::time(created_at_ms);
     }
-    written
+    object
 }
 
-/// Adds a service to the networks of Docker's spec, by id or by name. The managers add the settings of each network.
-pub(super) async fn join(run: &mut RunSpec, spec: &objects::ServiceSpec, client: &Client) -> Result<(), ErrorResponse> {
-    let sent = spec.networks();
-    let before = run.options.as_mut().map(|options| std::mem::take(&mut options.networks)).unwrap_or_default();
+/// Replaces the networks in `run` with those that Docker's spec refers to, by id or by name. Only the service's own
+/// options for each network are set here; the managers add the settings of the network itself.
+pub(super) async fn set_networks(
+    run: &mut RunSpec,
+    spec: &objects::ServiceSpec,
+    client: &Client,
+) -> Result<(), ErrorResponse> {
+    let attachments = spec.networks();
+    let old_uses = run.options.as_mut().map(|options| std::mem::take(&mut options.networks)).unwrap_or_default();
     run.networks.clear();
-    if sent.is_empty() {
+    if attachments.is_empty() {
         return Ok(());
     }
-    let known = known(client).await?;
-    let mut uses = Vec::new();
-    for network in sent {
-        let target = &network.target;
-        let found = known.keys().find(|name| *name == target || id_from_name(name) == *target);
-        let name = found.ok_or_else(|| ErrorResponse::not_found("network", target))?;
-        let old = before.iter().find(|old| old.name == *name).cloned();
-        let mut own = NetworkUse { name: name.clone(), ..old.unwrap_or_default() };
-        settings::clear(NETWORK_USE, &mut own);
-        settings::read(NETWORK_USE, &network.raw, &mut own);
+
+    let networks = fetch_networks(client).await?;
+    for attachment in attachments {
+        let target = &attachment.target;
+        let Some(name) = networks.keys().find(|name| *name == target || id_from_name(name) == *target) else {
+            return Err(ErrorResponse::not_found("network", target));
+        };
         run.networks.push(name.clone());
-        uses.push(own);
-    }
-    let is_plain = |used: &NetworkUse| *used == NetworkUse { name: used.name.clone(), ..NetworkUse::default() };
-    uses.retain(|used| !is_plain(used));
-    if !uses.is_empty() {
-        run.options.get_or_insert_default().networks = uses;
+
+        // The options that Docker's API cannot express are kept from the service's old spec.
+        let old_use = old_uses.iter().find(|old_use| old_use.name == *name).cloned();
+        let mut network_use = NetworkUse { name: name.clone(), ..old_use.unwrap_or_default() };
+        settings::clear(NETWORK_USE, &mut network_use);
+        settings::read(NETWORK_USE, &attachment.raw, &mut network_use);
+        let has_options = network_use != NetworkUse { name: name.clone(), ..NetworkUse::default() };
+        if has_options {
+            run.options.get_or_insert_default().networks.push(network_use);
+        }
     }
     Ok(())
 }
@@ -231,10 +281,10 @@ mod tests {
 
     use super::*;
 
-    fn names(known: &KnownNetworks, query: &str) -> Vec<String> {
+    fn names(networks: &Networks, query: &str) -> Vec<String> {
         let filters = Filters::parse(query, &["driver", "scope", "type", "label"]).ok();
         let filters = filters.expect("the query is valid");
-        let listed = known.iter().filter(|(name, network)| is_meant(name, network.as_ref(), &filters));
+        let listed = networks.iter().filter(|(name, network)| passes_filters(name, network.as_ref(), &filters));
         listed.map(|(name, _)| name.clone()).collect()
     }
 
@@ -245,9 +295,9 @@ mod tests {
             "Options": { "com.docker.network.driver.mtu": "1400" },
             "IPAM": { "Driver": "default", "Config": [{ "Subnet": "10.9.0.0/24" }] },
         });
-        let network = read(&sent);
+        let network = parse_network(&sent);
         assert_eq!(network.network.as_ref().map(|network| network.driver.as_str()), Some(""), "workers make a bridge");
-        let returned = written("web", Some(&network));
+        let returned = network_json("web", Some(&network));
         for (field, value) in sent.as_object().into_iter().flatten() {
             assert_eq!(returned[field], *value, "{field}");
         }
@@ -257,14 +307,14 @@ mod tests {
     #[test]
     fn filters_select_networks_by_driver_scope_and_type() {
         let overlay = ClusterNetwork { name: "web".into(), driver: "overlay".into(), ..ClusterNetwork::default() };
-        let known = networks(Vec::new(), vec![overlay]);
+        let networks = collect_networks(Vec::new(), vec![overlay]);
         for (query, expected) in [
             (r#"{"driver":["overlay"]}"#, vec!["web"]),
             (r#"{"scope":{"local":true}}"#, vec!["bridge", "host", "none"]),
             (r#"{"type":["custom"]}"#, vec!["web"]),
             (r#"{"type":["builtin"],"driver":["null"]}"#, vec!["none"]),
         ] {
-            assert_eq!(names(&known, query), expected, "{query}");
+            assert_eq!(names(&networks, query), expected, "{query}");
         }
     }
 
@@ -282,8 +332,8 @@ mod tests {
             labels: [(STACK_LABEL.into(), "app".into())].into(),
             ..ServiceSpec::default()
         };
-        let known = networks(vec![Service { spec: Some(spec), ..Service::default() }], Vec::new());
-        assert_eq!(names(&known, r#"{"label":["com.docker.stack.namespace=app"]}"#), ["app_default"]);
-        assert_eq!(names(&known, r#"{"scope":["swarm"]}"#), ["app_default"]);
+        let networks = collect_networks(vec![Service { spec: Some(spec), ..Service::default() }], Vec::new());
+        assert_eq!(names(&networks, r#"{"label":["com.docker.stack.namespace=app"]}"#), ["app_default"]);
+        assert_eq!(names(&networks, r#"{"scope":["swarm"]}"#), ["app_default"]);
     }
 }

@@ -1,7 +1,6 @@
-//! Decides what the read-only socket answers: what proxies and monitoring need to find tasks, and nothing else.
+//! Handles the requests on the read-only socket, which shows only what proxies and monitoring need to find tasks.
 //!
-//! Both lists name what is allowed, so that a new route or a new setting of containers is hidden until it is added
-//! here.
+//! Routes and task settings are allowed by lists, so a new route or setting stays hidden until it is added here.
 
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
@@ -12,21 +11,26 @@ use wardroom_engine::Engine;
 use super::routes::{self, ApiResult, ok};
 use super::{ApiRequest, ErrorResponse};
 
-/// Variables, commands, health checks and the options of mounts are left out, because people put passwords there.
+/// The visible fields of a container's spec. Variables, commands, health checks and mounts are left out, because people
+/// put passwords there.
 const CONTAINER_FIELDS: [&str; 2] = ["Image", "Labels"];
+/// The visible fields of a task's spec.
 const TEMPLATE_FIELDS: [&str; 5] = ["ContainerSpec", "Networks", "Placement", "Resources", "ForceUpdate"];
-/// Each by its object. These texts can contain the output of a program, and an earlier spec has variables too.
+/// Further fields to remove, each as the JSON path of its parent and its name. The previous spec contains variables,
+/// and the messages can contain the output of a program.
 const HIDDEN_FIELDS: [(&str, &str); 4] =
     [("", "PreviousSpec"), ("/UpdateStatus", "Message"), ("/Status", "Err"), ("/Status", "Message")];
 
+/// Handles an allowed request as usual, and then redacts the services or tasks in the response.
 pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option<&Engine>) -> ApiResult {
     let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
     if !is_allowed(&request.method, &path) {
         let text = "this socket is read-only: it shows only services, tasks, nodes, networks and events";
-        return Err(ErrorResponse(StatusCode::FORBIDDEN, text.to_owned()));
+        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
     }
+
     let response = routes::handle(request, client, engine).await?;
-    let template = match path[0] {
+    let template_path = match path[0] {
         "services" => "/Spec/TaskTemplate",
         "tasks" => "/Spec",
         _ => return Ok(response),
@@ -34,8 +38,8 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option
     let body = response.into_body().collect().await.map(http_body_util::Collected::to_bytes);
     let mut objects: Value = serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
     match &mut objects {
-        Value::Array(list) => list.iter_mut().for_each(|object| redact(object, template)),
-        object => redact(object, template),
+        Value::Array(list) => list.iter_mut().for_each(|object| redact(object, template_path)),
+        object => redact(object, template_path),
     }
     ok(&objects)
 }
@@ -49,17 +53,20 @@ fn is_allowed(method: &Method, path: &[&str]) -> bool {
     }
 }
 
-/// `template` is the place of the task's settings in a service or a task.
-fn redact(object: &mut Value, template: &str) {
-    let mut retain = |pointer: &str, keep: &dyn Fn(&str) -> bool| {
-        if let Some(Value::Object(fields)) = object.pointer_mut(pointer) {
-            fields.retain(|name, _| keep(name));
-        }
-    };
-    retain(template, &|name| TEMPLATE_FIELDS.contains(&name));
-    retain(&format!("{template}/ContainerSpec"), &|name| CONTAINER_FIELDS.contains(&name));
-    for (pointer, hidden) in HIDDEN_FIELDS {
-        retain(pointer, &|name| name != hidden);
+/// Removes the fields that may contain a password from a service or task. `template_path` is the JSON path of the task
+/// spec within the object.
+fn redact(object: &mut Value, template_path: &str) {
+    retain_fields(object, template_path, |name| TEMPLATE_FIELDS.contains(&name));
+    retain_fields(object, &format!("{template_path}/ContainerSpec"), |name| CONTAINER_FIELDS.contains(&name));
+    for (parent_path, hidden_name) in HIDDEN_FIELDS {
+        retain_fields(object, parent_path, |name| name != hidden_name);
+    }
+}
+
+/// In the JSON object at `path`, keeps only the fields whose names `should_keep` accepts.
+fn retain_fields(object: &mut Value, path: &str, should_keep: impl Fn(&str) -> bool) {
+    if let Some(Value::Object(fields)) = object.pointer_mut(path) {
+        fields.retain(|name, _| should_keep(name));
     }
 }
 

@@ -1,9 +1,9 @@
-//! Parses what Docker's clients send: service specs, filters, and field names in any case.
+//! Parses the service specs and filters that Docker's clients send. Like Docker, it ignores the case of field names.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use wardroom_api::v1::{Grant, Port, ServiceSpec};
+use wardroom_api::v1::{Grant, RunSpec, ServiceSpec};
 use wardroom_engine::json;
 use wardroom_engine::settings::{self, MOUNT, NETWORK_USE, SETTINGS};
 
@@ -12,12 +12,12 @@ use crate::names::CONFIG;
 use crate::objects::Reference;
 use crate::service_spec;
 
-/// The supported field names that are in no table of settings, separated by spaces.
+/// The names of the supported fields that the tables of settings do not list, separated by spaces.
 const FIELDS: &str = "Name Labels Data Templating Cmd Mounts Consistency Secrets Configs SecretID SecretName ConfigID \
     ConfigName File UID GID Mode ForceUpdate Replicated Replicas Global GlobalJob ReplicatedJob TotalCompletions \
     MaxConcurrent EndpointSpec Ports Protocol TargetPort PublishedPort PublishMode Role Availability Soft Hard Runtime \
     Isolation Networks Target";
-/// Below these fields, all names are the user's.
+/// Inside these fields, the user chooses the keys, so they are neither checked nor normalized.
 const FREE_FORM_FIELDS: [&str; 4] = ["Labels", "Sysctls", "Options", "DriverOpts"];
 
 /// A field that is supported elsewhere in a spec, but not below `parent`.
@@ -40,36 +40,38 @@ const REFUSED_FIELDS: [RefusedField; 2] = [
     },
 ];
 
-fn known(key: &str) -> Option<&'static str> {
-    let settings = SETTINGS.iter().map(|setting| setting.field);
-    let mounts = MOUNT.iter().map(|setting| setting.field);
-    let uses = NETWORK_USE.iter().map(|setting| setting.field);
-    let paths = settings.chain(mounts).chain(uses).flat_map(|field| field.split('/').skip(1));
-    FIELDS.split_whitespace().chain(paths).find(|field| field.eq_ignore_ascii_case(key))
+/// Returns Docker's spelling of a supported field name, or `None` if the field is not supported.
+fn supported_field_name(key: &str) -> Option<&'static str> {
+    let service_paths = SETTINGS.iter().map(|setting| setting.field);
+    let mount_paths = MOUNT.iter().map(|setting| setting.field);
+    let network_paths = NETWORK_USE.iter().map(|setting| setting.field);
+    let names_in_paths = service_paths.chain(mount_paths).chain(network_paths).flat_map(|path| path.split('/').skip(1));
+    FIELDS.split_whitespace().chain(names_in_paths).find(|name| name.eq_ignore_ascii_case(key))
 }
 
-/// Refuses fields that this cluster does not support, so that no setting is ignored silently.
-pub(super) fn check(spec: &Value) -> Result<(), ErrorResponse> {
+/// Refuses a spec that sets a field which this cluster does not support, so that no setting is silently ignored.
+pub(super) fn check_supported(spec: &Value) -> Result<(), ErrorResponse> {
     let fields = match spec {
         Value::Object(fields) => fields,
-        Value::Array(list) => return list.iter().try_for_each(check),
+        Value::Array(list) => return list.iter().try_for_each(check_supported),
         _ => return Ok(()),
     };
     for (key, value) in fields {
-        let is_set = |refused: &&RefusedField| refused.parent == key && !is_unset(&value[refused.name]);
         if key == "Type" && !["", "bind", "volume", "tmpfs"].contains(&value.as_str().unwrap_or_default()) {
             return Err(ErrorResponse::bad_request(format!(
                 "mounts of type {value} are not supported by this cluster"
             )));
         }
-        if let Some(refused) = REFUSED_FIELDS.iter().find(is_set) {
-            return Err(ErrorResponse::bad_request(refused.reason));
+        for refused_field in &REFUSED_FIELDS {
+            if refused_field.parent == key && !is_unset(&value[refused_field.name]) {
+                return Err(ErrorResponse::bad_request(refused_field.reason));
+            }
         }
-        if known(key).is_none() && !is_unset(value) {
+        if supported_field_name(key).is_none() && !is_unset(value) {
             return Err(unsupported(key));
         }
         if !FREE_FORM_FIELDS.contains(&key.as_str()) {
-            check(value)?;
+            check_supported(value)?;
         }
     }
     Ok(())
@@ -79,11 +81,11 @@ pub(super) fn unsupported(field: &str) -> ErrorResponse {
     ErrorResponse::bad_request(format!("{field} is not supported by this cluster, only by Docker Swarm"))
 }
 
-/// Whether a field has no effect. Docker's command line also sends fields that the user has not set.
+/// Whether a field has an empty or zero value. Docker's command line sends those for options that the user has not set.
 pub(super) fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null => true,
-        Value::Bool(is) => !is,
+        Value::Bool(is_true) => !is_true,
         Value::Number(number) => number.as_f64() == Some(0.0),
         Value::String(text) => text.is_empty(),
         Value::Array(list) => list.is_empty(),
@@ -91,35 +93,41 @@ pub(super) fn is_unset(value: &Value) -> bool {
     }
 }
 
-/// The same value with the field names in Docker's spelling.
-pub(super) fn canonical(value: Value) -> Value {
+/// Changes the names of all supported fields to Docker's spelling, such as `name` to `Name`.
+pub(super) fn normalize_field_names(value: Value) -> Value {
     match value {
-        Value::Object(fields) => fields
-            .into_iter()
-            .map(|(key, value)| {
-                let key = known(&key).map_or(key, str::to_owned);
-                let value = if FREE_FORM_FIELDS.contains(&key.as_str()) { value } else { canonical(value) };
-                (key, value)
-            })
-            .collect(),
-        Value::Array(values) => values.into_iter().map(canonical).collect(),
+        Value::Object(fields) => {
+            let mut normalized = serde_json::Map::new();
+            for (mut key, value) in fields {
+                if let Some(name) = supported_field_name(&key) {
+                    name.clone_into(&mut key);
+                }
+                let is_free_form = FREE_FORM_FIELDS.contains(&key.as_str());
+                normalized.insert(key, if is_free_form { value } else { normalize_field_names(value) });
+            }
+            Value::Object(normalized)
+        }
+        Value::Array(values) => values.into_iter().map(normalize_field_names).collect(),
         other => other,
     }
 }
 
-/// Filters, as `{"name":{"x":true}}` from the command line or `{"name":["x"]}` from docker-py.
+/// The filters of a request for a list: the values of each filter, by the filter's name.
 pub(super) struct Filters(BTreeMap<String, Vec<String>>);
 
 impl Filters {
-    pub(super) fn parse(query: &str, known: &[&str]) -> Result<Self, ErrorResponse> {
+    /// Parses the query parameter `filters`. Docker's command line sends `{"name":{"x":true}}`, and docker-py sends
+    /// `{"name":["x"]}`.
+    pub(super) fn parse(query: &str, supported_names: &[&str]) -> Result<Self, ErrorResponse> {
         if query.is_empty() {
             return Ok(Self(BTreeMap::new()));
         }
-        let filters: BTreeMap<String, Value> = serde_json::from_str(query)
+        let raw_filters: BTreeMap<String, Value> = serde_json::from_str(query)
             .map_err(|error| ErrorResponse::bad_request(format!("invalid filter: {error}")))?;
-        let mut parsed = BTreeMap::new();
-        for (name, values) in filters {
-            if !known.contains(&name.as_str()) {
+
+        let mut filters = BTreeMap::new();
+        for (name, values) in raw_filters {
+            if !supported_names.contains(&name.as_str()) {
                 return Err(ErrorResponse::bad_request(format!("invalid filter '{name}'")));
             }
             let values = match values {
@@ -127,36 +135,38 @@ impl Filters {
                 Value::Array(values) => values.iter().map(json::read).collect(),
                 other => vec![json::read(&other)],
             };
-            parsed.insert(name, values);
+            filters.insert(name, values);
         }
-        Ok(Self(parsed))
+        Ok(Self(filters))
     }
 
-    /// Whether one of a filter's values matches. A filter that is not set matches everything.
-    pub(super) fn any(&self, name: &str, fits: impl Fn(&str) -> bool) -> bool {
-        self.0.get(name).is_none_or(|values| values.iter().any(|value| fits(value)))
+    /// Whether an object passes the filter `name`. It does if the filter is not set, or if `is_match` is true for one
+    /// of the filter's values.
+    pub(super) fn passes(&self, name: &str, is_match: impl Fn(&str) -> bool) -> bool {
+        let Some(values) = self.0.get(name) else { return true };
+        values.iter().any(|value| is_match(value))
     }
 
     pub(super) fn is_set(&self, name: &str) -> bool {
         self.0.contains_key(name)
     }
 
-    /// Whether all labels match, each given as `k` or `k=v`.
-    pub(super) fn labels(&self, filter: &str, labels: &BTreeMap<String, String>) -> bool {
-        let exists = |wanted: &String| match wanted.split_once('=') {
-            Some((label, value)) => labels.get(label).is_some_and(|there| there == value),
-            None => labels.contains_key(wanted),
-        };
-        self.0.get(filter).is_none_or(|wanted| wanted.iter().all(exists))
+    /// Whether `labels` contains every label that the filter `name` requires, as `key` or as `key=value`.
+    pub(super) fn passes_labels(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
+        let Some(requirements) = self.0.get(name) else { return true };
+        requirements.iter().all(|requirement| match requirement.split_once('=') {
+            Some((key, value)) => labels.get(key).is_some_and(|actual| actual == value),
+            None => labels.contains_key(requirement),
+        })
     }
 }
 
-/// A reference to one of wardroom's secrets or configs.
-fn grant(reference: &Reference) -> Grant {
-    let file = service_spec::file(reference);
+/// Converts a client's reference into a grant. The client refers to one of wardroom's secrets, not to a version.
+fn parse_grant(reference: &Reference) -> Grant {
+    let file = service_spec::file_from_reference(reference);
     let is_config = file.secret_name.starts_with(CONFIG);
-    let mut grant = Grant { secret_id: file.version_id.clone(), ..service_spec::grant(file) };
-    // A secret's file is relative to the directory of secrets, a config's to the root.
+    let mut grant = Grant { secret_id: file.version_id.clone(), ..service_spec::grant_from_file(file) };
+    // In Docker, the path of a config is relative to `/`, and the path of a secret is relative to `/run/secrets`.
     if is_config && !grant.target.starts_with('/') {
         grant.target.insert(0, '/');
     } else if let Some(target) = grant.target.strip_prefix("/run/secrets/") {
@@ -165,45 +175,60 @@ fn grant(reference: &Reference) -> Grant {
     grant
 }
 
-/// The service of a Docker spec. Settings that Docker's API does not have are kept from the existing service.
-pub(super) fn service(sent: &Value, before: Option<&ServiceSpec>) -> ServiceSpec {
-    let mut kept = before.cloned().unwrap_or_default();
-    settings::clear(SETTINGS, &mut kept);
-    kept.restart = None;
-    kept.update = None;
-    kept.rollback = None;
-    let mut spec = service_spec::read(&json::read(sent), kept, &grant);
+/// Converts the spec that a client has sent into wardroom's. For an update, the settings that Docker's API cannot
+/// express are kept from `old_spec`.
+pub(super) fn parse_spec(sent: &Value, old_spec: Option<&ServiceSpec>) -> ServiceSpec {
+    let mut wardroom_settings = old_spec.cloned().unwrap_or_default();
+    settings::clear(SETTINGS, &mut wardroom_settings);
+    wardroom_settings.restart = None;
+    wardroom_settings.update = None;
+    wardroom_settings.rollback = None;
+
+    let mut spec = service_spec::from_docker(&json::read(sent), wardroom_settings, &parse_grant);
     // The cluster stores the grants in this order.
-    spec.grants.sort_by(|one, other| one.target.cmp(&other.target));
-    let Some(before) = before else { return spec };
-    let old = before.run.clone().unwrap_or_default();
-    for grant in &mut spec.grants {
-        let mut grants = before.grants.iter();
-        if let Some(old) = grants.find(|old| (&old.secret_name, &old.target) == (&grant.secret_name, &grant.target)) {
-            *grant = Grant { uid: grant.uid, gid: grant.gid, mode: grant.mode, ..old.clone() };
-        }
-    }
-    let run = spec.run.get_or_insert_default();
-    run.executor = old.executor;
-    for mount in &mut run.mounts {
-        let mut mounts = old.mounts.iter();
-        let same = mounts.find(|old| (&old.source, &old.target) == (&mount.source, &mount.target));
-        mount.relabel = same.map(|old| old.relabel.clone()).unwrap_or_default();
-    }
-    for port in &mut run.ports {
-        let of = |port: &Port| (port.published, port.target, port.protocol);
-        let same = old.ports.iter().find(|old| of(old) == of(port));
-        port.address = same.map(|old| old.address.clone()).unwrap_or_default();
-        // Earlier releases did not store the field. Keep the old value, so that an unchanged stack restarts nothing.
-        port.on_host = same.map_or(port.on_host, |old| old.on_host);
-    }
-    // Clients with an API below 1.44 do not send the start interval.
-    if let (Some(health), Some(old)) = (&mut run.health, &old.health)
-        && health.start_interval_ms == 0
-    {
-        health.start_interval_ms = old.start_interval_ms;
+    spec.grants.sort_by(|a, b| a.target.cmp(&b.target));
+    if let Some(old_spec) = old_spec {
+        keep_grant_settings(&mut spec.grants, &old_spec.grants);
+        keep_run_settings(spec.run.get_or_insert_default(), &old_spec.run.clone().unwrap_or_default());
     }
     spec
+}
+
+/// Restores the settings of existing grants that Docker's API cannot express. A client sets only the owner and mode.
+fn keep_grant_settings(grants: &mut [Grant], old_grants: &[Grant]) {
+    for grant in grants {
+        let old_grant =
+            old_grants.iter().find(|old| old.secret_name == grant.secret_name && old.target == grant.target);
+        if let Some(old_grant) = old_grant {
+            *grant = Grant { uid: grant.uid, gid: grant.gid, mode: grant.mode, ..old_grant.clone() };
+        }
+    }
+}
+
+/// Copies the settings that Docker's API cannot express from the old run spec into the new one.
+fn keep_run_settings(run: &mut RunSpec, old_run: &RunSpec) {
+    run.executor = old_run.executor;
+    for mount in &mut run.mounts {
+        let old_mount = old_run.mounts.iter().find(|old| old.source == mount.source && old.target == mount.target);
+        mount.relabel = old_mount.map(|old| old.relabel.clone()).unwrap_or_default();
+    }
+    for port in &mut run.ports {
+        let old_port = old_run
+            .ports
+            .iter()
+            .find(|old| old.published == port.published && old.target == port.target && old.protocol == port.protocol);
+        port.address = old_port.map(|old| old.address.clone()).unwrap_or_default();
+        // Earlier releases did not store `on_host`. The old value is kept, so that an unchanged stack restarts nothing.
+        if let Some(old_port) = old_port {
+            port.on_host = old_port.on_host;
+        }
+    }
+    // Clients with an API version below 1.44 do not send the start interval.
+    if let (Some(health), Some(old_health)) = (&mut run.health, &old_run.health)
+        && health.start_interval_ms == 0
+    {
+        health.start_interval_ms = old_health.start_interval_ms;
+    }
 }
 
 #[cfg(test)]
@@ -219,9 +244,9 @@ mod tests {
     #[test]
     fn field_names_are_read_in_any_case_and_labels_stay_unchanged() {
         let sent = json!({ "name": "web", "mode": { "replicated": { "replicas": 3 } }, "labels": { "mode": "x" } });
-        let spec = service(&canonical(sent), None);
+        let spec = parse_spec(&normalize_field_names(sent), None);
         assert_eq!((spec.name.as_str(), spec.replicas, spec.labels["mode"].as_str()), ("web", 3, "x"));
-        assert_eq!(service(&json!({ "Mode": { "Replicated": {} } }), None).replicas, 1);
+        assert_eq!(parse_spec(&json!({ "Mode": { "Replicated": {} } }), None).replicas, 1);
     }
 
     #[test]
@@ -232,7 +257,7 @@ mod tests {
             "Name": "web", "Labels": null, "Mode": { "Replicated": { "Replicas": "3" }, "Global": false },
             "TaskTemplate": { "ContainerSpec": { "Secrets": secrets, "Configs": null } }, "UpdateConfig": [],
         });
-        let spec = service(&sent, None);
+        let spec = parse_spec(&sent, None);
         assert_eq!((spec.name.as_str(), spec.replicas), ("web", 1));
         assert!(!spec.global && spec.update.is_none());
         let expected = Grant { secret_name: "db".into(), target: "db".into(), mode: 0o444, ..Grant::default() };
@@ -243,9 +268,10 @@ mod tests {
     fn filters_are_read_in_both_forms() {
         for query in [r#"{"name":{"db":true}}"#, r#"{"name":["db"]}"#] {
             let filters = Filters::parse(query, &["name"]);
-            assert!(filters.is_ok_and(
-                |filters| filters.any("name", |name| name == "db") && !filters.any("name", |name| name == "x")
-            ));
+            assert!(
+                filters.is_ok_and(|filters| filters.passes("name", |name| name == "db")
+                    && !filters.passes("name", |name| name == "x"))
+            );
         }
         assert!(Filters::parse(r#"{"nam":["db"]}"#, &["name"]).is_err());
     }
@@ -271,8 +297,8 @@ mod tests {
             } },
             "UpdateConfig": { "MaxFailureRatio": 0.3 },
         });
-        assert!(check(&sent).is_ok());
-        let mut spec = service(&sent, None);
+        assert!(check_supported(&sent).is_ok());
+        let mut spec = parse_spec(&sent, None);
         let run = spec.run.as_ref().unwrap();
         assert_eq!(run.mounts[2].driver_options["type"], "nfs");
         assert_eq!((run.mounts[1].tmpfs_bytes, run.mounts[0].propagation.as_str()), (4096, "rslave"));
@@ -284,8 +310,8 @@ mod tests {
         spec.update = Some(spec.update_or_default());
         spec.rollback = Some(spec.rollback_or_default());
         // docker-py sends the defaults back, the command line does not.
-        assert_eq!(service(&as_sent::spec(&spec, true), Some(&spec)), spec);
-        let again = service(&as_sent::spec(&spec, false), Some(&spec));
+        assert_eq!(parse_spec(&as_sent::spec_with_defaults(&spec), Some(&spec)), spec);
+        let again = parse_spec(&as_sent::spec_as_sent(&spec), Some(&spec));
         assert_eq!((again.run.clone(), again.restart_or_default()), (spec.run.clone(), spec.restart_or_default()));
     }
 
@@ -301,13 +327,13 @@ mod tests {
                 } },
             })
         };
-        let mut before = service(&sent(&[port(5432)]), None);
+        let mut before = parse_spec(&sent(&[port(5432)]), None);
         let run = before.run.as_mut().unwrap();
         run.init = false;
         run.ports[0].address = "127.0.0.1".into();
         run.mounts[0].relabel = "z".into();
         run.health.as_mut().unwrap().start_interval_ms = 500;
-        let after = service(&sent(&[port(80), port(5432)]), Some(&before)).run.unwrap();
+        let after = parse_spec(&sent(&[port(80), port(5432)]), Some(&before)).run.unwrap();
         let addresses: Vec<&str> = after.ports.iter().map(|port| port.address.as_str()).collect();
         assert_eq!(addresses, ["", "127.0.0.1"]);
         assert_eq!(after.mounts[0].relabel, "z");
@@ -319,7 +345,7 @@ mod tests {
     fn unsupported_mount_settings_are_refused() {
         let mount = |fields: Value| {
             let spec = json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": [fields] } } });
-            check(&spec).err().map(|ErrorResponse(_, text)| text).unwrap_or_default()
+            check_supported(&spec).err().map(|error| error.message).unwrap_or_default()
         };
         assert_eq!(mount(json!({ "Type": "volume", "Consistency": "default" })), "");
         assert!(mount(json!({ "Type": "volume", "VolumeOptions": { "Subpath": "x" } })).contains("Subpath"));

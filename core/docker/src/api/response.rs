@@ -9,98 +9,110 @@ use wardroom_api::Word;
 use wardroom_api::v1::{Cluster, ManagerStatus, Node, Role, RunSpec, Secret, Service, ServiceSpec, Task, TaskState};
 use wardroom_engine::json::NS;
 
-use super::as_sent::spec;
+use super::as_sent::{spec_as_sent, spec_with_defaults};
 use super::containers::Container;
 use super::spec_version;
 use crate::earlier_values::DEPLOYED;
 use crate::names::shown;
-use crate::service_spec::{container, grant};
+use crate::service_spec::{container_spec_json, grant_from_file};
 
+/// Formats a Unix time in milliseconds as an RFC 3339 timestamp.
 pub(super) fn time(at_ms: i64) -> Value {
     let time = Timestamp::from_millisecond(at_ms).unwrap_or_default();
     Value::from(format!("{time:.3}"))
 }
 
-/// The versions with which a client may change the service.
+/// Returns the host in `host:port`, or an empty string if the address has no port.
+pub(super) fn host_of(address: &str) -> &str {
+    match address.rsplit_once(':') {
+        Some((host, _port)) => host,
+        None => "",
+    }
+}
+
+/// Returns the values of `Version.Index` that a client may send with a change of the service.
 pub(super) fn service_versions(service: &Service) -> RangeInclusive<u64> {
-    // With the previous spec, a change is also noticed if another one has undone it.
-    let specs = [&service.spec, &service.previous_spec].map(|own| own.as_ref().map(|own| spec(own, false)));
-    spec_version::indexes(&service.id, &json!([specs, service.generation]), service.version_index)
+    // The previous spec is included, so that a change is noticed even if a second change has undone it.
+    let specs = [service.spec.as_ref().map(spec_as_sent), service.previous_spec.as_ref().map(spec_as_sent)];
+    spec_version::accepted_indexes(&service.id, &json!([specs, service.generation]), service.version_index)
 }
 
-/// The versions with which a client may change the secret.
+/// Returns the values of `Version.Index` that a client may send with a change of the secret.
 pub(super) fn secret_versions(secret: &Secret) -> RangeInclusive<u64> {
-    // Clients also send a value, which they do not always read. The number of the current one stands for it.
-    spec_version::indexes(&secret.id, &json!([shown_labels(secret), secret.current]), secret.version_index)
+    // A client can also change the value. The number of the current version represents the value here.
+    spec_version::accepted_indexes(&secret.id, &json!([visible_labels(secret), secret.current]), secret.version_index)
 }
 
-fn shown_labels(secret: &Secret) -> BTreeMap<String, String> {
+/// Returns the labels of the secret that Docker's clients see.
+pub(super) fn visible_labels(secret: &Secret) -> BTreeMap<String, String> {
     let mut labels = secret.labels.clone();
     labels.remove(DEPLOYED);
     labels
 }
 
-fn dates(created_ms: i64, updated_ms: i64, version: u64) -> Value {
+/// Returns the fields that all of Docker's Swarm objects have in common.
+fn metadata(created_ms: i64, updated_ms: i64, version: u64) -> Value {
     json!({ "CreatedAt": time(created_ms), "UpdatedAt": time(updated_ms), "Version": { "Index": version } })
 }
 
-fn with(mut object: Value, fields: Value) -> Value {
+/// Adds the fields of the second JSON object to the first.
+fn merge(mut object: Value, fields: Value) -> Value {
     if let (Some(object), Value::Object(fields)) = (object.as_object_mut(), fields) {
         object.extend(fields);
     }
     object
 }
 
-/// A secret or a config. Only a config has `data`.
+/// Returns Docker's JSON for a secret or a config. `data` is the content of a config, in base64.
 pub(super) fn secret(secret: &Secret, data: Option<&str>) -> Value {
-    let mut spec = json!({ "Name": shown(&secret.name), "Labels": shown_labels(secret) });
-    let dates = dates(secret.created_at_ms, secret.updated_at_ms, *secret_versions(secret).start());
+    let mut spec = json!({ "Name": shown(&secret.name), "Labels": visible_labels(secret) });
     if let Some(data) = data {
         spec["Data"] = json!(data);
     }
     if !secret.template_driver.is_empty() {
         spec["Templating"] = json!({ "Name": secret.template_driver });
     }
-    with(dates, json!({ "ID": secret.id, "Spec": spec }))
+    let metadata = metadata(secret.created_at_ms, secret.updated_at_ms, *secret_versions(secret).start());
+    merge(metadata, json!({ "ID": secret.id, "Spec": spec }))
 }
 
+/// Returns Docker's JSON for a node. `status` is `None` unless the node is a reachable manager.
 pub(super) fn node(node: &Node, status: Option<&ManagerStatus>) -> Value {
-    let fact = |name: &str| node.facts.get(name).cloned().unwrap_or_default();
-    let mut written = with(
-        dates(node.created_at_ms, node.created_at_ms, node.version_index),
+    let os = node.facts.get("platform.os").cloned().unwrap_or_default();
+    let architecture = node.facts.get("platform.arch").cloned().unwrap_or_default();
+    let mut object = merge(
+        metadata(node.created_at_ms, node.created_at_ms, node.version_index),
         json!({
             "ID": node.id,
-            // Clients send the spec back unchanged, so it has the desired role, not the current one.
+            // The spec has the desired role, because a client that sends it back would otherwise undo a promotion.
             "Spec": {
                 "Role": node.desired_role().word(), "Availability": node.availability().word(), "Labels": node.labels,
             },
             "Description": {
                 "Hostname": node.hostname,
-                "Platform": { "OS": fact("platform.os"), "Architecture": fact("platform.arch") },
+                "Platform": { "OS": os, "Architecture": architecture },
                 "Resources": {},
                 "Engine": { "EngineVersion": node.version },
                 "TLSInfo": {},
             },
-            "Status": {
-                "State": node.state().word(), "Message": node.message,
-                "Addr": node.address.rsplit_once(':').map_or("", |(host, _)| host),
-            },
+            "Status": { "State": node.state().word(), "Message": node.message, "Addr": host_of(&node.address) },
         }),
     );
+
     if node.role() == Role::Manager {
-        let leads = status.is_some_and(|status| status.leader == node.id);
-        let reached = if status.is_some() { "reachable" } else { "unreachable" };
-        written["ManagerStatus"] = json!({ "Leader": leads, "Reachability": reached, "Addr": node.address });
+        let is_leader = status.is_some_and(|status| status.leader == node.id);
+        let reachability = if status.is_some() { "reachable" } else { "unreachable" };
+        object["ManagerStatus"] = json!({ "Leader": is_leader, "Reachability": reachability, "Addr": node.address });
     }
-    written
+    object
 }
 
-/// The current run of a job. Each change of what the job runs starts another.
-fn iteration(generation: u64) -> Value {
+/// Returns the JSON that identifies one run of a job. Each generation of the service is another run.
+fn job_iteration(generation: u64) -> Value {
     json!({ "Index": generation })
 }
 
-/// The numbers of a service's tasks.
+/// How many tasks of a service are running, should be running, and have completed.
 #[derive(Clone, Copy)]
 pub(super) struct TaskCounts {
     pub(super) running: usize,
@@ -108,98 +120,114 @@ pub(super) struct TaskCounts {
     pub(super) complete: usize,
 }
 
-/// `defaults` adds the policies that the client left out.
-pub(super) fn service(service: &Service, defaults: bool, status: Option<TaskCounts>) -> Value {
-    let dates = dates(service.created_at_ms, service.updated_at_ms, *service_versions(service).start());
-    let own = service.spec.as_ref().map_or(Value::Null, |own| spec(own, defaults));
-    let endpoint = own["EndpointSpec"].clone();
+/// Returns Docker's JSON for a service. `insert_defaults` fills in the policies that the client has omitted.
+pub(super) fn service(service: &Service, insert_defaults: bool, task_counts: Option<TaskCounts>) -> Value {
+    let metadata = metadata(service.created_at_ms, service.updated_at_ms, *service_versions(service).start());
+    let spec_json = if insert_defaults { spec_with_defaults } else { spec_as_sent };
+    let spec = service.spec.as_ref().map(spec_json).unwrap_or_default();
+    let endpoint = spec["EndpointSpec"].clone();
     let ports = endpoint["Ports"].clone();
-    let mut written = with(dates, json!({ "ID": service.id, "Spec": own, "Endpoint": { "Spec": endpoint } }));
+    let mut object = merge(metadata, json!({ "ID": service.id, "Spec": spec, "Endpoint": { "Spec": endpoint } }));
+
     if ports.is_array() {
-        written["Endpoint"]["Ports"] = ports;
+        object["Endpoint"]["Ports"] = ports;
     }
-    if let Some(previous) = &service.previous_spec {
-        written["PreviousSpec"] = spec(previous, defaults);
+    if let Some(previous_spec) = &service.previous_spec {
+        object["PreviousSpec"] = spec_json(previous_spec);
     }
     if let Some(status) = &service.update_status {
-        written["UpdateStatus"] = json!({
+        object["UpdateStatus"] = json!({
             "State": status.state().word(), "StartedAt": time(status.started_at_ms), "Message": status.message,
         });
         if status.completed_at_ms > 0 {
-            written["UpdateStatus"]["CompletedAt"] = time(status.completed_at_ms);
+            object["UpdateStatus"]["CompletedAt"] = time(status.completed_at_ms);
         }
     }
+
     let is_job = service.spec.as_ref().is_some_and(ServiceSpec::is_job);
     if is_job {
-        written["JobStatus"] = json!({ "JobIteration": iteration(service.generation) });
+        object["JobStatus"] = json!({ "JobIteration": job_iteration(service.generation) });
     }
-    if let Some(TaskCounts { running, wanted, complete }) = status {
+    if let Some(TaskCounts { running, wanted, complete }) = task_counts {
         let complete = if is_job { complete } else { 0 };
-        written["ServiceStatus"] =
+        object["ServiceStatus"] =
             json!({ "RunningTasks": running, "DesiredTasks": wanted, "CompletedTasks": complete });
     }
-    written
+    object
 }
 
-/// An ended task has the desired state shutdown. A job's task keeps its own, because Docker's command line waits for
-/// its end.
-pub(super) fn desired(task: &Task, service: Option<&ServiceSpec>) -> &'static str {
-    if task.state() > TaskState::Running && !service.is_some_and(ServiceSpec::is_job) {
+/// Returns the desired state that Docker would show for the task, which is `shutdown` once the task has ended. The task
+/// of a job keeps its desired state, because Docker's command line relies on that while it waits for the job.
+pub(super) fn desired_state(task: &Task, service: Option<&ServiceSpec>) -> &'static str {
+    let has_ended = task.state() > TaskState::Running;
+    if has_ended && !service.is_some_and(ServiceSpec::is_job) {
         return "shutdown";
     }
     task.desired().word()
 }
 
-/// `local` is the task's container, if it runs on this machine.
-pub(super) fn task(task: &Task, service: Option<&ServiceSpec>, local: Option<&Container>) -> Value {
-    let run = service.and_then(|spec| spec.run.clone()).unwrap_or_default();
-    let run = RunSpec { image: task.image.clone(), ..run };
-    let force = run.force;
-    // Uses the task's own grants, because the service's spec may be newer.
-    let grants = task.files.iter().cloned().map(grant).collect();
-    let id = local.map_or("", |local| &local.id);
+/// Returns Docker's JSON for a task. `container` is known only if the task runs on this machine.
+pub(super) fn task(task: &Task, service: Option<&ServiceSpec>, container: Option<&Container>) -> Value {
+    // The image and the grants come from the task itself, because the service's spec may be newer.
+    let service_run = service.and_then(|spec| spec.run.clone()).unwrap_or_default();
+    let run = RunSpec { image: task.image.clone(), ..service_run };
+    let grants = task.files.iter().cloned().map(grant_from_file).collect();
+    let force_update = run.force;
+    let mut object = merge(
+        metadata(task.created_at_ms, task.state_since_ms, task.version_index),
+        json!({
+            "ID": task.id,
+            "Labels": {},
+            "Spec": { "ContainerSpec": container_spec_json(run, grants), "ForceUpdate": force_update },
+            "ServiceID": task.service_id,
+            "NodeID": task.node_id,
+            "Status": task_status(task, container),
+            "DesiredState": desired_state(task, service),
+        }),
+    );
+
+    if let Some(container) = container {
+        object["NetworksAttachments"] = json!(container.networks);
+    }
+    let is_job = service.is_some_and(ServiceSpec::is_job);
+    if is_job {
+        object["JobIteration"] = job_iteration(task.generation);
+    }
+    if task.slot > 0 {
+        // Docker's command line expects the slots of a job to start at 0.
+        let slot = if is_job { task.slot - 1 } else { task.slot };
+        object["Slot"] = json!(slot);
+    }
+    object
+}
+
+/// Returns the `Status` field of Docker's JSON for a task.
+fn task_status(task: &Task, container: Option<&Container>) -> Value {
+    let (container_id, port_status) = match container {
+        Some(container) => (container.id.as_str(), json!({ "Ports": container.ports })),
+        None => ("", json!({})),
+    };
     let mut status = json!({
         "Timestamp": time(task.state_since_ms),
         "State": task.state().word(),
         "Message": task.message,
-        "ContainerStatus": { "ContainerID": id, "PID": task.pid, "ExitCode": task.exit_code },
-        "PortStatus": local.map_or_else(|| json!({}), |local| json!({ "Ports": local.ports })),
+        "ContainerStatus": { "ContainerID": container_id, "PID": task.pid, "ExitCode": task.exit_code },
+        "PortStatus": port_status,
     });
-    // Docker's command line shows only this field, and a waiting task has its reason in the message.
+
+    // Docker's command line shows only `Err`, so the message that says why a task is waiting is repeated there.
     let is_waiting = task.error.is_empty() && task.state() <= TaskState::Pending;
     let error = if is_waiting { &task.message } else { &task.error };
     if !error.is_empty() {
         status["Err"] = json!(error);
     }
-    let mut written = with(
-        dates(task.created_at_ms, task.state_since_ms, task.version_index),
-        json!({
-            "ID": task.id,
-            "Labels": {},
-            "Spec": { "ContainerSpec": container(run, grants), "ForceUpdate": force },
-            "ServiceID": task.service_id,
-            "NodeID": task.node_id,
-            "Status": status,
-            "DesiredState": desired(task, service),
-        }),
-    );
-    if let Some(local) = local {
-        written["NetworksAttachments"] = json!(local.networks);
-    }
-    let is_job = service.is_some_and(ServiceSpec::is_job);
-    if is_job {
-        written["JobIteration"] = iteration(task.generation);
-    }
-    if task.slot > 0 {
-        // While it waits, Docker's command line counts a job's slots from 0.
-        written["Slot"] = json!(task.slot - u32::from(is_job));
-    }
-    written
+    status
 }
 
+/// Returns Docker's JSON for the Swarm itself. `tokens` has the join token of each role.
 pub(super) fn swarm(cluster: &Cluster, tokens: &BTreeMap<&str, String>) -> Value {
-    with(
-        dates(cluster.created_at_ms, cluster.created_at_ms, cluster.version_index),
+    merge(
+        metadata(cluster.created_at_ms, cluster.created_at_ms, cluster.version_index),
         json!({
             "ID": cluster.id,
             "Spec": {
@@ -228,22 +256,22 @@ mod tests {
     #[test]
     fn a_promoted_node_stays_promoted_when_its_spec_is_sent_back() {
         let promoted = Node { role: Role::Worker.into(), desired_role: Role::Manager.into(), ..Node::default() };
-        let written = node(&promoted, None);
-        assert_eq!(written["Spec"]["Role"], "manager");
-        assert!(written["ManagerStatus"].is_null());
+        let object = node(&promoted, None);
+        assert_eq!(object["Spec"]["Role"], "manager");
+        assert!(object["ManagerStatus"].is_null());
     }
 
     #[test]
     fn a_services_version_changes_with_its_spec_alone() {
         let version = |replicas, state: UpdateState, version_index| {
-            let known = Service {
+            let web = Service {
                 id: "updated".into(),
                 spec: Some(ServiceSpec { name: "web".into(), replicas, ..ServiceSpec::default() }),
                 update_status: Some(UpdateStatus { state: state.into(), ..UpdateStatus::default() }),
                 version_index,
                 ..Service::default()
             };
-            service(&known, true, None)["Version"]["Index"].clone()
+            service(&web, true, None)["Version"]["Index"].clone()
         };
         assert_eq!(version(1, UpdateState::Updating, 7), 7);
         assert_eq!(version(1, UpdateState::Completed, 8), 7);
@@ -267,10 +295,10 @@ mod tests {
             networks: vec![json!({ "Addresses": ["172.18.0.2/16"] })],
             ports: vec![json!({ "PublishedPort": 8080 })],
         };
-        let written = task(&Task::default(), None, Some(&container));
-        assert_eq!(written["NetworksAttachments"][0]["Addresses"][0], "172.18.0.2/16");
-        assert_eq!(written["Status"]["ContainerStatus"]["ContainerID"], "c1");
-        assert_eq!(written["Status"]["PortStatus"]["Ports"][0]["PublishedPort"], 8080);
+        let object = task(&Task::default(), None, Some(&container));
+        assert_eq!(object["NetworksAttachments"][0]["Addresses"][0], "172.18.0.2/16");
+        assert_eq!(object["Status"]["ContainerStatus"]["ContainerID"], "c1");
+        assert_eq!(object["Status"]["PortStatus"]["Ports"][0]["PublishedPort"], 8080);
         let elsewhere = task(&Task::default(), None, None);
         assert!(elsewhere["NetworksAttachments"].is_null(), "an unknown address is left out");
     }

@@ -1,4 +1,4 @@
-//! Answers the routes for secrets and configs.
+//! Handles the routes for secrets and configs.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use wardroom_engine::objects::Labels;
 use wardroom_keys::SecretBytes;
 
 use super::request::Filters;
-use super::routes::{ApiResult, find, list_all, ok, parse_body};
+use super::routes::{ApiResult, check_reference, find, list_all, ok, parse_body};
 use super::{ApiRequest, ErrorResponse, json_response, response};
 use crate::earlier_values::{DEPLOYED, last_deployed, replaced, restored};
 use crate::names::{CONFIG, SECRET_LABEL, shown};
@@ -32,76 +32,100 @@ struct SentSpec {
     templating: Templating,
 }
 
-pub(super) async fn handle(request: &ApiRequest, is_config: bool, rest: &[&str], client: &Client) -> ApiResult {
-    let noun = if is_config { "config" } else { "secret" };
-    let is_ours = |secret: &v1::Secret| {
-        !secret.name.starts_with(SOURCE) && secret.name.starts_with(CONFIG) == is_config && secret.current > 0
-    };
-    // `create` needs no list.
-    if let ("POST", ["create"]) = (request.method.as_str(), rest) {
+/// Handles a request below `/configs` if `is_config` is true, or else below `/secrets`.
+pub(super) async fn handle(request: &ApiRequest, is_config: bool, subpath: &[&str], client: &Client) -> ApiResult {
+    if let ("POST", ["create"]) = (request.method.as_str(), subpath) {
         return create(request, is_config, client).await;
     }
-    let mut all = list_all::<v1::Secret>(client).await?;
-    all.retain(is_ours);
-    let one = |reference: &str| {
-        let found = find(all.clone(), reference, noun, |secret| [&secret.id, shown(&secret.name)])?;
-        super::routes::check_reference(request, reference, noun, [&found.id, shown(&found.name)]).map(|()| found)
-    };
-    match (request.method.as_str(), rest) {
-        ("GET", []) => {
-            let filters = Filters::parse(request.query("filters"), &["id", "name", "names", "label"])?;
-            all.retain(|secret| {
-                filters.any("id", |id| secret.id.starts_with(id))
-                    && filters.any("name", |name| shown(&secret.name).starts_with(name))
-                    && filters.any("names", |name| shown(&secret.name) == name)
-                    && filters.labels("label", &secret.labels)
-            });
-            let patterns = if is_config { own_patterns(client).await? } else { None };
-            // A request for the data of another team's config would be refused, and recorded.
-            let has_data =
-                |secret: &v1::Secret| is_config && patterns.as_ref().is_none_or(|own| owns(own, &secret.name));
-            let listed = all.iter().map(|secret| written(secret, has_data(secret), client));
-            ok(&futures_util::future::try_join_all(listed).await?.into())
+
+    let noun = if is_config { "config" } else { "secret" };
+    let mut secrets = list_all::<v1::Secret>(client).await?;
+    // Docker's clients see neither the credentials of sources, nor secrets without a current version.
+    secrets.retain(|secret| {
+        secret.name.starts_with(CONFIG) == is_config && !secret.name.starts_with(SOURCE) && secret.current > 0
+    });
+    match (request.method.as_str(), subpath) {
+        ("GET", []) => list(request, secrets, is_config, client).await,
+        ("GET", [reference]) => {
+            let secret = find_secret(request, secrets, reference, noun)?;
+            ok(&secret_json(&secret, is_config, client).await?)
         }
-        ("GET", [reference]) => ok(&written(&one(reference)?, is_config, client).await?),
         ("DELETE", [reference]) => {
-            let reference = one(reference)?.id;
-            client.call(v1::RemoveSecretRequest { reference }).await?;
+            let secret = find_secret(request, secrets, reference, noun)?;
+            client.call(v1::RemoveSecretRequest { reference: secret.id }).await?;
             Ok(json_response(StatusCode::NO_CONTENT, &Value::Null))
         }
         ("POST", [reference, "update"]) => {
-            let secret = one(reference)?;
-            let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
-            let client = &client.once();
-            request.check_version(noun, &response::secret_versions(&secret))?;
-            let wanted = spec.labels;
-            let mut before = secret.labels.clone();
-            // Clients do not see this label.
-            before.remove(DEPLOYED);
-            if wanted != before {
-                let gone = before.into_keys().filter(|label| !wanted.contains_key(label)).collect();
-                update_labels(&secret, wanted, gone, client).await?;
-            }
-            // `docker stack deploy` sends the value each time. Docker refuses a different one; here it becomes a new
-            // version.
-            if !spec.data.is_empty() {
-                deploy(&secret, SecretBytes::new(decode(&spec.data)?).expose(), client).await?;
-            }
-            ok(&Value::Null)
+            let secret = find_secret(request, secrets, reference, noun)?;
+            update(request, &secret, noun, client).await
         }
-        _ => Err(ErrorResponse(StatusCode::NOT_FOUND, "page not found".to_owned())),
+        _ => Err(ErrorResponse::unknown_route()),
     }
 }
 
-/// The patterns of the caller's team, if it has one.
-async fn own_patterns(client: &Client) -> Result<Option<Vec<String>>, ErrorResponse> {
+fn find_secret(
+    request: &ApiRequest,
+    secrets: Vec<v1::Secret>,
+    reference: &str,
+    noun: &str,
+) -> Result<v1::Secret, ErrorResponse> {
+    let secret = find(secrets, reference, noun, |secret| [&secret.id, shown(&secret.name)])?;
+    check_reference(request, reference, noun, [&secret.id, shown(&secret.name)])?;
+    Ok(secret)
+}
+
+/// Responds with the secrets or configs that pass the request's filters. A config includes its data, if the caller may
+/// read that.
+async fn list(request: &ApiRequest, mut secrets: Vec<v1::Secret>, is_config: bool, client: &Client) -> ApiResult {
+    let filters = Filters::parse(request.query("filters"), &["id", "name", "names", "label"])?;
+    secrets.retain(|secret| {
+        filters.passes("id", |id| secret.id.starts_with(id))
+            && filters.passes("name", |name| shown(&secret.name).starts_with(name))
+            && filters.passes("names", |name| shown(&secret.name) == name)
+            && filters.passes_labels("label", &secret.labels)
+    });
+
+    let team_patterns = if is_config { caller_team_patterns(client).await? } else { None };
+    let objects = secrets.iter().map(|secret| {
+        // The cluster would refuse a request for the data of another team's config, and record it in the audit log.
+        let includes_data = is_config && team_patterns.as_ref().is_none_or(|patterns| owns(patterns, &secret.name));
+        secret_json(secret, includes_data, client)
+    });
+    ok(&futures_util::future::try_join_all(objects).await?.into())
+}
+
+/// Replaces the labels of a secret or config, and deploys the value if the client has sent one.
+async fn update(request: &ApiRequest, secret: &v1::Secret, noun: &str, client: &Client) -> ApiResult {
+    let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
+    let client = &client.once();
+    request.check_version(noun, &response::secret_versions(secret))?;
+
+    let old_labels = response::visible_labels(secret);
+    if spec.labels != old_labels {
+        let removed_labels = old_labels.into_keys().filter(|label| !spec.labels.contains_key(label)).collect();
+        update_labels(secret, spec.labels, removed_labels, client).await?;
+    }
+    // `docker stack deploy` sends the value every time. Docker refuses a different value, but wardroom rotates to it.
+    if !spec.data.is_empty() {
+        deploy(secret, SecretBytes::new(decode_base64(&spec.data)?).expose(), client).await?;
+    }
+    ok(&Value::Null)
+}
+
+/// Returns the name patterns of the caller's team, or `None` if the caller is not a member of a team.
+async fn caller_team_patterns(client: &Client) -> Result<Option<Vec<String>>, ErrorResponse> {
     let request =
         v1::WatchRequest { kinds: vec![v1::Kind::Operator.into(), v1::Kind::Teams.into()], ..Default::default() };
-    let first = async { client.control().watch(request).await?.into_inner().message().await };
+    // The first message of a watch identifies the caller.
+    let first_message = async { client.control().watch(request).await?.into_inner().message().await };
     let mut view = ClusterView::default();
-    first.await.map_err(CallError::from)?.into_iter().for_each(|message| _ = view.take(message));
+    if let Some(message) = first_message.await.map_err(CallError::from)? {
+        view.take(message);
+    }
+
     let operator = view.caller.and_then(|caller| view.operators.remove(&caller.operator_id)).unwrap_or_default();
-    let team = view.teams.into_iter().flat_map(|it| it.teams).find(|team| team.name == operator.team);
+    let teams = view.teams.map(|list| list.teams).unwrap_or_default();
+    let team = teams.into_iter().find(|team| team.name == operator.team);
     Ok(team.map(|team| team.patterns))
 }
 
@@ -116,54 +140,71 @@ async fn update_labels(
     Ok(())
 }
 
-/// Makes a value from a stack's file the current one. An unchanged file changes nothing, also if the secret was rotated
-/// since, because the value may have leaked.
+/// Makes the value from a stack's file the current value. A file that is unchanged since the last deployment changes
+/// nothing, even if the secret was rotated in the meantime, because the file's value may have leaked.
 async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<(), ErrorResponse> {
-    let request = |plan_only| v1::RotateSecretRequest {
-        reference: secret.id.clone(),
-        value: Some(v1::Value::from_bytes(value.to_vec())),
-        if_changed: true,
-        plan_only,
-        ..Default::default()
-    };
-    let version = match client.call(request(true)).await?.plan {
+    let plan_request = v1::RotateSecretRequest { plan_only: true, ..rotate_if_changed(secret, value) };
+    let deployed_version = match client.call(plan_request).await?.plan {
+        // Without a plan, the current version already has the value.
         None => secret.current,
         Some(plan) if replaced(secret, &plan).is_some() => return Ok(()),
         Some(plan) => {
-            // Docker's client shows no warning for this request.
-            if let Some(version) = restored(secret, &plan).filter(|_| !secret.name.starts_with(CONFIG)) {
-                return Err(ErrorResponse::bad_request(format!(
-                    "this is the value of version {version} of secret {name}, which was replaced; to make it current \
-                     again, run `wardroom secret rotate {name} FILE`",
-                    name = secret.name
-                )));
-            }
-            client.call(request(false)).await?.version
+            refuse_earlier_value(secret, &plan)?;
+            client.call(rotate_if_changed(secret, value)).await?.version
         }
     };
-    // The next deployment knows by this label whether the file has changed.
-    if version > 1 && last_deployed(secret) != version {
-        let label = [(DEPLOYED.to_owned(), version.to_string())].into();
+
+    // The next deployment uses this label to find out whether the file has changed.
+    if deployed_version > 1 && last_deployed(secret) != deployed_version {
+        let label = [(DEPLOYED.to_owned(), deployed_version.to_string())].into();
         update_labels(secret, label, Vec::new(), client).await?;
     }
     Ok(())
 }
 
+/// Returns a request that rotates the secret to `value`, unless that is already its current value.
+fn rotate_if_changed(secret: &v1::Secret, value: &[u8]) -> v1::RotateSecretRequest {
+    v1::RotateSecretRequest {
+        reference: secret.id.clone(),
+        value: Some(v1::Value::from_bytes(value.to_vec())),
+        if_changed: true,
+        ..Default::default()
+    }
+}
+
+/// Fails if the planned rotation would return a secret to a value that was replaced. A warning would not do, because
+/// Docker's client shows none for this request. A config may return to an earlier value.
+fn refuse_earlier_value(secret: &v1::Secret, plan: &v1::Plan) -> Result<(), ErrorResponse> {
+    let name = &secret.name;
+    if !name.starts_with(CONFIG)
+        && let Some(version) = restored(secret, plan)
+    {
+        return Err(ErrorResponse::bad_request(format!(
+            "this is the value of version {version} of secret {name}, which was replaced; to make it current again, \
+             run `wardroom secret rotate {name} FILE`"
+        )));
+    }
+    Ok(())
+}
+
+/// Creates a secret or config. If its labels say that it is a version of an existing secret, rotates that instead.
 async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiResult {
     let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
     let client = &client.once();
     let SentSpec { name, labels, data, templating } = spec;
     let prefix = if is_config { CONFIG } else { "" };
-    let value = Some(v1::Value::from_bytes(decode(&data)?));
-    // The labels name an existing secret, so this is a new version of it.
-    if let Some(secret_name) = labels.get(SECRET_LABEL).map(|secret_name| format!("{prefix}{secret_name}"))
-        && let Some(secret) =
-            list_all(client).await?.into_iter().find(|it: &v1::Secret| it.name == secret_name && it.current > 0)
-    {
-        let message = v1::RotateSecretRequest { reference: secret.id.clone(), value, ..Default::default() };
-        client.call(message).await?;
-        return Ok(json_response(StatusCode::CREATED, &json!({ "ID": secret.id })));
+    let value = Some(v1::Value::from_bytes(decode_base64(&data)?));
+
+    if let Some(label) = labels.get(SECRET_LABEL) {
+        let secret_name = format!("{prefix}{label}");
+        let secrets = list_all::<v1::Secret>(client).await?;
+        if let Some(secret) = secrets.into_iter().find(|secret| secret.name == secret_name && secret.current > 0) {
+            let message = v1::RotateSecretRequest { reference: secret.id.clone(), value, ..Default::default() };
+            client.call(message).await?;
+            return Ok(json_response(StatusCode::CREATED, &json!({ "ID": secret.id })));
+        }
     }
+
     let message = v1::CreateSecretRequest {
         name: format!("{prefix}{name}"),
         value,
@@ -175,9 +216,9 @@ async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiRe
     Ok(json_response(StatusCode::CREATED, &json!({ "ID": created.id })))
 }
 
-/// The data of a config is returned, the value of a secret never.
-async fn written(secret: &v1::Secret, has_data: bool, client: &Client) -> Result<Value, ErrorResponse> {
-    if !has_data {
+/// Returns Docker's JSON for a secret or config. With `includes_data`, reads the content of a config and adds it.
+async fn secret_json(secret: &v1::Secret, includes_data: bool, client: &Client) -> Result<Value, ErrorResponse> {
+    if !includes_data {
         return Ok(response::secret(secret, None));
     }
     let message = v1::ReadConfigRequest { reference: secret.id.clone(), ..Default::default() };
@@ -185,7 +226,10 @@ async fn written(secret: &v1::Secret, has_data: bool, client: &Client) -> Result
     Ok(response::secret(secret, Some(&STANDARD.encode(data))))
 }
 
-fn decode(data: &SecretBytes) -> Result<Vec<u8>, ErrorResponse> {
-    let decoded = STANDARD.decode(data.expose()).or_else(|_| URL_SAFE.decode(data.expose()));
-    decoded.map_err(|_| ErrorResponse::bad_request("Data is not valid base64"))
+/// Decodes base64 in either the standard or the URL-safe alphabet.
+fn decode_base64(data: &SecretBytes) -> Result<Vec<u8>, ErrorResponse> {
+    if let Ok(bytes) = STANDARD.decode(data.expose()) {
+        return Ok(bytes);
+    }
+    URL_SAFE.decode(data.expose()).map_err(|_| ErrorResponse::bad_request("Data is not valid base64"))
 }

@@ -1,7 +1,8 @@
-//! Gives services and secrets the `Version.Index` that clients send back with a change. The cluster's own index also
-//! rises while an update or a rotation goes on, which would refuse the change of a client that has read the current
-//! spec. So this process remembers the index at which it first saw each spec. Where it does not, a client is refused as
-//! it would be by Docker, and reads the object again.
+//! Computes the `Version.Index` of services and secrets, which clients send back with a change.
+//!
+//! The cluster's own index also increases while an update or a rotation is running. Using it would refuse the change of
+//! a client that has read the current spec. This process therefore remembers the index at which it first saw each spec.
+//! If it has forgotten a spec, the client gets Docker's usual conflict error, and reads the object again.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -10,34 +11,36 @@ use std::sync::{Mutex, PoisonError};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-/// The most objects that are remembered.
+/// The maximum number of objects whose specs are remembered.
 const OBJECTS_MAX: usize = 20_000;
 
-/// By the ids of the objects, which differ between clusters.
-static SEEN: Mutex<BTreeMap<String, SeenSpec>> = Mutex::new(BTreeMap::new());
+/// The latest spec of each object, by the object's id. Ids are unique, so several clusters can share this map.
+static SEEN_SPECS: Mutex<BTreeMap<String, SeenSpec>> = Mutex::new(BTreeMap::new());
 
 struct SeenSpec {
     digest: [u8; 32],
+    /// The index at which this process first saw the spec.
     first_index: u64,
 }
 
-/// The indexes at which the object is known to have had this spec. `index` is that of its last change. Clients get the
-/// first one, and may send any.
-pub(super) fn indexes(id: &str, spec: &Value, index: u64) -> RangeInclusive<u64> {
+/// Returns the range of indexes at which the object is known to have had this spec. `index` is the index of the
+/// object's last change. Clients are shown the first index of the range, and may send back any index in it.
+pub(super) fn accepted_indexes(id: &str, spec: &Value, index: u64) -> RangeInclusive<u64> {
     let digest = Sha256::digest(spec.to_string()).into();
-    let mut seen = SEEN.lock().unwrap_or_else(PoisonError::into_inner);
-    match seen.get(id) {
-        // A slow request has read the object before another one.
-        Some(known) if known.first_index > index => index..=index,
-        Some(known) if known.digest == digest => known.first_index..=index,
-        known => {
-            if known.is_none() && seen.len() >= OBJECTS_MAX {
-                seen.pop_first();
-            }
-            seen.insert(id.to_owned(), SeenSpec { digest, first_index: index });
-            index..=index
+    let mut seen_specs = SEEN_SPECS.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(seen_spec) = seen_specs.get(id) {
+        // A slow request may bring an older state of the object, which must not replace the newer one.
+        if seen_spec.first_index > index {
+            return index..=index;
         }
+        if seen_spec.digest == digest {
+            return seen_spec.first_index..=index;
+        }
+    } else if seen_specs.len() >= OBJECTS_MAX {
+        seen_specs.pop_first();
     }
+    seen_specs.insert(id.to_owned(), SeenSpec { digest, first_index: index });
+    index..=index
 }
 
 #[cfg(test)]
@@ -54,7 +57,7 @@ mod tests {
             ("b", 13, 12..=13),
             ("a", 20, 20..=20),
         ] {
-            assert_eq!(indexes("rising", &spec.into(), index), expected, "{spec} at {index}");
+            assert_eq!(accepted_indexes("rising", &spec.into(), index), expected, "{spec} at {index}");
         }
     }
 }

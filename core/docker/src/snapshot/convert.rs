@@ -1,4 +1,4 @@
-//! Converts a Docker Engine's objects into wardroom's, and invents no missing field. The functions are pure.
+//! Converts a Docker Engine's objects into wardroom's, without I/O. Fields for which Docker has no data stay empty.
 
 use std::collections::BTreeMap;
 
@@ -14,57 +14,77 @@ use wardroom_api::{RotationMessage, Word};
 use wardroom_engine::json::{self, WithRaw};
 
 use super::engine_objects::{EngineObjects, count};
-use super::tasks::{file_records, number_slots, task};
+use super::tasks::{convert_task, file_records, normalize_slots};
 use super::versions::{self, VersionedSecret};
 use crate::names::is_own_label;
 use crate::objects::{self, Reference, Templating};
 use crate::rotation_journal::{Journal, Phase};
-use crate::service_spec::{self, grant};
+use crate::service_spec;
 
-/// Stands for a new root certificate that Docker does not show yet.
+/// The placeholder for the fingerprint of a new root certificate, which Docker does not show until the rotation ends.
 pub(crate) const NEW_ROOT: &str = "new";
 
-/// The secret and the number of each version, by Docker's id of it.
+/// The secret and the version number of each Docker secret or config, by Docker's id.
 pub(super) type VersionIndex<'a> = BTreeMap<&'a str, (&'a VersionedSecret, u32)>;
 
-/// `is_attended` says whether a program runs a rotation.
-pub(crate) fn objects(docker: &EngineObjects, is_attended: &dyn Fn(&str) -> bool) -> Vec<Object> {
+/// Converts all of Docker's objects. `is_being_run` says whether some process is running the rotation with a given id.
+pub(crate) fn objects(docker: &EngineObjects, is_being_run: &dyn Fn(&str) -> bool) -> Vec<Object> {
     let secrets = docker.versioned_secrets();
-    let index = secrets.values().flat_map(|secret| {
-        let versions = secret.versions.iter();
-        versions.map(move |version| (version.docker.id.as_str(), (secret, version.number)))
-    });
-    let index: VersionIndex<'_> = index.collect();
+    let index = index_versions(&secrets);
     let services: BTreeMap<String, Service> =
-        docker.services.iter().map(|own| (own.id.clone(), service(own, &index))).collect();
-    let templates: BTreeMap<&String, _> =
-        docker.services.iter().map(|own| (&own.id, &own.spec.task_template)).collect();
-    let tasks = docker.tasks.iter().map(|own| {
-        let is_current = templates.get(&own.service_id).is_some_and(|template| template.runs_same_container(&own.spec));
-        Task { generation: is_current.into(), ..task(own, &services, &index) }
-    });
-    let mut tasks: Vec<Task> = tasks.collect();
-    number_slots(&mut tasks, &services);
-    let mut objects: Vec<Object> = vec![cluster(docker).into()];
+        docker.services.iter().map(|service| (service.id.clone(), convert_service(service, &index))).collect();
+    let tasks = convert_tasks(docker, &services, &index);
+
+    let mut objects: Vec<Object> = vec![convert_cluster(docker).into()];
     objects.extend(docker.audit_records.iter().cloned().map(Object::from));
-    objects.extend(docker.nodes.iter().map(|own| node(own, &docker.swarm).into()));
-    objects.extend(secrets.values().map(|own| secret(own).into()));
+    objects.extend(docker.nodes.iter().map(|node| convert_node(node, &docker.swarm).into()));
+    objects.extend(secrets.values().map(|secret| convert_secret(secret).into()));
     objects.extend(tasks.iter().flat_map(file_records).map(Object::from));
     for secret in secrets.values() {
-        objects.extend(secret.versions.iter().filter_map(|version| {
-            let journal = version.journal.as_ref()?;
-            // A sync sends no heartbeats, because its rotations may wait for days.
-            let paused = !journal.is_over() && secret.owner().is_none() && !is_attended(&journal.id);
-            Some(Object::from(Rotation { paused, ..rotation(docker, secret, version, journal) }))
-        }));
+        for version in &secret.versions {
+            let Some(journal) = &version.journal else { continue };
+            // A synced secret's rotation is never shown as paused. It has no heartbeats, because it may wait for days.
+            let paused = !journal.is_over() && secret.owner().is_none() && !is_being_run(&journal.id);
+            objects.push(Rotation { paused, ..convert_rotation(docker, secret, version, journal) }.into());
+        }
     }
     objects.extend(services.into_values().map(Object::from));
     objects.extend(tasks.into_iter().map(Object::from));
     objects
 }
 
-fn rotation(docker: &EngineObjects, secret: &VersionedSecret, to: &versions::Version, journal: &Journal) -> Rotation {
-    // Later changes of a service say nothing about a rotation that is done.
+fn index_versions(secrets: &BTreeMap<String, VersionedSecret>) -> VersionIndex<'_> {
+    let mut index = VersionIndex::new();
+    for secret in secrets.values() {
+        for version in &secret.versions {
+            index.insert(&version.docker.id, (secret, version.number));
+        }
+    }
+    index
+}
+
+fn convert_tasks(docker: &EngineObjects, services: &BTreeMap<String, Service>, index: &VersionIndex<'_>) -> Vec<Task> {
+    let templates: BTreeMap<&String, _> =
+        docker.services.iter().map(|service| (&service.id, &service.spec.task_template)).collect();
+    let mut tasks = Vec::new();
+    for task in &docker.tasks {
+        // Docker has no generations. Every service gets generation 1, so a task with generation 0 is outdated.
+        let is_current =
+            templates.get(&task.service_id).is_some_and(|template| template.runs_same_container(&task.spec));
+        tasks.push(Task { generation: is_current.into(), ..convert_task(task, services, index) });
+    }
+    normalize_slots(&mut tasks, services);
+    tasks
+}
+
+/// Converts the journal of the rotation to the version `to`, and counts the tasks that each service has moved.
+fn convert_rotation(
+    docker: &EngineObjects,
+    secret: &VersionedSecret,
+    to: &versions::Version,
+    journal: &Journal,
+) -> Rotation {
+    // A finished rotation is shown as complete, whatever has happened to its services since.
     let is_done = journal.phase == Phase::Done;
     let progress = journal.services.iter().map(|service| {
         let counts = docker.task_counts(&service.id, Some(journal.target_version_id(service, &to.docker.id)));
@@ -92,7 +112,7 @@ fn rotation(docker: &EngineObjects, secret: &VersionedSecret, to: &versions::Ver
         phase: phase.into(),
         services: progress.collect(),
         actor: journal.by.clone(),
-        message: message(journal),
+        message: rotation_message(journal),
         started_at_ms: journal.began_ms,
         finished_at_ms: journal.ended_ms,
         erases_old: journal.erases,
@@ -101,29 +121,28 @@ fn rotation(docker: &EngineObjects, secret: &VersionedSecret, to: &versions::Ver
     }
 }
 
-/// What the rotation waits for, or else why it has failed.
-fn message(journal: &Journal) -> String {
-    match journal.waiting.as_ref().filter(|_| !journal.is_over() && !journal.is_stuck()) {
-        Some(progress) if progress.needs_operator => {
-            RotationMessage::SwarmBlocked { cause: &progress.text }.to_string()
+/// Returns what the rotation is waiting for, or else why it has failed.
+fn rotation_message(journal: &Journal) -> String {
+    if let Some(progress) = &journal.waiting
+        && journal.is_running()
+    {
+        if progress.needs_operator {
+            return RotationMessage::SwarmBlocked { cause: &progress.text }.to_string();
         }
-        Some(progress) if !journal.is_rollback() => RotationMessage::SwarmBusy { cause: &progress.text }.to_string(),
-        _ => journal.why.clone(),
+        if !journal.is_rollback() {
+            return RotationMessage::SwarmBusy { cause: &progress.text }.to_string();
+        }
     }
+    journal.why.clone()
 }
 
-fn service(docker: &objects::Service, index: &VersionIndex<'_>) -> Service {
+fn convert_service(docker: &objects::Service, index: &VersionIndex<'_>) -> Service {
     let status = &docker.update_status;
-    let spec = |docker: &WithRaw<objects::ServiceSpec>| {
-        let mut spec = service_spec::read(docker, ServiceSpec::default(), &|reference| grant(file(reference, index)));
-        spec.labels.retain(|label, _| !is_own_label(label));
-        spec
-    };
     Service {
         hidden: false,
         id: docker.id.clone(),
-        spec: Some(spec(&docker.spec)),
-        previous_spec: docker.previous_spec.as_ref().map(spec),
+        spec: Some(convert_spec(&docker.spec, index)),
+        previous_spec: docker.previous_spec.as_ref().map(|spec| convert_spec(spec, index)),
         created_at_ms: docker.created_at.unix_ms,
         updated_at_ms: docker.updated_at.unix_ms,
         version_index: docker.version.index,
@@ -137,10 +156,20 @@ fn service(docker: &objects::Service, index: &VersionIndex<'_>) -> Service {
     }
 }
 
-/// Each of Docker's references has the id and name of one fixed version.
-pub(super) fn file(reference: &Reference, index: &VersionIndex<'_>) -> SecretFile {
-    let mut file = service_spec::file(reference);
-    // A new version means a new reference, which replaces the tasks.
+/// Converts a service's spec, and hides wardroom's internal labels.
+fn convert_spec(docker: &WithRaw<objects::ServiceSpec>, index: &VersionIndex<'_>) -> ServiceSpec {
+    let mut spec = service_spec::from_docker(docker, ServiceSpec::default(), &|reference| {
+        service_spec::grant_from_file(convert_file(reference, index))
+    });
+    spec.labels.retain(|label, _| !is_own_label(label));
+    spec
+}
+
+/// Converts a reference to a Docker secret or config into a file, with the secret and version that the object belongs
+/// to.
+pub(super) fn convert_file(reference: &Reference, index: &VersionIndex<'_>) -> SecretFile {
+    let mut file = service_spec::file_from_reference(reference);
+    // Docker can deliver a new version only by replacing the tasks.
     file.set_on_change(OnChange::Restart);
     if let Some((secret, version)) = index.get(file.version_id.as_str()) {
         file.secret_id = secret.id.clone();
@@ -150,17 +179,21 @@ pub(super) fn file(reference: &Reference, index: &VersionIndex<'_>) -> SecretFil
     file
 }
 
-/// SHA-256 of a PEM certificate, in the format of `openssl x509 -fingerprint -sha256`. Empty without a certificate.
+/// Returns the SHA-256 fingerprint of a PEM certificate in hex, or an empty string if `pem` contains no certificate.
 fn fingerprint(pem: &str) -> String {
-    CertificateDer::from_pem_slice(pem.as_bytes()).map_or_else(|_| String::new(), |der| sha256(&der))
+    match CertificateDer::from_pem_slice(pem.as_bytes()) {
+        Ok(der) => sha256(&der),
+        Err(_) => String::new(),
+    }
 }
 
 fn sha256(bytes: &[u8]) -> String {
     wardroom_keys::hex(&Sha256::digest(bytes))
 }
 
-/// The root that issued a node's certificate. During a root rotation, Docker shows the old root and the key of the new
-/// one.
+/// Returns a fingerprint that identifies the root which has issued the node's certificate.
+///
+/// During a root rotation, Docker shows the certificate of the old root together with the public key of the new root.
 fn issuer(node: &objects::Node, swarm: &objects::Swarm) -> String {
     let key = &node.description.tls_info.cert_issuer_public_key;
     if *key != swarm.tls_info.cert_issuer_public_key {
@@ -172,17 +205,23 @@ fn issuer(node: &objects::Node, swarm: &objects::Swarm) -> String {
     }
 }
 
-fn cluster(docker: &EngineObjects) -> Cluster {
+fn convert_cluster(docker: &EngineObjects) -> Cluster {
     let swarm = &docker.swarm;
-    let trusted = fingerprint(&swarm.tls_info.trust_root);
-    let is_rotating = swarm.root_rotation_in_progress;
-    let remaining = count(docker.nodes.iter().filter(|node| issuer(node, swarm) != NEW_ROOT));
-    let retiring = RetiringRoot { fingerprint: trusted.clone(), since_ms: swarm.updated_at.unix_ms, remaining };
+    let trusted_root = fingerprint(&swarm.tls_info.trust_root);
+    let (root_fingerprint, retiring) = if swarm.root_rotation_in_progress {
+        // Docker shows the old root until the rotation has ended.
+        let remaining = count(docker.nodes.iter().filter(|node| issuer(node, swarm) != NEW_ROOT));
+        let old_root = RetiringRoot { fingerprint: trusted_root, since_ms: swarm.updated_at.unix_ms, remaining };
+        (NEW_ROOT.to_owned(), vec![old_root])
+    } else {
+        (trusted_root, Vec::new())
+    };
+
     let newest_record = docker.audit_records.last().cloned().unwrap_or_default();
     Cluster {
-        root_fingerprint: if is_rotating { NEW_ROOT.to_owned() } else { trusted },
-        retiring: is_rotating.then_some(retiring).into_iter().collect(),
-        // Docker does not return the tokens' age and number of uses.
+        root_fingerprint,
+        retiring,
+        // Docker does not return the age of a token, or how often it was used.
         join_tokens: [Role::Worker, Role::Manager]
             .map(|role| JoinTokenInfo { role: role.into(), ..Default::default() })
             .into(),
@@ -202,10 +241,10 @@ fn cluster(docker: &EngineObjects) -> Cluster {
     }
 }
 
-fn node(docker: &objects::Node, swarm: &objects::Swarm) -> Node {
+fn convert_node(docker: &objects::Node, swarm: &objects::Swarm) -> Node {
     let description = &docker.description;
     let role = Role::of_word(&docker.spec.role).unwrap_or(Role::Worker);
-    let facts = [("platform.os", &description.platform.os), ("platform.arch", &description.platform.architecture)];
+    let platform = [("platform.os", &description.platform.os), ("platform.arch", &description.platform.architecture)];
     Node {
         id: docker.id.clone(),
         hostname: description.hostname.clone(),
@@ -220,72 +259,79 @@ fn node(docker: &objects::Node, swarm: &objects::Swarm) -> Node {
         version_index: docker.version.index,
         runs_tasks: true,
         version: description.engine.engine_version.clone(),
-        facts: facts.map(|(name, value)| (name.to_owned(), value.clone())).into(),
+        facts: platform.map(|(name, value)| (name.to_owned(), value.clone())).into(),
         certificate_issuer: issuer(docker, swarm),
         ..Node::default()
     }
 }
 
-/// The leader, and which managers are reachable. Docker's API shows nothing else about Raft.
+/// Returns the status of each manager. Docker's API shows only which one is the leader, and which ones are reachable.
 pub(super) fn managers(nodes: &[objects::Node]) -> Vec<Result<ManagerStatus, ManagerLost>> {
-    let managers = nodes.iter().filter_map(|node| Some((node, node.manager_status.as_ref()?)));
-    let leader = managers.clone().find(|(_, status)| status.leader).map_or("", |(node, _)| &node.id);
+    let leader = nodes.iter().find(|node| node.manager_status.as_ref().is_some_and(|status| status.leader));
+    let leader_id = leader.map(|node| node.id.as_str()).unwrap_or_default();
+
+    let mut managers = Vec::new();
+    for node in nodes {
+        let Some(status) = &node.manager_status else { continue };
+        let node_id = node.id.clone();
+        if status.reachability == "unreachable" {
+            managers.push(Err(ManagerLost { node_id, reason: "the other managers cannot reach it".to_owned() }));
+            continue;
+        }
+        managers.push(Ok(ManagerStatus {
+            role: if node_id == leader_id { "leader" } else { "follower" }.to_owned(),
+            leader: leader_id.to_owned(),
+            hostname: node.description.hostname.clone(),
+            version: node.description.engine.engine_version.clone(),
+            node_id,
+            ..ManagerStatus::default()
+        }));
+    }
     managers
-        .map(|(node, status)| {
-            let node_id = node.id.clone();
-            if status.reachability == "unreachable" {
-                return Err(ManagerLost { node_id, reason: "the other managers cannot reach it".to_owned() });
-            }
-            Ok(ManagerStatus {
-                role: if node_id == leader { "leader" } else { "follower" }.to_owned(),
-                leader: leader.to_owned(),
-                hostname: node.description.hostname.clone(),
-                version: node.description.engine.engine_version.clone(),
-                node_id,
-                ..ManagerStatus::default()
-            })
-        })
-        .collect()
 }
 
-fn secret(secret: &VersionedSecret) -> Secret {
-    let current = secret.current().map_or(0, |version| version.number);
-    let templating: Templating =
-        secret.current().map(|current| json::read(&current.docker.spec.templating)).unwrap_or_default();
+fn convert_secret(secret: &VersionedSecret) -> Secret {
+    let current_number = secret.current_number();
+    let current_spec = secret.current().map(|current| &current.docker.spec);
+    let templating: Templating = current_spec.map(|spec| json::read(&spec.templating)).unwrap_or_default();
     let mut labels = secret.versions.last().map(|newest| newest.labels().clone()).unwrap_or_default();
     labels.retain(|label, _| !is_own_label(label));
-    let version = |version: &versions::Version| {
-        let phase = version.journal.as_ref().map(|journal| journal.phase);
-        let state = match phase {
-            _ if version.is_unusable => VersionState::Revoked,
-            _ if version.number == current => VersionState::Current,
-            Some(Phase::Back | Phase::RolledBack) => VersionState::Failed,
-            _ => VersionState::Superseded,
-        };
-        let created_at_ms = version.docker.created_at.unix_ms;
-        Version {
-            id: version.docker.id.clone(),
-            number: version.number,
-            name: version.docker.spec.name.clone(),
-            state: state.into(),
-            created_at_ms,
-            state_since_ms: created_at_ms,
-            created_by: version.journal.as_ref().map(|journal| journal.by.clone()).unwrap_or_default(),
-            ..Version::default()
-        }
-    };
-    let created = secret.versions.iter().map(|version| version.docker.created_at.unix_ms);
-    let updated = secret.versions.iter().map(|version| version.docker.updated_at.unix_ms);
+
+    let creation_times = secret.versions.iter().map(|version| version.docker.created_at.unix_ms);
+    let update_times = secret.versions.iter().map(|version| version.docker.updated_at.unix_ms);
     Secret {
         id: secret.id.clone(),
         name: secret.name.clone(),
         labels,
         template_driver: templating.name,
-        driver: secret.current().map(|current| current.docker.spec.driver.name.clone()).unwrap_or_default(),
-        current,
-        versions: secret.versions.iter().map(version).collect(),
-        created_at_ms: created.min().unwrap_or(0),
-        updated_at_ms: updated.max().unwrap_or(0),
+        driver: current_spec.map(|spec| spec.driver.name.clone()).unwrap_or_default(),
+        current: current_number,
+        versions: secret.versions.iter().map(|version| convert_version(version, current_number)).collect(),
+        created_at_ms: creation_times.min().unwrap_or(0),
+        updated_at_ms: update_times.max().unwrap_or(0),
         ..Secret::default()
+    }
+}
+
+fn convert_version(version: &versions::Version, current_number: u32) -> Version {
+    let state = if version.is_unusable {
+        VersionState::Revoked
+    } else if version.number == current_number {
+        VersionState::Current
+    } else if version.journal.as_ref().is_some_and(Journal::is_rollback) {
+        VersionState::Failed
+    } else {
+        VersionState::Superseded
+    };
+    let created_at_ms = version.docker.created_at.unix_ms;
+    Version {
+        id: version.docker.id.clone(),
+        number: version.number,
+        name: version.docker.spec.name.clone(),
+        state: state.into(),
+        created_at_ms,
+        state_since_ms: created_at_ms,
+        created_by: version.journal.as_ref().map(|journal| journal.by.clone()).unwrap_or_default(),
+        ..Version::default()
     }
 }

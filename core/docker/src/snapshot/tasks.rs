@@ -5,38 +5,46 @@ use std::collections::BTreeMap;
 use wardroom_api::Word;
 use wardroom_api::v1::{FileRecord, FileRecordState, Service, Task, TaskState};
 
-use super::convert::{VersionIndex, file};
+use super::convert::{VersionIndex, convert_file};
 use crate::objects;
 
-fn state(word: &str) -> TaskState {
-    TaskState::of_word(word).unwrap_or(TaskState::Orphaned)
+/// Parses the name of a task state. A state that wardroom does not know counts as orphaned.
+fn parse_state(name: &str) -> TaskState {
+    TaskState::of_word(name).unwrap_or(TaskState::Orphaned)
 }
 
-pub(super) fn task(docker: &objects::Task, services: &BTreeMap<String, Service>, index: &VersionIndex<'_>) -> Task {
+pub(super) fn convert_task(
+    docker: &objects::Task,
+    services: &BTreeMap<String, Service>,
+    index: &VersionIndex<'_>,
+) -> Task {
     let slot = docker.slot.unwrap_or(0);
     let spec = services.get(&docker.service_id).and_then(|service| service.spec.as_ref());
-    let service = spec.map_or(&docker.service_id, |spec| &spec.name);
+    let service_name = match spec {
+        Some(spec) => &spec.name,
+        None => &docker.service_id,
+    };
+    // A global task is named after its node. Slot 0 alone does not identify one, because a job's first task has it too.
+    let is_global = slot == 0 && spec.is_none_or(|spec| spec.global);
+    let name = if is_global { format!("{service_name}.{}", docker.node_id) } else { format!("{service_name}.{slot}") };
+
     let status = &docker.status;
     let container = &docker.spec.container_spec;
     Task {
         id: docker.id.clone(),
-        name: match slot {
-            // The first task of a job has slot 0, too.
-            0 if spec.is_none_or(|spec| spec.global) => format!("{service}.{}", docker.node_id),
-            slot => format!("{service}.{slot}"),
-        },
+        name,
         slot,
         service_id: docker.service_id.clone(),
         node_id: docker.node_id.clone(),
-        desired: state(&docker.desired_state).into(),
-        state: state(&status.state).into(),
+        desired: parse_state(&docker.desired_state).into(),
+        state: parse_state(&status.state).into(),
         message: status.message.clone(),
-        // A task with a health check is starting until it is healthy.
+        // Docker reports no health for a task, but a task with a health check stays in `starting` until it is healthy.
         health: if status.state == "starting" { "starting" } else { "" }.to_owned(),
         error: status.error.clone(),
         exit_code: status.container_status.exit_code,
         pid: status.container_status.pid,
-        files: container.references().map(|reference| file(reference, index)).collect(),
+        files: container.references().map(|reference| convert_file(reference, index)).collect(),
         created_at_ms: docker.created_at.unix_ms,
         state_since_ms: status.timestamp.unix_ms,
         version_index: docker.version.index,
@@ -45,11 +53,14 @@ pub(super) fn task(docker: &objects::Task, services: &BTreeMap<String, Service>,
     }
 }
 
-/// The files of a task. A container has them from before its start until it has stopped, whatever its desired state is.
+/// Returns a record for each file in the task's container. The container has its files while it is starting or running,
+/// whatever its desired state is.
 pub(super) fn file_records(task: &Task) -> Vec<FileRecord> {
-    let exists = matches!(task.state(), TaskState::Starting | TaskState::Running);
-    let files = task.files.iter().filter(|_| exists);
-    files
+    if !matches!(task.state(), TaskState::Starting | TaskState::Running) {
+        return Vec::new();
+    }
+    task.files
+        .iter()
         .map(|file| FileRecord {
             node_id: task.node_id.clone(),
             task_id: task.id.clone(),
@@ -66,50 +77,62 @@ pub(super) fn file_records(task: &Task) -> Vec<FileRecord> {
         .collect()
 }
 
-/// The place in which tasks follow each other.
+/// Identifies one replica of a service. Docker runs successive tasks in the same slot.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct DockerSlot {
-    service: String,
+    service_id: String,
     number: u32,
-    /// Empty unless the service is global.
-    node: String,
+    /// Empty unless the service is global. A global service has one task on each node instead of numbered slots.
+    node_id: String,
 }
 
-/// Renumbers the slots of all services without gaps, and corrects the desired state of ended tasks. Docker's slots have
-/// gaps, and start at 0 for jobs; wardroom's go from 1 to the number of replicas. Docker sets the desired state of
-/// every ended task to shutdown, even if the program exited by itself.
-pub(super) fn number_slots(tasks: &mut [Task], services: &BTreeMap<String, Service>) {
-    let mut places: BTreeMap<DockerSlot, Vec<usize>> = BTreeMap::new();
-    for (at, task) in tasks.iter().enumerate() {
-        // A global service has one task on each node, and no slots.
+/// Adapts the slot numbers and desired states of Docker's tasks to wardroom's rules.
+///
+/// Docker's slot numbers have gaps, and start at 0 for jobs. wardroom's go from 1 to the number of replicas.
+pub(super) fn normalize_slots(tasks: &mut [Task], services: &BTreeMap<String, Service>) {
+    let mut slots_by_service: BTreeMap<String, Vec<Vec<usize>>> = BTreeMap::new();
+    for (slot, task_indexes) in group_by_slot(tasks, services) {
+        let newest_index = task_indexes.iter().copied().max_by_key(|index| tasks[*index].created_at_ms);
+        if let Some(newest_index) = newest_index {
+            correct_desired_state(&mut tasks[newest_index]);
+        }
+        if slot.node_id.is_empty() {
+            slots_by_service.entry(slot.service_id).or_default().push(task_indexes);
+        }
+    }
+
+    for mut slots in slots_by_service.into_values() {
+        // Slots in which every task has ended get the highest numbers, because they are probably no longer needed.
+        slots.sort_by_cached_key(|task_indexes| {
+            task_indexes.iter().all(|index| tasks[*index].state() > TaskState::Running)
+        });
+        for (number, task_indexes) in (1..).zip(slots) {
+            for index in task_indexes {
+                tasks[index].slot = number;
+            }
+        }
+    }
+}
+
+/// Returns the positions in `tasks` of the tasks of each slot.
+fn group_by_slot(tasks: &[Task], services: &BTreeMap<String, Service>) -> BTreeMap<DockerSlot, Vec<usize>> {
+    let mut slots: BTreeMap<DockerSlot, Vec<usize>> = BTreeMap::new();
+    for (index, task) in tasks.iter().enumerate() {
         let spec = services.get(&task.service_id).and_then(|service| service.spec.as_ref());
         let is_global = spec.is_some_and(|spec| spec.global);
-        let node = if is_global { task.node_id.clone() } else { String::new() };
-        let place = DockerSlot { service: task.service_id.clone(), number: task.slot, node };
-        places.entry(place).or_default().push(at);
+        let node_id = if is_global { task.node_id.clone() } else { String::new() };
+        let slot = DockerSlot { service_id: task.service_id.clone(), number: task.slot, node_id };
+        slots.entry(slot).or_default().push(index);
     }
-    let mut slots: BTreeMap<String, Vec<(bool, Vec<usize>)>> = BTreeMap::new();
-    for (DockerSlot { service, node, .. }, own) in places {
-        let newest = own.iter().copied().max_by_key(|at| tasks[*at].created_at_ms);
-        if let Some(newest) = newest.map(|at| &mut tasks[at]) {
-            let has_ended = matches!(newest.state(), TaskState::Complete | TaskState::Failed | TaskState::Rejected);
-            if has_ended || newest.desired() == TaskState::Complete {
-                newest.set_desired(TaskState::Running);
-            }
-        }
-        if node.is_empty() {
-            let is_free = !own.iter().any(|at| tasks[*at].state() <= TaskState::Running);
-            slots.entry(service).or_default().push((is_free, own));
-        }
-    }
-    for mut own in slots.into_values() {
-        // Slots in use come first. The remaining ones are surplus.
-        own.sort_by_key(|(is_free, _)| *is_free);
-        for (number, (_, place)) in (1..).zip(own) {
-            for at in place {
-                tasks[at].slot = number;
-            }
-        }
+    slots
+}
+
+/// Sets the desired state of a slot's newest task to running, if the task has ended by itself or belongs to a job.
+/// Docker uses `shutdown` and `complete` for those, but wardroom changes the desired state only to stop a task.
+fn correct_desired_state(task: &mut Task) {
+    let has_ended = matches!(task.state(), TaskState::Complete | TaskState::Failed | TaskState::Rejected);
+    if has_ended || task.desired() == TaskState::Complete {
+        task.set_desired(TaskState::Running);
     }
 }
 
@@ -138,7 +161,7 @@ mod tests {
             task(0, TaskState::Running, TaskState::Running, 3),
             task(4, TaskState::Complete, TaskState::Shutdown, 4),
         ];
-        number_slots(&mut tasks, &BTreeMap::new());
+        normalize_slots(&mut tasks, &BTreeMap::new());
         assert_eq!(tasks.each_ref().map(|task| task.slot), [2, 1, 1, 3]);
         let desired = tasks.each_ref().map(Task::desired);
         let end = TaskState::Shutdown;
