@@ -5,6 +5,8 @@ use wardroom_view::time;
 use wardroom_view::{Capabilities, format};
 
 use super::Canvas;
+use super::charts::axis;
+use super::parts::layout::{MARGIN, blank_line_if, content_width, width_from};
 use super::parts::list;
 use crate::model::records::OlderRecords;
 use crate::model::screen_cache::{AuditCount, AuditStep};
@@ -14,67 +16,87 @@ use crate::rows::lists::monitoring::audit::{self, Search};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, below, dim, good, line, strong, styled, to_u16, warning};
 
-/// The lines that are left for the selected record on a high screen.
-const SELECTED: u16 = 9;
-/// The columns of one bar of the chart, with its gap.
-const BAR_WIDTH: u16 = 3;
+/// The lines that are reserved for the preview of the selected record, if it is drawn below the list.
+const PREVIEW_HEIGHT: u16 = 9;
+/// The height of the line on which the user chooses which records are listed.
+const VIEW_SELECTOR_HEIGHT: u16 = 1;
+const VIEW_GAP: u16 = 3;
+
+/// The chart gets one line for every so many lines of the screen, up to its maximum height.
+const SCREEN_LINES_PER_CHART_LINE: u16 = 9;
+const MAX_CHART_HEIGHT: u16 = 5;
+/// From this height of the chart on, a blank line follows its axis.
+const MIN_CHART_HEIGHT_FOR_GAP: u16 = 3;
+const BAR_WIDTH: u16 = 2;
+/// The distance from one bar to the next, which leaves one free column between them.
+const BAR_PITCH: u16 = BAR_WIDTH + 1;
 const BARS_PER_LABEL: i64 = 6;
+/// The block characters divide the height of a line into this many levels.
+const LEVELS_PER_LINE: usize = symbol::LEVELS.len();
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(records) = model.list(ListId::Audit) else { return };
     let table = audit::table(model);
-    let note = match Search::new(records.filter.text(), model.now_ms).mistake {
-        Some(mistake) if model.overlay.is_none() => warning(mistake.to_string()),
-        _ if records.filter.is_empty() => chain(model),
-        _ => list::condition(records, &table.columns),
+    let note = if let Some(mistake) = Search::new(records.filter.text(), model.now_ms).mistake
+        && model.overlay.is_none()
+    {
+        warning(mistake.to_string())
+    } else if records.filter.is_empty() {
+        hash_chain_status(model)
+    } else {
+        list::settings_note(records, &table.columns)
     };
-    let mut inner = canvas.section(area, "Audit", note, true);
-    let views_end = views(canvas, inner, model);
-    let height = (area.height / 9).min(5);
-    if height > 0 {
-        let chart = Chart::of(model, inner.width.saturating_sub(2) / BAR_WIDTH);
-        let room = inner.right().saturating_sub(views_end + 1);
-        if chart.legend().width() <= usize::from(room) {
-            canvas.right((views_end, inner.y), room, chart.legend());
+    let inner = canvas.section(area, "Audit", note, true);
+    let selector_end = draw_view_selector(canvas, inner, model);
+    let mut list_area = below(inner, VIEW_SELECTOR_HEIGHT);
+
+    let chart_height = (area.height / SCREEN_LINES_PER_CHART_LINE).min(MAX_CHART_HEIGHT);
+    if chart_height > 0 {
+        let chart = Chart::new(model, content_width(inner) / BAR_PITCH);
+        let legend = chart.legend();
+        let legend_width = width_from(inner, selector_end);
+        if legend.width() <= usize::from(legend_width) {
+            canvas.right((selector_end, inner.y), legend_width, legend);
         }
-        chart.draw(canvas, Rect { height, ..below(inner, 1) });
-        // The axis, and on a high screen an empty line.
-        inner = below(inner, height + 1 + u16::from(height > 2));
+        chart.draw(canvas, Rect { height: chart_height, ..list_area });
+        let gap = blank_line_if(chart_height >= MIN_CHART_HEIGHT_FOR_GAP);
+        list_area = below(list_area, chart_height + axis::HEIGHT + gap);
     }
-    inner = below(inner, 1);
-    if model.size.width < WIDEST && inner.height > 2 * SELECTED {
-        inner.height -= SELECTED;
+
+    if model.size.width < WIDEST && list_area.height > 2 * PREVIEW_HEIGHT {
+        list_area.height -= PREVIEW_HEIGHT;
     }
-    list::draw_body(canvas, inner, model, ListId::Audit, &table);
+    list::draw_body(canvas, list_area, model, ListId::Audit, &table);
 }
 
-/// How many records there are, and whether each contains the hash of the one before it.
-fn chain(model: &Model) -> Text {
-    let older = if let OlderRecords::Read(read) = &model.older_records { Some(read) } else { None };
-    if let Some(record) = model.broken_record.or(older.and_then(|read| read.broken)) {
+/// Says how many records are loaded, and whether each one contains the hash of the record before it.
+fn hash_chain_status(model: &Model) -> Text {
+    let (older_broken_record, unchained_count) = match &model.older_records {
+        OlderRecords::Read(older) => (older.broken, older.earlier),
+        _ => (None, 0),
+    };
+    if let Some(record) = model.broken_record.or(older_broken_record) {
         return bad(format!("{} the hash chain is broken at record {record}", symbol::BAD));
     }
-    let known = model.record_count();
-    match (&model.older_records, older.map_or(0, |read| read.earlier)) {
-        (OlderRecords::Failed(cause), _) => {
-            warning(format!("only the newest {} loaded: {cause}", format::number(known)))
-        }
-        _ if !model.has_all_records() => dim(format!("{} loaded, loading older ones", format::count(known, "record"))),
-        _ if !Capabilities::of(&model.cluster).chains_audit_records => {
-            dim(format!("{}; Docker's admins can change them", format::count(known, "record")))
-        }
-        (_, 0) => good(symbol::GOOD) + dim(format!(" {}, hash chain intact", format::count(known, "record"))),
-        (_, earlier) => {
-            let chained = format::count(known - earlier, "chained record");
-            good(symbol::GOOD) + dim(format!(" {chained}, and {}", format::count(earlier, "earlier change")))
-        }
+
+    let record_count = model.record_count();
+    if let OlderRecords::Failed(cause) = &model.older_records {
+        warning(format!("only the newest {} loaded: {cause}", format::number(record_count)))
+    } else if !model.has_all_records() {
+        dim(format!("{} loaded, loading older ones", format::count(record_count, "record")))
+    } else if !Capabilities::of(&model.cluster).chains_audit_records {
+        dim(format!("{}; Docker's admins can change them", format::count(record_count, "record")))
+    } else if unchained_count == 0 {
+        good(symbol::GOOD) + dim(format!(" {}, hash chain intact", format::count(record_count, "record")))
+    } else {
+        let chained = format::count(record_count - unchained_count, "chained record");
+        good(symbol::GOOD) + dim(format!(" {chained}, and {}", format::count(unchained_count, "earlier change")))
     }
 }
 
-/// Draws which records are listed, as a choice. Returns the column after it.
-fn views(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16 {
-    let right = area.right().saturating_sub(1);
-    let mut x = area.x + 1;
+/// Draws the radio buttons that choose which records are listed. Returns the first free column after them.
+fn draw_view_selector(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16 {
+    let mut x = area.x + MARGIN;
     for view in AuditView::ALL {
         let screen = ScreenId::Audit(view);
         if area.height == 0 || !screen.exists_on(&model.cluster) {
@@ -85,101 +107,126 @@ fn views(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16 {
             AuditView::Everything => "everything",
             AuditView::Refused => "refused",
         };
-        let text = if *model.screen() == screen {
+        let button = if *model.screen() == screen {
             accent(symbol::GOOD) + strong(format!(" {name}"))
         } else {
             dim(format!("{} {name}", symbol::WAITING))
         };
-        let end = canvas.text((x, area.y), right.saturating_sub(x), text);
+        let end = canvas.text((x, area.y), width_from(area, x), button);
         canvas.geometry.tabs.push((Rect::new(x, area.y, end - x, 1), screen));
-        x = end + 3;
+        x = end + VIEW_GAP;
     }
     x
 }
 
-/// The bars that the chart shows, oldest first.
+/// A bar chart of the number of audit records over time.
 struct Chart {
+    /// The time span of one bar.
     step: AuditStep,
+    /// Oldest first.
     bars: Vec<Bar>,
+    /// The start of the bar that contains the selected record.
     selected_ms: Option<i64>,
-    /// The number of records of the highest bar.
-    most: usize,
+    /// The number of records in the highest bar.
+    max_records: usize,
 }
 
 struct Bar {
     start_ms: i64,
-    /// `None` for a time whose records the console does not have.
+    /// `None` if the console has not loaded the records of this time.
     count: Option<AuditCount>,
 }
 
 impl Chart {
-    /// It ends now, or so many pages earlier that it has the selected record.
-    fn of(model: &Model, length: u16) -> Self {
+    /// Builds a chart that ends now. If the selected record is too old to be in it, the chart moves back in time by
+    /// whole pages until it contains that record.
+    fn new(model: &Model, bar_count: u16) -> Self {
         let step = model.screen_cache.audit_step;
-        let length = i64::from(length.max(1));
-        let selected = model.selected(ListId::Audit).and_then(|key| model.record_of(key));
-        let selected_ms = selected.map(|record| step.start_of(record.at_ms));
-        let now_ms = step.start_of(model.now_ms).max(selected_ms.unwrap_or(0));
-        let page_ms = length * step.ms();
-        let last_ms = now_ms - (now_ms - selected_ms.unwrap_or(now_ms)) / page_ms * page_ms;
-        let known_from_ms = match model.records().next() {
+        let bar_count = i64::from(bar_count.max(1));
+        let selected_record = model.selected(ListId::Audit).and_then(|key| model.record_of(key));
+        let selected_ms = selected_record.map(|record| step.start_of(record.at_ms));
+
+        let newest_ms = step.start_of(model.now_ms).max(selected_ms.unwrap_or(0));
+        let page_ms = bar_count * step.ms();
+        let pages_back = (newest_ms - selected_ms.unwrap_or(newest_ms)) / page_ms;
+        let last_bar_ms = newest_ms - pages_back * page_ms;
+
+        let loaded_from_ms = match model.records().next() {
             Some(oldest) if oldest.sequence > 1 => step.start_of(oldest.at_ms),
             _ => i64::MIN,
         };
-        let bar = |steps_before: i64| {
-            let start_ms = last_ms - steps_before * step.ms();
-            let count = model.screen_cache.audit_counts.get(&start_ms).copied();
-            Bar { start_ms, count: if start_ms < known_from_ms { count } else { Some(count.unwrap_or_default()) } }
-        };
-        let bars: Vec<Bar> = (0..length).rev().map(bar).collect();
-        let most = bars.iter().filter_map(|bar| bar.count).map(|count| count.records).max().unwrap_or(0);
-        Self { step, bars, selected_ms, most }
+        let mut bars = Vec::new();
+        for steps_back in (0..bar_count).rev() {
+            let start_ms = last_bar_ms - steps_back * step.ms();
+            let mut count = model.screen_cache.audit_counts.get(&start_ms).copied();
+            if count.is_none() && start_ms >= loaded_from_ms {
+                count = Some(AuditCount::default());
+            }
+            bars.push(Bar { start_ms, count });
+        }
+
+        let max_records = bars.iter().filter_map(|bar| bar.count).map(|count| count.records).max().unwrap_or(0);
+        Self { step, bars, selected_ms, max_records }
     }
 
     fn legend(&self) -> Text {
-        match self.most {
-            0 => dim("no record in this period"),
-            most => dim(format!("records per {}, up to {}", self.step.words(), format::number(most))),
+        if self.max_records == 0 {
+            return dim("no record in this period");
+        }
+        dim(format!("records per {}, up to {}", self.step.words(), format::number(self.max_records)))
+    }
+
+    /// Draws the bars into the area, and the axis on the line below it.
+    fn draw(&self, canvas: &mut Canvas<'_>, area: Rect) {
+        let right = area.right().saturating_sub(MARGIN);
+        for (index, bar) in self.bars.iter().enumerate() {
+            let x = area.x + MARGIN + to_u16(index) * BAR_PITCH;
+            self.draw_bar(canvas, Rect { x, width: BAR_WIDTH, ..area }, bar);
+
+            let has_label = (bar.start_ms / self.step.ms()) % BARS_PER_LABEL == 0;
+            if has_label {
+                let label = self.axis_label(bar.start_ms);
+                if x + to_u16(label.width()) <= right {
+                    canvas.text((x, area.bottom()), right - x, label);
+                }
+            }
         }
     }
 
-    /// Draws the bars into the area, and the axis below it.
-    fn draw(&self, canvas: &mut Canvas<'_>, area: Rect) {
-        let right = area.right().saturating_sub(1);
-        for (at, bar) in self.bars.iter().enumerate() {
-            let x = area.x + 1 + to_u16(at) * BAR_WIDTH;
-            self.draw_bar(canvas, Rect { x, width: BAR_WIDTH - 1, ..area }, bar);
-            if bar.start_ms / self.step.ms() % BARS_PER_LABEL != 0 {
-                continue;
-            }
-            let is_midnight = time::midnight(bar.start_ms) == bar.start_ms;
-            let label = match self.step {
-                _ if is_midnight => strong(time::day(bar.start_ms)),
-                AuditStep::TenSeconds => dim(time::clock(bar.start_ms)),
-                _ => dim(time::minute(bar.start_ms)),
-            };
-            if x + to_u16(label.width()) <= right {
-                canvas.text((x, area.bottom()), right - x, label);
-            }
+    fn axis_label(&self, at_ms: i64) -> Text {
+        if time::midnight(at_ms) == at_ms {
+            strong(time::day(at_ms))
+        } else if matches!(self.step, AuditStep::TenSeconds) {
+            dim(time::clock(at_ms))
+        } else {
+            dim(time::minute(at_ms))
         }
     }
 
     fn draw_bar(&self, canvas: &mut Canvas<'_>, area: Rect, bar: &Bar) {
         let Some(count) = bar.count else { return };
-        let level = |eighths: usize| symbol::LEVELS[eighths.min(8) - 1].to_string().repeat(area.width.into());
         if count.records == 0 {
-            canvas.text((area.x, area.bottom() - 1), area.width, line(level(1)));
+            canvas.text((area.x, area.bottom() - 1), area.width, line(bar_segment(1, area.width)));
             return;
         }
-        let tone = match count {
-            _ if self.selected_ms == Some(bar.start_ms) => Tone::Accent,
-            AuditCount { has_problem: true, .. } => Tone::Warning,
-            _ => Tone::Dim,
+        let tone = if self.selected_ms == Some(bar.start_ms) {
+            Tone::Accent
+        } else if count.has_problem {
+            Tone::Warning
+        } else {
+            Tone::Dim
         };
-        // One eighth is the line of a time without a record.
-        let eighths = (count.records * 8 * usize::from(area.height)).div_ceil(self.most).max(2);
-        for (y, below) in (area.y..area.bottom()).rev().zip((0..eighths).step_by(8)) {
-            canvas.text((area.x, y), area.width, styled(level(eighths - below), tone));
+
+        // A bar has at least two levels, because a single level is the baseline for times without a record.
+        let max_levels = LEVELS_PER_LINE * usize::from(area.height);
+        let levels = (count.records * max_levels).div_ceil(self.max_records).max(2);
+        for (y, levels_below) in (area.y..area.bottom()).rev().zip((0..levels).step_by(LEVELS_PER_LINE)) {
+            canvas.text((area.x, y), area.width, styled(bar_segment(levels - levels_below, area.width), tone));
         }
     }
+}
+
+/// One line of a bar, filled from the bottom with this many levels, or completely if there are more than fit.
+fn bar_segment(levels: usize, width: u16) -> String {
+    symbol::LEVELS[levels.min(LEVELS_PER_LINE) - 1].to_string().repeat(width.into())
 }

@@ -1,11 +1,11 @@
-//! Draws the findings, what to do about the selected one, and what is due.
+//! Draws the Health screen: the findings, the fix for the selected one, and what is due.
 
 use ratatui::layout::Rect;
 use wardroom_view::attention::{Checked, Severity};
 use wardroom_view::format;
 
 use super::Canvas;
-use super::parts::layout::{Height, stack};
+use super::parts::layout::{Height, MARGIN, TITLE_HEIGHT, stack, wrap_width};
 use super::parts::{details, list};
 use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::checks;
@@ -13,58 +13,83 @@ use crate::rows::lists::secrets::due;
 use crate::theme::symbol;
 use crate::widgets::{Text, dim, good, to_u16};
 
-/// The lines that are left for the selected date, from this height on.
-const SELECTED: u16 = 6;
-const HIGH: u16 = 26;
-/// A lower screen has only the two lists.
-const FIX_FROM: u16 = 14;
+/// The lines that are reserved for the preview of the selected due date.
+const PREVIEW_HEIGHT: u16 = 6;
+const MIN_HEIGHT_FOR_PREVIEW: u16 = 26;
+/// A lower screen shows only the two lists, without the fix for the selected finding.
+const MIN_HEIGHT_FOR_FIX: u16 = 14;
+const MIN_HEIGHT_FOR_PASSED_CHECKS: u16 = 6;
 
 pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
-    if area.height >= HIGH && model.focused() == ListId::Due {
-        area.height -= SELECTED;
+    if area.height >= MIN_HEIGHT_FOR_PREVIEW && model.focused() == ListId::Due {
+        area.height -= PREVIEW_HEIGHT;
     }
-    let selected = model.selected(ListId::Checks).filter(|_| area.height >= FIX_FROM);
-    let fix = selected.and_then(|key| checks::details(model, key));
-    let lines = fix.as_ref().map_or(0, |it| to_u16(it.lines(area.width.saturating_sub(2).into()).len()) + 1);
-    let of_list = |id| Height::new(area.height / 3, list::height_within(model, id, area));
-    let parts = [of_list(ListId::Checks), Height::new(area.height / 3, lines), of_list(ListId::Due)];
-    let [findings, what_to_do, dates] = stack(area, parts);
-    list::draw(canvas, findings, model, ListId::Checks, "", verdict(model));
+    let fix = match model.selected(ListId::Checks) {
+        Some(key) if area.height >= MIN_HEIGHT_FOR_FIX => checks::details(model, key),
+        _ => None,
+    };
+    let fix_height = match &fix {
+        Some(fix) => TITLE_HEIGHT + to_u16(fix.lines(wrap_width(area)).len()),
+        None => 0,
+    };
+
+    let third = area.height / 3;
+    let [findings_area, fix_area, due_area] = stack(
+        area,
+        [
+            Height::new(third, list::height_within(model, ListId::Checks, area)),
+            Height::new(third, fix_height),
+            Height::new(third, list::height_within(model, ListId::Due, area)),
+        ],
+    );
+    list::draw(canvas, findings_area, model, ListId::Checks, "", findings_summary(model));
     if let Some(fix) = fix {
-        details::draw(canvas, what_to_do, &fix);
+        details::draw(canvas, fix_area, &fix);
     }
-    list::draw(canvas, dates, model, ListId::Due, "What is due", due::left_out(model));
+    list::draw(canvas, due_area, model, ListId::Due, "What is due", due::left_out(model));
 }
 
-fn verdict(model: &Model) -> Text {
+/// Counts the findings and the recommendations, or says that all checks have passed.
+fn findings_summary(model: &Model) -> Text {
+    // The checklist has all findings first, followed by the passed checks.
     let checklist = &model.screen_cache.checklist;
-    let found = &checklist[..checklist.partition_point(|line| line.finding().is_some())];
-    let advice = found.iter().filter_map(Checked::finding).filter(|it| it.severity == Severity::Advice).count();
-    let findings = format::count(found.len() - advice, "finding");
-    match advice {
-        _ if found.is_empty() => good(format!("{} all checks have passed", symbol::GOOD)),
-        0 => dim(findings),
-        _ => dim(format!("{findings}, {}", format::count(advice, "recommendation"))),
+    let entries = &checklist[..checklist.partition_point(|entry| entry.finding().is_some())];
+    if entries.is_empty() {
+        return good(format!("{} all checks have passed", symbol::GOOD));
+    }
+
+    let advice_count =
+        entries.iter().filter_map(Checked::finding).filter(|finding| finding.severity == Severity::Advice).count();
+    let findings = format::count(entries.len() - advice_count, "finding");
+    if advice_count == 0 {
+        dim(findings)
+    } else {
+        dim(format!("{findings}, {}", format::count(advice_count, "recommendation")))
     }
 }
 
-/// Lists the passed checks in columns, as far as they fit into the room that is left.
-pub fn draw_passed(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+/// Lists as many of the passed checks as fit, in several columns. Draws nothing if the list of findings is unfolded,
+/// because that list then shows them.
+pub fn draw_passed_checks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    // The passed checks are at the end of the checklist.
     let mut goals = Vec::new();
-    for line in model.screen_cache.checklist.iter().rev() {
-        let Checked::Met(check) = line else { break };
-        goals.insert(0, good(symbol::GOOD) + dim(format!(" {}", check.goal())));
+    for entry in model.screen_cache.checklist.iter().rev() {
+        let Checked::Met(check) = entry else { break };
+        goals.push(good(symbol::GOOD) + dim(format!(" {}", check.goal())));
     }
-    let Some(widest) = goals.iter().map(Text::width).max() else { return };
-    let width = to_u16(widest) + 2;
-    if area.height < SELECTED || model.list(ListId::Checks).is_some_and(|list| list.unfolded) {
+    goals.reverse();
+    let Some(widest_goal) = goals.iter().map(Text::width).max() else { return };
+    if area.height < MIN_HEIGHT_FOR_PASSED_CHECKS || model.list(ListId::Checks).is_some_and(|list| list.unfolded) {
         return;
     }
-    let columns = usize::from(area.width / width).max(1);
-    let lines = goals.len().div_ceil(columns).min(usize::from(area.height - 1));
-    let note = format!("{} of {}", goals.len().min(lines * columns), goals.len());
-    let inner = canvas.section(area, "Passed checks", dim(note), false);
-    for (at, column) in goals.chunks(lines).take(columns).enumerate() {
-        canvas.lines(Rect { x: inner.x + to_u16(at) * width, width: width.min(inner.width), ..inner }, column.to_vec());
+
+    let column_width = to_u16(widest_goal) + 2 * MARGIN;
+    let column_count = usize::from(area.width / column_width).max(1);
+    let goals_per_column = goals.len().div_ceil(column_count).min(usize::from(area.height - TITLE_HEIGHT));
+    let visible_count = goals.len().min(goals_per_column * column_count);
+    let inner = canvas.section(area, "Passed checks", dim(format!("{visible_count} of {}", goals.len())), false);
+    for (index, column) in goals.chunks(goals_per_column).take(column_count).enumerate() {
+        let x = inner.x + to_u16(index) * column_width;
+        canvas.lines(Rect { x, width: column_width.min(inner.width), ..inner }, column.to_vec());
     }
 }

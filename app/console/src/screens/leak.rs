@@ -2,178 +2,219 @@
 //! know.
 
 use ratatui::layout::Rect;
-use wardroom_view::exposure::{Exposure, Goal};
+use wardroom_view::exposure::{Exposure, Goal, Step};
 use wardroom_view::{credentials, format, time};
 
 use super::charts::axis;
-use super::parts::layout::{Height, stack, subject};
-use super::parts::list::{self, height};
+use super::parts::layout::{BLANK_LINE, Height, TITLE_HEIGHT, line_at, stack, table_height, wrap_width};
+use super::parts::list;
+use super::parts::page::draw_page_title;
+use super::parts::text::wrap_styled;
 use super::{Canvas, map};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
 use crate::rows::lists::secrets::leak::{StepRow, has_secret, is_result, period, selected_step, step_rows};
 use crate::rows::selection;
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Text, bad, dim, good, key, plain, styled, to_u16, warning, wrap};
+use crate::widgets::{Text, bad, dim, good, key, plain, to_u16, warning, wrap};
 
-/// People and backups matter more than the limits, which are the same for every leak.
-const OTHERS_ROWS: u16 = 6;
+/// The lines that are guaranteed for the people and backups that may have the value. They matter more than the limits
+/// of wardroom's knowledge, which are the same for every leak.
+const MIN_OTHER_HOLDERS_HEIGHT: u16 = 6;
+/// The height of the line below the steps that shows the command for the selected step.
+const FIX_LINE_HEIGHT: u16 = 1;
+const LIMITS_TITLE: &str = "What wardroom cannot know or do";
 
+/// Draws the page about a leaked or revoked secret. Version 0 stands for all versions.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, version: u32) {
-    let leaked = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
-    let title = format!("{leaked} {}", if is_result(model) { "is revoked" } else { "has leaked" });
+    let value_name = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
+    let title = format!("{value_name} {}", if is_result(model) { "is revoked" } else { "has leaked" });
     if let Some(exposure) = &model.screen_cache.exposure
         && is_result(model)
     {
-        draw_result(canvas, area, model, &title, exposure);
-        return draw_map(canvas, area, model);
+        draw_revocation_result(canvas, area, model, &title, exposure);
+        draw_map(canvas, area, model);
+        return;
     }
-    let area = subject(canvas, area, "Secrets", &title, Text::default());
-    let Some(exposure) = &model.screen_cache.exposure else {
-        let text = match &model.older_records {
-            OlderRecords::Failed(cause) => warning(format!("cannot read the audit log: {cause}")),
-            _ if model.has_all_records() && has_secret(model, name) => {
-                warning(format!("there is no record of {leaked}"))
-            }
-            _ => dim("loading the audit log"),
-        };
-        return canvas.lines(area, [text]);
-    };
-    let sentences = |all: &[String]| -> Vec<Text> {
-        all.iter().flat_map(|sentence| wrap(sentence, area.width.saturating_sub(2).into())).map(dim).collect()
-    };
-    let mut others = sentences(&exposure.others);
-    // The list says so itself only if it has no other rows.
+
+    let area = draw_page_title(canvas, area, "Secrets", &title, Text::default());
+    if let Some(exposure) = &model.screen_cache.exposure {
+        draw_leak(canvas, area, model, exposure);
+    } else if let OlderRecords::Failed(cause) = &model.older_records {
+        canvas.lines(area, [warning(format!("cannot read the audit log: {cause}"))]);
+    } else if model.has_all_records() && has_secret(model, name) {
+        canvas.lines(area, [warning(format!("there is no record of {value_name}"))]);
+    } else {
+        canvas.lines(area, [dim("loading the audit log")]);
+    }
+}
+
+/// Draws who had the value, the steps that close the leak, and what wardroom cannot know.
+fn draw_leak(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Exposure) {
+    let width = wrap_width(area);
+    let mut other_holders = wrap_sentences(&exposure.others, width);
+    // An empty list says by itself that there are no holders. A list with other rows needs this sentence.
     if exposure.holders.is_empty() && model.selected(ListId::LeakHolders).is_some() {
-        others.insert(0, dim(exposure.without_holders()));
+        other_holders.insert(0, dim(exposure.without_holders()));
     }
-    let limits = sentences(&exposure.limits);
-    let steps = list::height_within(model, ListId::LeakSteps, area) + 1;
-    let [holders, below_holders, closing, cannot] = stack(
+    let steps_height = list::height_within(model, ListId::LeakSteps, area) + FIX_LINE_HEIGHT;
+    let limits_height = TITLE_HEIGHT + to_u16(wrap_sentences(&exposure.limits, width).len());
+    let [holders_area, others_area, steps_area, limits_area] = stack(
         area,
         [
-            Height::new(4, height(model, ListId::LeakHolders)),
-            Height::new(OTHERS_ROWS, to_u16(others.len())),
-            Height::new(steps, steps),
-            Height::new(0, to_u16(limits.len()) + 1),
+            Height::new(table_height(2), list::full_height(model, ListId::LeakHolders)),
+            Height::new(MIN_OTHER_HOLDERS_HEIGHT, to_u16(other_holders.len())),
+            Height::exact(steps_height),
+            Height::new(0, limits_height),
         ],
     );
-    let title = format!("Who had {}", exposure.version_names());
-    list::draw(canvas, holders, model, ListId::LeakHolders, &title, holders_note(model, holders, exposure));
-    axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
-    if others.len() > usize::from(below_holders.height) {
-        others.truncate(usize::from(below_holders.height).saturating_sub(1));
-        others.push(warning(format!("{} more possible holders: see the report", symbol::MORE)));
+
+    draw_holders(canvas, holders_area, model, exposure);
+    if other_holders.len() > usize::from(others_area.height) {
+        other_holders.truncate(usize::from(others_area.height).saturating_sub(1));
+        other_holders.push(warning(format!("{} more possible holders: see the report", symbol::MORE)));
     }
-    canvas.lines(below_holders, others);
-    list::draw(canvas, closing, model, ListId::LeakSteps, "Closing the leak", progress(model, exposure));
-    let restarts = selected_step(model).and_then(|row| row.step).map_or(0, |step| step.restarts.len());
-    if let Some(command) = selection::fix(model).filter(|_| closing.height == steps) {
-        canvas.lines(Rect { y: closing.bottom() - 1, height: 1, ..closing }, [fix_line(restarts, &command)]);
+    canvas.lines(others_area, other_holders);
+
+    list::draw(canvas, steps_area, model, ListId::LeakSteps, "Closing the leak", progress_note(model, exposure));
+    if steps_area.height == steps_height {
+        draw_selected_fix(canvas, line_at(steps_area, steps_area.bottom() - FIX_LINE_HEIGHT), model);
     }
-    // Half a sentence could say something else than the whole one.
-    let fits = |count: &usize| sentences(&exposure.limits[..*count]).len() < usize::from(cannot.height);
-    let Some(whole) = (1..=exposure.limits.len()).rfind(fits) else { return };
-    let note = if whole < exposure.limits.len() { dim("more in the report") } else { Text::default() };
-    let inner = canvas.section(cannot, "What wardroom cannot know or do", note, false);
-    canvas.lines(inner, sentences(&exposure.limits[..whole]));
+
+    // Only whole sentences are drawn, because a part of a sentence could be misleading.
+    let limits = &exposure.limits;
+    let fitting_count = (1..=limits.len())
+        .rfind(|count| wrap_sentences(&limits[..*count], width).len() < usize::from(limits_area.height));
+    let Some(fitting_count) = fitting_count else { return };
+    let note = if fitting_count < limits.len() { dim("more in the report") } else { Text::default() };
+    let inner = canvas.section(limits_area, LIMITS_TITLE, note, false);
+    canvas.lines(inner, wrap_sentences(&limits[..fitting_count], width));
     draw_map(canvas, area, model);
+}
+
+/// Wraps each sentence, and starts each one on a new line.
+fn wrap_sentences(sentences: &[String], width: usize) -> Vec<Text> {
+    sentences.iter().flat_map(|sentence| wrap(sentence, width)).map(dim).collect()
+}
+
+fn draw_holders(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Exposure) {
+    let title = format!("Who had {}", exposure.version_names());
+    let mut note = dim(exposure.period());
+    if area.height < list::full_height(model, ListId::LeakHolders) {
+        note = plain(format!("tab scrolls {}   ", format::count(exposure.holders.len(), "holder"))) + note;
+    }
+    list::draw(canvas, area, model, ListId::LeakHolders, &title, note);
+    axis::draw_over_heading(canvas, area, ListId::LeakHolders, &period(model));
+}
+
+/// Draws the command for the selected step, if it has one.
+fn draw_selected_fix(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let Some(command) = selection::fix(model) else { return };
+    let restart_count = match selected_step(model) {
+        Some(StepRow { step: Some(step), .. }) => step.restarts.len(),
+        _ => 0,
+    };
+    canvas.lines(area, [fix_line(restart_count, &command)]);
 }
 
 fn draw_map(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if let Some(secret) = selection::secret(model) {
-        map::draw_in_spare_room(canvas, area, model, secret);
+        map::draw_in_free_space(canvas, area, model, secret);
     }
 }
 
-/// After a revocation the steps come first, and then the selected one in full.
-fn draw_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, exposure: &Exposure) {
-    let verdict = match exposure.credentials.iter().rfind(|credential| credentials::is_open(credential)) {
+/// Draws the result of a revocation: the steps, an explanation of the selected step, and the holders if they fit.
+fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, exposure: &Exposure) {
+    let width = wrap_width(area);
+    let (explanation_title, explanation) = match selected_step(model) {
+        Some(row) if !row.is_done() => (row.title.clone(), explain_unfinished_step(model, exposure, &row, width)),
+        _ => (LIMITS_TITLE.to_owned(), wrap_sentences(&exposure.limits, width)),
+    };
+
+    let steps_height = list::height_within(model, ListId::LeakSteps, area) + BLANK_LINE;
+    let explanation_height = TITLE_HEIGHT + to_u16(explanation.len());
+    let mut holders_height = list::full_height(model, ListId::LeakHolders);
+    // The holders are left out unless blank lines fit between the parts. Without them, the steps would not stand out.
+    if steps_height + explanation_height + holders_height + 2 * BLANK_LINE > area.height {
+        holders_height = 0;
+    }
+    let [steps_area, explanation_area, holders_area] =
+        stack(area, [Height::exact(steps_height), Height::exact(explanation_height), Height::new(0, holders_height)]);
+
+    let note = open_credential_warning(exposure) + progress_note(model, exposure);
+    list::draw_spaced(canvas, steps_area, model, ListId::LeakSteps, title, note, BLANK_LINE);
+    let inner = canvas.section(explanation_area, explanation_title, Text::default(), false);
+    canvas.lines(inner, explanation);
+    draw_holders(canvas, holders_area, model, exposure);
+}
+
+/// Warns about the newest credential that is not withdrawn at the other system yet. Empty if there is none.
+fn open_credential_warning(exposure: &Exposure) -> Text {
+    match exposure.credentials.iter().rfind(|credential| credentials::is_open(credential)) {
         Some(credential) if credentials::is_key(credential) => bad("the key still works, "),
         Some(credential) if credentials::works(credential) => bad("the password still works, "),
         Some(_) => bad("its sessions may be open, "),
         None => Text::default(),
-    };
-    let width = usize::from(area.width.saturating_sub(2));
-    let (heading, lines) = if let Some(row) = selected_step(model).filter(|row| !row.is_done()) {
-        (row.title.clone(), open_step(model, exposure, &row, width))
-    } else {
-        let limits = exposure.limits.iter().flat_map(|sentence| wrap(sentence, width));
-        ("What wardroom cannot know or do".to_owned(), limits.map(dim).collect())
-    };
-    let steps = list::height_within(model, ListId::LeakSteps, area) + 1;
-    let text = to_u16(lines.len()) + 1;
-    // Without air between the parts, the steps would not stand out.
-    let holders = height(model, ListId::LeakHolders);
-    let holders = Height::new(0, if steps + text + holders + 2 <= area.height { holders } else { 0 });
-    let [closing, selected, holders] = stack(area, [Height::new(steps, steps), Height::new(text, text), holders]);
-    list::draw_spaced(canvas, closing, model, ListId::LeakSteps, title, verdict + progress(model, exposure), 1);
-    let inner = canvas.section(selected, heading, Text::default(), false);
-    canvas.lines(inner, lines);
-    let title = format!("Who had {}", exposure.version_names());
-    list::draw(canvas, holders, model, ListId::LeakHolders, &title, holders_note(model, holders, exposure));
-    axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
+    }
 }
 
-/// Why a step is open, and how to do it.
-fn open_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize) -> Vec<Text> {
-    let mut paragraphs = Vec::new();
+/// Explains why a step is not done yet, and how to do it.
+fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize) -> Vec<Text> {
     let Some(step) = row.step else {
         let Some(remainder) = &row.remainder else { return Vec::new() };
-        let mut lines: Vec<Text> = wrap(&remainder.reason, width).into_iter().map(plain).collect();
+        let mut lines = wrap_styled(&remainder.reason, width, Tone::Plain);
         lines.extend([Text::default(), fix_line(0, &remainder.command)]);
         return lines;
     };
-    let failed = exposure.credentials.iter().rfind(|credential| credential.failure.is_some());
-    match failed.filter(|_| step.has_failed) {
-        Some(credential) => {
-            let retry_at_ms = credential.failure.as_ref().map_or(0, |failure| failure.retry_at_ms);
-            let next = time::relative(model.now_ms, retry_at_ms.max(model.now_ms + 1_000));
-            paragraphs.push((credentials::problem(credential), Tone::Plain));
-            paragraphs.push((format!("wardroom tries again {next}, also after a restart."), Tone::Dim));
-        }
-        None => paragraphs.push((step.proof.clone(), Tone::Plain)),
-    }
+
+    let mut lines = explain_step_state(model, exposure, step, width);
     if step.goal == Goal::Unused {
-        paragraphs.push(("A program keeps what it has read in its memory until it exits.".to_owned(), Tone::Dim));
+        lines.extend(wrap_styled("A program keeps what it has read in its memory until it exits.", width, Tone::Dim));
     }
     if !step.sql.is_empty() {
-        paragraphs.push((format!("To do it yourself: {}", step.sql), Tone::Plain));
-    }
-    let mut lines = Vec::new();
-    for (text, tone) in paragraphs {
-        lines.extend(wrap(&text, width).into_iter().map(|line| styled(line, tone)));
-    }
-    if !step.command.is_empty() && step.sql.is_empty() {
+        lines.extend(wrap_styled(&format!("To do it yourself: {}", step.sql), width, Tone::Plain));
+    } else if !step.command.is_empty() {
         lines.extend([Text::default(), fix_line(step.restarts.len(), &step.command)]);
     }
     lines
 }
 
-/// The period, and the number of holders if not all of them are in view.
-fn holders_note(model: &Model, area: Rect, exposure: &Exposure) -> Text {
-    if area.height >= height(model, ListId::LeakHolders) {
-        return dim(exposure.period());
+/// Says why the last attempt at the step failed and when wardroom retries, or else what the step still lacks.
+fn explain_step_state(model: &Model, exposure: &Exposure, step: &Step, width: usize) -> Vec<Text> {
+    /// A retry that is overdue is still announced as being in the future.
+    const MIN_RETRY_DELAY_MS: i64 = 1_000;
+
+    if step.has_failed
+        && let Some(credential) = exposure.credentials.iter().rfind(|credential| credential.failure.is_some())
+        && let Some(failure) = &credential.failure
+    {
+        let retry_time = time::relative(model.now_ms, failure.retry_at_ms.max(model.now_ms + MIN_RETRY_DELAY_MS));
+        let retry_note = format!("wardroom tries again {retry_time}, also after a restart.");
+        let mut lines = wrap_styled(&credentials::problem(credential), width, Tone::Plain);
+        lines.extend(wrap_styled(&retry_note, width, Tone::Dim));
+        return lines;
     }
-    plain(format!("tab scrolls {}   ", format::count(exposure.holders.len(), "holder"))) + dim(exposure.period())
+    wrap_styled(&step.proof, width, Tone::Plain)
 }
 
-fn fix_line(restarts: usize, command: &str) -> Text {
-    match restarts {
-        0 | 1 => key("f") + dim("  $ ") + plain(command),
-        services => key("f") + plain(format!("  restart these {services} services")),
+/// Says what the key `f` does: it runs the command, or restarts several services.
+fn fix_line(restart_count: usize, command: &str) -> Text {
+    if restart_count > 1 {
+        key("f") + plain(format!("  restart these {restart_count} services"))
+    } else {
+        key("f") + dim("  $ ") + plain(command)
     }
 }
 
-/// Green only if nothing remains.
-fn progress(model: &Model, exposure: &Exposure) -> Text {
+/// Says how many steps are done. The note is green only if all of them are.
+fn progress_note(model: &Model, exposure: &Exposure) -> Text {
     let rows = step_rows(model);
-    let done = rows.iter().filter(|row| row.is_done()).count();
-    if done == rows.len() {
-        good(format!("{} {}, {done} of {done} done", symbol::GOOD, exposure.state()))
+    let done_count = rows.iter().filter(|row| row.is_done()).count();
+    if done_count == rows.len() {
+        good(format!("{} {}, {done_count} of {done_count} done", symbol::GOOD, exposure.state()))
     } else if exposure.is_closed() && model.screen_cache.disruptions.is_empty() {
         warning(format!("{} {}", symbol::WARNING, exposure.state()))
     } else {
-        warning(format!("{done} of {} done", rows.len()))
+        warning(format!("{done_count} of {} done", rows.len()))
     }
 }

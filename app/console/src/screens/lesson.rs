@@ -3,6 +3,10 @@
 use ratatui::layout::Rect;
 
 use super::Canvas;
+use super::parts::layout::{
+    BLANK_LINE, COLUMN_GAP, MARKER_WIDTH, TITLE_HEIGHT, first_lines, split_columns, wrap_width,
+};
+use super::parts::text::join_texts;
 use crate::input::Key;
 use crate::keymap::{self, Action};
 use crate::lesson::{LESSONS, file};
@@ -11,226 +15,283 @@ use crate::model::lesson_state::{LessonStage, LessonState};
 use crate::model::size::{LESSON_AT_SIDE_FROM, LESSON_WIDTH};
 use crate::rows::lesson::facts;
 use crate::rows::lesson::prose_text;
-use crate::theme::{Tint, symbol};
-use crate::widgets::warning;
-use crate::widgets::{SafeText, Text, accent, bad, below, dim, good, key, plain, strong, to_u16, wrap};
+use crate::theme::{Tint, Tone, symbol};
+use crate::widgets::{SafeText, Text, accent, below, dim, good, key, plain, strong, styled, to_u16, warning, wrap};
 
-/// The most lines that a lesson takes below the screen.
-const LINES_MAX: u16 = 7;
-/// The title and the keys.
-const FRAME_LINES: u16 = 2;
-/// The name of a row begins at most so far from the left edge, after its symbol.
-const NAME_INDENT: u16 = 3;
-const KEYS: [&str; 5] = ["F1", "F2", "F3", "F4", "F5"];
+/// The maximum height of a lesson that is drawn below the screen.
+const MAX_BOTTOM_HEIGHT: u16 = 7;
+/// The height of the lesson's keys when it is drawn below the screen.
+const BOTTOM_KEYS_HEIGHT: u16 = 1;
+/// The blank lines above the lesson's keys when it is drawn beside the screen.
+const SIDE_KEYS_GAP: usize = 2;
+/// The columns of the title line that hold neither the title nor the progress: margins, spaces and a short rule.
+const TITLE_SPACING: usize = 6;
+/// The maximum distance from the left edge of a list to the name in a row, which may follow a symbol.
+const MAX_NAME_INDENT: u16 = 3;
+const FUNCTION_KEYS: [&str; 5] = ["F1", "F2", "F3", "F4", "F5"];
 
-/// Splits off the room for the lesson.
-pub fn split(model: &Model, area: Rect) -> [Rect; 2] {
-    let none = Rect { height: 0, ..area };
+/// Splits the area into one part for the screen and one for the lesson. The second is empty if no lesson is drawn.
+pub fn split_area(model: &Model, area: Rect) -> [Rect; 2] {
     match model.shown_lesson() {
-        Some(_) if area.width >= LESSON_AT_SIDE_FROM => {
-            let width = area.width - LESSON_WIDTH;
-            [Rect { width, ..area }, Rect { x: area.x + width, width: LESSON_WIDTH, ..area }]
+        Some(_) if area.width >= LESSON_AT_SIDE_FROM => split_columns(area, area.width - LESSON_WIDTH),
+        Some(lesson_state) if area.height > 2 * MAX_BOTTOM_HEIGHT => {
+            let text_height = to_u16(short_text(model, lesson_state, wrap_width(area)).len());
+            let lesson_height = text_height.saturating_add(TITLE_HEIGHT + BOTTOM_KEYS_HEIGHT).min(MAX_BOTTOM_HEIGHT);
+            let screen_height = area.height - lesson_height;
+            [first_lines(area, screen_height), below(area, screen_height)]
         }
-        Some(lesson_state) if area.height > 2 * LINES_MAX => {
-            let text = short(model, lesson_state, usize::from(area.width.saturating_sub(2)));
-            let lines = LINES_MAX.min(to_u16(text.len()).saturating_add(FRAME_LINES));
-            let height = area.height - lines;
-            [Rect { height, ..area }, Rect { y: area.y + height, height: lines, ..area }]
-        }
-        _ => [area, none],
+        _ => [area, Rect { height: 0, ..area }],
     }
 }
 
-/// What the header shows instead of the cluster's name.
-pub fn heading(model: &Model) -> Option<String> {
+/// What the header shows during a lesson, instead of the cluster's name.
+pub fn header_label(model: &Model) -> Option<String> {
     let lesson_state = model.lesson_state.as_ref()?;
-    Some(
-        lesson_state
-            .number
-            .map_or_else(|| "lesson".to_owned(), |number| format!("lesson {number} of {}", LESSONS.len())),
-    )
+    Some(match lesson_state.number {
+        Some(number) => format!("lesson {number} of {}", LESSONS.len()),
+        None => "lesson".to_owned(),
+    })
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let Some(lesson_state) = model.shown_lesson().filter(|_| area.height > 0) else { return };
-    let is_at_side = area.height > LINES_MAX;
-    let number = lesson_state.number.map_or_else(String::new, |number| format!("{number} {} ", symbol::NOTHING));
+    let Some(lesson_state) = model.shown_lesson() else { return };
+    if area.height == 0 {
+        return;
+    }
+    let inner = draw_title(canvas, area, lesson_state);
+    if area.height > MAX_BOTTOM_HEIGHT {
+        draw_at_side(canvas, below(inner, BLANK_LINE), model, lesson_state);
+    } else {
+        draw_at_bottom(canvas, inner, model, lesson_state);
+    }
+}
+
+/// Draws the number and title of the lesson, and its progress. Returns the area below.
+fn draw_title(canvas: &mut Canvas<'_>, area: Rect, lesson_state: &LessonState) -> Rect {
+    let number = match lesson_state.number {
+        Some(number) => format!("{number} {} ", symbol::NOTHING),
+        None => String::new(),
+    };
     let progress = match (&lesson_state.stage, lesson_state.lesson.minutes) {
         (LessonStage::Confirming, Some(minutes)) => format!("{minutes} min"),
         (LessonStage::Ended, _) => "finished".to_owned(),
         _ => format!("goal {} of {}", lesson_state.reached + 1, lesson_state.lesson.goals.len()),
     };
-    // A long title leaves room for the progress.
-    let room = usize::from(area.width).saturating_sub(progress.len() + 6);
-    let title = SafeText::new(&format!("{number}{}", lesson_state.lesson.title)).cut(room);
-    let inner = canvas.section(area, title, dim(progress), false);
-    let inner = if is_at_side { below(inner, 1) } else { inner };
-    let width = usize::from(inner.width.saturating_sub(2));
-    let mut lines = if is_at_side { page(model, lesson_state, width, true) } else { short(model, lesson_state, width) };
-    let keys = keys(model, lesson_state, width);
-    let room = usize::from(inner.height).saturating_sub(if is_at_side { keys.len() + 2 } else { 1 });
-    if lines.len() > room && is_at_side {
-        lines = page(model, lesson_state, width, false);
+    // A long title is cut, so that the progress stays visible.
+    let title_width = usize::from(area.width).saturating_sub(progress.len() + TITLE_SPACING);
+    let title = SafeText::new(&format!("{number}{}", lesson_state.lesson.title)).cut(title_width);
+    canvas.section(area, title, dim(progress), false)
+}
+
+/// Draws the longest form of the lesson's text that fits, followed by its keys.
+fn draw_at_side(canvas: &mut Canvas<'_>, area: Rect, model: &Model, lesson_state: &LessonState) {
+    let width = wrap_width(area);
+    let keys = key_lines(model, lesson_state, width);
+    let text_height = usize::from(area.height).saturating_sub(keys.len() + SIDE_KEYS_GAP);
+
+    let story = wrap_prose(&prose_text(model, &lesson_state.lesson.story), width, Tone::Plain);
+    let mut lines = full_text(model, lesson_state, width, story);
+    if lines.len() > text_height {
+        lines = full_text(model, lesson_state, width, Vec::new());
     }
-    if lines.len() > room && is_at_side {
-        lines = short(model, lesson_state, width);
+    if lines.len() > text_height {
+        lines = short_text(model, lesson_state, width);
     }
-    lines.truncate(room);
-    if is_at_side {
-        lines.extend([Text::default(), Text::default()]);
-    } else {
-        lines.resize(room, Text::default());
-    }
+
+    lines.truncate(text_height);
+    lines.extend(std::iter::repeat_n(Text::default(), SIDE_KEYS_GAP));
     lines.extend(keys);
-    canvas.lines(inner, lines);
+    canvas.lines(area, lines);
 }
 
-/// Marks the one row that the goal tells the learner to look at. The screen has to be drawn in `area` already.
-pub fn highlight(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+/// Draws the short form of the lesson's text, and its keys on the last line.
+fn draw_at_bottom(canvas: &mut Canvas<'_>, area: Rect, model: &Model, lesson_state: &LessonState) {
+    let width = wrap_width(area);
+    let mut lines = short_text(model, lesson_state, width);
+    lines.resize(area.height.saturating_sub(BOTTOM_KEYS_HEIGHT).into(), Text::default());
+    lines.extend(key_lines(model, lesson_state, width));
+    canvas.lines(area, lines);
+}
+
+/// Highlights the row that the goal tells the learner to look at. The screen must already be drawn in `area`.
+pub fn highlight_goal_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(goal) = model.shown_lesson().and_then(LessonState::latest_goal) else { return };
-    // The first row that has the text as its name, or else the first that has it anywhere.
-    let places = canvas.find(area, prose_text(model, &goal.look).trim());
-    if let Some(place) = places.into_iter().min_by_key(|place| place.x > area.x + NAME_INDENT) {
-        canvas.tint(place, Tint::Warning);
-        canvas.text((area.x, place.y), 1, warning(symbol::RIGHT));
+    let matches = canvas.find(area, prose_text(model, &goal.look).trim());
+    // Prefer the first row that has the text as its name, and otherwise take the first match anywhere.
+    let best_match = matches.into_iter().min_by_key(|text_area| text_area.x > area.x + MAX_NAME_INDENT);
+    if let Some(text_area) = best_match {
+        canvas.tint(text_area, Tint::Warning);
+        canvas.text((area.x, text_area.y), 1, warning(symbol::RIGHT));
     }
 }
 
-/// The keys that work now, with their labels.
-fn offers(model: &Model, lesson_state: &LessonState) -> Vec<(String, &'static str)> {
-    let (next, again, hide, list) =
-        (("F3", "next lesson"), ("F4", "start again"), ("F5", "hide"), (":learn list", "all lessons"));
-    let own = match lesson_state.stage {
+/// The name and the label of each key that works in the current stage of the lesson.
+fn available_keys(model: &Model, lesson_state: &LessonState) -> Vec<(String, &'static str)> {
+    let next = ("F3", "next lesson");
+    let restart = ("F4", "start again");
+    let hide = ("F5", "hide");
+    let list = (":learn list", "all lessons");
+    let stage_keys = match lesson_state.stage {
         LessonStage::Confirming => vec![("F4", "start"), next, hide, list],
-        LessonStage::Running => vec![("F1", "hint"), ("F2", "show me"), next, again, hide],
+        LessonStage::Running => vec![("F1", "hint"), ("F2", "show me"), next, restart, hide],
         LessonStage::Ended if !lesson_state.lesson.answer.0.is_empty() => {
-            vec![("F1", "answer"), next, again, hide, list]
+            vec![("F1", "answer"), next, restart, hide, list]
         }
-        LessonStage::Ended | LessonStage::Failed(_) => vec![next, again, hide, list],
+        LessonStage::Ended | LessonStage::Failed(_) => vec![next, restart, hide, list],
         LessonStage::Starting | LessonStage::Preparing(_) | LessonStage::CatchingUp(_) => vec![next, hide],
     };
-    let mut offers: Vec<_> = own.into_iter().map(|(name, label)| (name.to_owned(), label)).collect();
+    let mut keys: Vec<_> = stage_keys.into_iter().map(|(name, label)| (name.to_owned(), label)).collect();
+
     let slow_motion = keymap::bar(model).into_iter().find(|(_, action, _)| *action == Action::SlowMotion);
-    if let Some((pressed, ..)) = slow_motion
+    if let Some((slow_motion_key, ..)) = slow_motion
         && lesson_state.stage == LessonStage::Running
     {
-        offers.push((pressed.name(), if model.is_in_slow_motion() { "full speed" } else { "slow" }));
+        keys.push((slow_motion_key.name(), if model.is_in_slow_motion() { "full speed" } else { "slow" }));
     }
-    offers
+    keys
 }
 
-/// The keys on as many lines as they need.
-fn keys(model: &Model, lesson_state: &LessonState, width: usize) -> Vec<Text> {
-    let mut lines = vec![Text::default()];
-    for (name, label) in offers(model, lesson_state) {
+/// The available keys with their labels, on as many lines as they need.
+fn key_lines(model: &Model, lesson_state: &LessonState, width: usize) -> Vec<Text> {
+    const GAP: &str = "  ";
+
+    let mut lines = Vec::new();
+    let mut current_line = Text::default();
+    for (name, label) in available_keys(model, lesson_state) {
         let item = key(name) + dim(format!(" {label}"));
-        let line = lines.pop().unwrap_or_default();
-        match line.width() {
-            0 => lines.push(item),
-            used if used + 2 + item.width() <= width => lines.push(line + "  ".into() + item),
-            _ => lines.extend([line, item]),
+        if current_line.width() == 0 {
+            current_line = item;
+        } else if current_line.width() + GAP.len() + item.width() <= width {
+            current_line = current_line + GAP.into() + item;
+        } else {
+            lines.push(current_line);
+            current_line = item;
         }
     }
+    lines.push(current_line);
     lines
 }
 
-/// What is said before the goals, and instead of them.
-fn state(lesson_state: &LessonState) -> Option<String> {
+/// Explains why the lesson is not running yet. `None` once it has started.
+fn preparation_message(lesson_state: &LessonState) -> Option<String> {
     match &lesson_state.stage {
         LessonStage::Confirming => {
             Some("The lesson removes all secrets, services and operators of this demo.".to_owned())
         }
         LessonStage::Starting => Some("The cluster is starting.".to_owned()),
         LessonStage::Preparing(_) | LessonStage::CatchingUp(_) => Some("The lesson is being prepared.".to_owned()),
-        LessonStage::Failed(why) => Some(format!("The lesson could not be prepared: {why}")),
+        LessonStage::Failed(reason) => Some(format!("The lesson could not be prepared: {reason}")),
         LessonStage::Running | LessonStage::Ended => None,
     }
 }
 
-fn wrapped(text: &str, width: usize, tone: fn(String) -> Text) -> impl Iterator<Item = Text> {
-    let lines = if text.trim().is_empty() { Vec::new() } else { wrap(text, width) };
-    lines.into_iter().map(move |line| with_keys(&line, tone))
+/// Wraps a text of the lesson, and styles the keys that it names. A blank text gives no lines.
+fn wrap_prose(text: &str, width: usize, tone: Tone) -> Vec<Text> {
+    if text.trim().is_empty() {
+        return Vec::new();
+    }
+    wrap(text, width).iter().map(|line| style_keys(line, tone)).collect()
 }
 
-/// Draws `<enter>` as a key. Angle brackets around anything else stay.
-fn with_keys(line: &str, tone: fn(String) -> Text) -> Text {
+/// Styles a key name such as `<enter>` as a key, without its angle brackets. Brackets around anything else are kept.
+fn style_keys(line: &str, tone: Tone) -> Text {
     let mut parts = line.split('<');
-    let mut text = tone(parts.next().unwrap_or_default().to_owned());
+    let mut text = styled(parts.next().unwrap_or_default(), tone);
     for part in parts {
         text = match part.split_once('>') {
-            Some((name, rest)) if is_key(name) => text + key(name) + tone(rest.to_owned()),
-            _ => text + tone(format!("<{part}")),
+            Some((name, after_key)) if is_key(name) => text + key(name) + styled(after_key, tone),
+            _ => text + styled(format!("<{part}"), tone),
         };
     }
     text
 }
 
 fn is_key(name: &str) -> bool {
-    Key::named(name).is_some() || KEYS.contains(&name)
+    Key::named(name).is_some() || FUNCTION_KEYS.contains(&name)
 }
 
-/// The keys of a goal. Words that name no key are typed, or chosen from a menu.
+/// The keys to press for a goal. Words that are not key names stand for text to type or for menu items, and stay plain.
 fn goal_keys(goal: &file::Goal) -> Text {
     let words = goal.keys.split_whitespace().map(|word| if is_key(word) { key(word) } else { plain(word) });
-    words.reduce(|all, word| all + " ".into() + word).unwrap_or_default()
+    join_texts(words, " ")
 }
 
-fn mark(lesson_state: &LessonState, at: usize) -> Text {
-    match at {
-        at if at < lesson_state.reached => good(symbol::GOOD),
-        at if at == lesson_state.reached && lesson_state.stage == LessonStage::Running => accent(symbol::UNDER_WAY),
-        _ => dim(symbol::WAITING),
+/// The symbol that shows whether the goal with this index is reached, current or still ahead.
+fn goal_marker(lesson_state: &LessonState, index: usize) -> Text {
+    if index < lesson_state.reached {
+        good(symbol::GOOD)
+    } else if index == lesson_state.reached && lesson_state.stage == LessonStage::Running {
+        accent(symbol::UNDER_WAY)
+    } else {
+        dim(symbol::WAITING)
     }
 }
 
-/// A goal with its mark, and its first keys on the right. Many keys get a line of their own.
-fn goal(lesson_state: &LessonState, at: usize, goal: &file::Goal, width: usize) -> Vec<Text> {
-    let keys = if at == lesson_state.reached && !goal.keys.is_empty() {
+/// A goal with its marker, and its keys aligned on the right. The keys get a line of their own if they would take more
+/// than a third of the width.
+fn goal_lines(lesson_state: &LessonState, index: usize, goal: &file::Goal, width: usize) -> Vec<Text> {
+    let keys = if index == lesson_state.reached && !goal.keys.is_empty() {
         dim("keys: ") + goal_keys(goal)
     } else {
         goal_keys(goal).dimmed()
     };
-    let is_beside = keys.width() * 3 <= width;
-    let room = width.saturating_sub(if is_beside { keys.width() + 4 } else { 2 });
-    let mut task = wrap(&goal.task, room).into_iter();
-    let first = mark(lesson_state, at) + plain(format!(" {}", task.next().unwrap_or_default()));
-    let rest = task.map(|line| plain(format!("  {line}")));
-    if is_beside {
-        return std::iter::once(first.padded(room + 4) + keys).chain(rest).collect();
+    let are_keys_beside = keys.width() * 3 <= width;
+    let keys_column = width.saturating_sub(keys.width());
+    let spacing = usize::from(MARKER_WIDTH + COLUMN_GAP);
+    let task_width =
+        if are_keys_beside { keys_column.saturating_sub(spacing) } else { width.saturating_sub(MARKER_WIDTH.into()) };
+
+    let mut task_lines = wrap(&goal.task, task_width).into_iter();
+    let first_line = goal_marker(lesson_state, index) + plain(format!(" {}", task_lines.next().unwrap_or_default()));
+    let mut lines = vec![first_line];
+    lines.extend(task_lines.map(|line| plain(format!("  {line}"))));
+    if are_keys_beside {
+        lines[0] = std::mem::take(&mut lines[0]).padded(task_width + spacing) + keys;
+    } else {
+        lines.push(Text::default().padded(keys_column) + keys);
     }
-    let keys = Text::default().padded(width.saturating_sub(keys.width())) + keys;
-    std::iter::once(first).chain(rest).chain([keys]).collect()
+    lines
 }
 
-/// What the last reached goal has shown.
-fn notice(model: &Model, lesson_state: &LessonState) -> String {
-    let last = lesson_state.reached.checked_sub(1).and_then(|at| lesson_state.lesson.goals.get(at));
-    last.map_or_else(String::new, |goal| prose_text(model, &goal.notice))
+/// What the learner should notice after the most recently reached goal. Empty before the first goal is reached.
+fn notice_text(model: &Model, lesson_state: &LessonState) -> String {
+    if let Some(index) = lesson_state.reached.checked_sub(1)
+        && let Some(goal) = lesson_state.lesson.goals.get(index)
+    {
+        return prose_text(model, &goal.notice);
+    }
+    String::new()
 }
 
-fn hint(model: &Model, lesson_state: &LessonState) -> String {
-    let current = lesson_state.lesson.goals.get(lesson_state.reached).filter(|_| lesson_state.shows_hint);
-    current.map_or_else(String::new, |goal| {
-        let hint = prose_text(model, &goal.hint);
-        match (hint.trim(), goal.show.is_empty()) {
-            ("", true) => {
-                "You do not need to press anything: the cluster reaches this goal by itself. <F4> restarts the lesson."
-                    .to_owned()
-            }
-            ("", false) => "There is no hint for this goal. Press <F2> to see the solution.".to_owned(),
-            _ => hint,
-        }
-    })
+/// The hint for the current goal. Empty unless the learner has asked for it.
+fn hint_text(model: &Model, lesson_state: &LessonState) -> String {
+    if !lesson_state.shows_hint {
+        return String::new();
+    }
+    let Some(goal) = lesson_state.lesson.goals.get(lesson_state.reached) else { return String::new() };
+    let hint = prose_text(model, &goal.hint);
+    if !hint.trim().is_empty() {
+        hint
+    } else if goal.show.is_empty() {
+        "You do not need to press anything: the cluster reaches this goal by itself. <F4> restarts the lesson."
+            .to_owned()
+    } else {
+        "There is no hint for this goal. Press <F2> to see the solution.".to_owned()
+    }
 }
 
-/// What the lesson says about a mistake that the learner has made in the current goal.
-fn slip(model: &Model, lesson_state: &LessonState) -> String {
-    let source = facts(model);
-    let made = lesson_state.goal().and_then(|goal| goal.slips.iter().find(|slip| slip.when.holds(&source)));
-    made.map_or_else(String::new, |slip| prose_text(model, &slip.say))
+/// What the lesson says about a mistake that the learner has made in the current goal. Empty if there is none.
+fn mistake_text(model: &Model, lesson_state: &LessonState) -> String {
+    let Some(goal) = lesson_state.goal() else { return String::new() };
+    let lesson_facts = facts(model);
+    match goal.slips.iter().find(|mistake| mistake.when.holds(&lesson_facts)) {
+        Some(mistake) => prose_text(model, &mistake.say),
+        None => String::new(),
+    }
 }
 
-fn question(model: &Model, lesson_state: &LessonState) -> String {
+/// The closing question. Empty until the lesson has ended.
+fn question_text(model: &Model, lesson_state: &LessonState) -> String {
     if lesson_state.stage == LessonStage::Ended {
         prose_text(model, &lesson_state.lesson.question)
     } else {
@@ -238,63 +299,78 @@ fn question(model: &Model, lesson_state: &LessonState) -> String {
     }
 }
 
-fn answer(model: &Model, lesson_state: &LessonState) -> String {
-    let is_wanted = lesson_state.stage == LessonStage::Ended && lesson_state.shows_hint;
-    if is_wanted { prose_text(model, &lesson_state.lesson.answer) } else { String::new() }
+/// The answer to the closing question. Empty unless the learner has asked for it.
+fn answer_text(model: &Model, lesson_state: &LessonState) -> String {
+    let is_requested = lesson_state.stage == LessonStage::Ended && lesson_state.shows_hint;
+    if is_requested { prose_text(model, &lesson_state.lesson.answer) } else { String::new() }
 }
 
-/// The whole lesson, for the side of a wide terminal.
-fn page(model: &Model, lesson_state: &LessonState, width: usize, with_story: bool) -> Vec<Text> {
-    let mut lines = Vec::new();
-    let mut part = |title: &str, body: Vec<Text>| {
-        if !body.is_empty() {
-            lines.extend((!lines.is_empty()).then(Text::default));
-            lines.extend((!title.is_empty()).then(|| strong(title)));
-            lines.extend(body);
-        }
-    };
-    if with_story {
-        part("", wrapped(&prose_text(model, &lesson_state.lesson.story), width, plain).collect());
+/// The whole lesson, for the side of a wide terminal. It starts with the lines of `story`, which may be empty.
+fn full_text(model: &Model, lesson_state: &LessonState, width: usize, story: Vec<Text>) -> Vec<Text> {
+    let mut lines = story;
+    if let Some(message) = preparation_message(lesson_state) {
+        let tone = if matches!(lesson_state.stage, LessonStage::Failed(_)) { Tone::Bad } else { Tone::Accent };
+        append_section(&mut lines, "", wrap_prose(&message, width, tone));
     }
-    if let Some(state) = state(lesson_state) {
-        let tone = if matches!(lesson_state.stage, LessonStage::Failed(_)) { bad } else { accent };
-        part("", wrapped(&state, width, tone).collect());
-    }
+
     let goals = lesson_state.lesson.goals.iter().enumerate();
-    part("Your task", goals.flat_map(|(at, it)| goal(lesson_state, at, it, width)).collect());
-    part("Not quite", wrapped(&slip(model, lesson_state), width, warning).collect());
-    part("Hint", wrapped(&hint(model, lesson_state), width, plain).collect());
-    part("What to notice", wrapped(&notice(model, lesson_state), width, plain).collect());
-    part("Question", wrapped(&question(model, lesson_state), width, dim).collect());
-    part("Answer", wrapped(&answer(model, lesson_state), width, plain).collect());
+    let task_lines = goals.flat_map(|(index, goal)| goal_lines(lesson_state, index, goal, width));
+    append_section(&mut lines, "Your task", task_lines.collect());
+    append_section(&mut lines, "Not quite", wrap_prose(&mistake_text(model, lesson_state), width, Tone::Warning));
+    append_section(&mut lines, "Hint", wrap_prose(&hint_text(model, lesson_state), width, Tone::Plain));
+    append_section(&mut lines, "What to notice", wrap_prose(&notice_text(model, lesson_state), width, Tone::Plain));
+    append_section(&mut lines, "Question", wrap_prose(&question_text(model, lesson_state), width, Tone::Dim));
+    append_section(&mut lines, "Answer", wrap_prose(&answer_text(model, lesson_state), width, Tone::Plain));
     lines
 }
 
-/// The current goal, and the text that matters most now, for a few lines below the screen.
-fn short(model: &Model, lesson_state: &LessonState, width: usize) -> Vec<Text> {
-    let answer = answer(model, lesson_state);
-    if !answer.is_empty() {
-        return wrapped(&question(model, lesson_state), width, dim).chain(wrapped(&answer, width, plain)).collect();
+/// Appends a section after a blank line, unless its body is empty. An empty title is left out.
+fn append_section(lines: &mut Vec<Text>, title: &str, body: Vec<Text>) {
+    if body.is_empty() {
+        return;
     }
-    let current =
-        lesson_state.lesson.goals.get(lesson_state.reached).filter(|_| lesson_state.stage == LessonStage::Running);
-    let task = current.map(|it| goal(lesson_state, lesson_state.reached, it, width));
-    let slip = slip(model, lesson_state);
-    let texts = [
-        state(lesson_state).unwrap_or_default(),
-        slip.clone(),
-        hint(model, lesson_state),
-        notice(model, lesson_state),
-        question(model, lesson_state),
-        prose_text(model, &lesson_state.lesson.story),
+    if !lines.is_empty() {
+        lines.push(Text::default());
+    }
+    if !title.is_empty() {
+        lines.push(strong(title));
+    }
+    lines.extend(body);
+}
+
+/// The lesson in a few lines: the current goal, and the one text that matters most at the moment.
+fn short_text(model: &Model, lesson_state: &LessonState, width: usize) -> Vec<Text> {
+    let answer = answer_text(model, lesson_state);
+    if !answer.is_empty() {
+        let mut lines = wrap_prose(&question_text(model, lesson_state), width, Tone::Dim);
+        lines.extend(wrap_prose(&answer, width, Tone::Plain));
+        return lines;
+    }
+
+    let mut lines = Vec::new();
+    if lesson_state.stage == LessonStage::Running
+        && let Some(goal) = lesson_state.lesson.goals.get(lesson_state.reached)
+    {
+        lines = goal_lines(lesson_state, lesson_state.reached, goal, width);
+    }
+
+    let texts_by_importance = [
+        (preparation_message(lesson_state).unwrap_or_default(), Tone::Plain),
+        (mistake_text(model, lesson_state), Tone::Warning),
+        (hint_text(model, lesson_state), Tone::Plain),
+        (notice_text(model, lesson_state), Tone::Plain),
+        (question_text(model, lesson_state), Tone::Plain),
+        (prose_text(model, &lesson_state.lesson.story), Tone::Plain),
     ];
-    let mut texts = texts.iter().filter(|text| !text.trim().is_empty());
-    let mut lines: Vec<Text> = task.into_iter().flatten().collect();
-    let first = texts.next().cloned().unwrap_or_default();
-    lines.extend(wrapped(&first, width, if first == slip { warning } else { plain }));
-    // At the end, the question follows what was to be noticed.
-    if lesson_state.stage == LessonStage::Ended {
-        lines.extend(texts.next().into_iter().flat_map(|text| wrapped(text, width, dim)));
+    let mut texts = texts_by_importance.iter().filter(|(text, _)| !text.trim().is_empty());
+    if let Some((text, tone)) = texts.next() {
+        lines.extend(wrap_prose(text, width, *tone));
+    }
+    // A finished lesson shows a second text, so that the closing question follows the last notice.
+    if lesson_state.stage == LessonStage::Ended
+        && let Some((text, _)) = texts.next()
+    {
+        lines.extend(wrap_prose(text, width, Tone::Dim));
     }
     lines
 }

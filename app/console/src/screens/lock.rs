@@ -1,11 +1,12 @@
-//! Draws the unlock screen: the locked managers of the connected process, and the field for their key. A locked manager
-//! knows no other manager, so no other one is drawn.
+//! Draws the unlock screen: the locked managers of the connected process, and the field for their unlock key. A locked
+//! manager knows nothing about the rest of the cluster, so managers in other processes are not drawn.
 
 use ratatui::layout::{Position, Rect};
 use wardroom_api::v1::LockedManager;
 use wardroom_view::{format, time};
 
 use super::Canvas;
+use super::parts::layout::{BLANK_LINE, COLUMN_GAP, MARGIN, blank_line_if, content_width, wrap_width};
 use crate::model::lock::Shares;
 use crate::model::{Locked, Model};
 use crate::theme::{Tone, symbol};
@@ -14,49 +15,61 @@ use crate::widgets::{Border, Text, below, dim, plain, strong, to_u16, warning};
 
 const BOX_WIDTH: u16 = 24;
 const BOX_HEIGHT: u16 = 5;
-/// From this height on, the managers are boxes and the field is explained.
-const ROOMY_FROM: u16 = 16;
-/// The width of the names before the field and the lines below it, and that of the field.
-const LABEL: usize = 12;
-const FIELD: u16 = 48;
+/// From this height on, each manager is drawn as a box, and the field has explanations.
+const MIN_SPACIOUS_HEIGHT: u16 = 16;
+/// From this height on, a blank line separates the title from the boxes.
+const MIN_HEIGHT_FOR_TITLE_GAP: u16 = 18;
+/// The width of the labels, such as `Unlock key` and `Shares`.
+const LABEL_WIDTH: usize = 12;
+const FIELD_WIDTH: u16 = 48;
+/// The width of the shaded bar that stands for a manager's encrypted data.
+const ENCRYPTED_BAR_WIDTH: usize = 12;
+const MAX_SHARE_DOTS: usize = 16;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked) {
-    let managers = locked.facts.as_ref().map_or(&[][..], |facts| &facts.managers);
+    let (managers, note) = match &locked.facts {
+        Some(status) => (status.managers.as_slice(), Text::default()),
+        None => (&[][..], dim("asking the manager ...")),
+    };
     let title = match managers {
         [] => "This manager is locked".to_owned(),
-        [manager] => format!("{} is locked", name(manager)),
+        [manager] => format!("{} is locked", manager_name(manager)),
         _ => format!("{} managers are locked", managers.len()),
     };
-    let is_roomy = area.height >= ROOMY_FROM;
-    let note = if locked.facts.is_none() { dim("asking the manager ...") } else { Text::default() };
-    let mut rest = canvas.section(area, title, note, true);
-    if is_roomy {
-        rest = draw_boxes(canvas, below(rest, u16::from(area.height > ROOMY_FROM + 1)), managers);
+    let mut free_area = canvas.section(area, title, note, true);
+
+    let is_spacious = area.height >= MIN_SPACIOUS_HEIGHT;
+    if is_spacious {
+        free_area = below(free_area, blank_line_if(area.height >= MIN_HEIGHT_FOR_TITLE_GAP));
+        free_area = draw_manager_boxes(canvas, free_area, managers);
         let text = "Other machines keep their programs and files. Nothing can change unless more than half of the \
             managers are unlocked.";
-        rest = below(canvas.paragraph(rest, text, Tone::Plain), 1);
+        free_area = below(canvas.paragraph(free_area, text, Tone::Plain), BLANK_LINE);
     } else if let Some(manager) = managers.first() {
-        canvas.lines(rest, [dim(format!("{} needs {}", name(manager), key_name(manager)))]);
-        rest = below(rest, 1);
+        canvas.lines(free_area, [dim(format!("{} needs {}", manager_name(manager), key_name(manager)))]);
+        free_area = below(free_area, 1);
     }
-    draw_field(canvas, rest, model, locked);
+
+    draw_key_field(canvas, free_area, model, locked);
+    free_area = below(free_area, 1);
+
     let mut lines = Vec::new();
-    if is_roomy {
+    if is_spacious {
         lines.push(labelled("", dim("Paste the key (SWMKEY-1-...), or one share at a time.")));
     }
-    lines.extend(progress(model, locked));
-    rest = below(rest, 1);
-    let used = to_u16(lines.len());
-    canvas.lines(rest, lines);
-    rest = below(rest, used + u16::from(is_roomy));
-    match &locked.note {
-        Some((level, text)) => _ = canvas.paragraph(rest, text, level.tone()),
-        None if is_roomy => canvas.lines(rest, [labelled("In a shell", dim("$ ") + plain("wardroom swarm unlock"))]),
-        None => {}
+    lines.extend(progress_lines(model, locked));
+    let used_height = to_u16(lines.len());
+    canvas.lines(free_area, lines);
+    free_area = below(free_area, used_height + blank_line_if(is_spacious));
+
+    if let Some((level, text)) = &locked.note {
+        canvas.paragraph(free_area, text, level.tone());
+    } else if is_spacious {
+        canvas.lines(free_area, [labelled("In a shell", dim("$ ") + plain("wardroom swarm unlock"))]);
     }
 }
 
-fn name(manager: &LockedManager) -> &str {
+fn manager_name(manager: &LockedManager) -> &str {
     if manager.hostname.is_empty() { &manager.node_id } else { &manager.hostname }
 }
 
@@ -64,59 +77,69 @@ fn key_name(manager: &LockedManager) -> String {
     format!("unlock key {}", manager.unlock_key_epoch)
 }
 
-fn labelled(name: &str, text: Text) -> Text {
-    strong(name).padded(LABEL) + text
+fn labelled(label: &str, text: Text) -> Text {
+    strong(label).padded(LABEL_WIDTH) + text
 }
 
-/// Draws as many managers as fit side by side. The title counts all of them. Returns the area below.
-fn draw_boxes(canvas: &mut Canvas<'_>, area: Rect, managers: &[LockedManager]) -> Rect {
+/// Draws a box for as many managers as fit side by side. Returns the area below.
+fn draw_manager_boxes(canvas: &mut Canvas<'_>, area: Rect, managers: &[LockedManager]) -> Rect {
     if managers.is_empty() {
         return area;
     }
-    let across = area.width.saturating_sub(1) / (BOX_WIDTH + 2);
-    for (at, manager) in (0..across).zip(managers) {
-        let place = Rect::new(area.x + 1 + at * (BOX_WIDTH + 2), area.y, BOX_WIDTH, BOX_HEIGHT);
-        let inner = canvas.boxed(place, Border::Solid(Tone::Accent), strong(name(manager)), Text::default());
+    let box_pitch = BOX_WIDTH + COLUMN_GAP;
+    let max_boxes = area.width.saturating_sub(MARGIN) / box_pitch;
+    for (index, manager) in (0..max_boxes).zip(managers) {
+        let box_area = Rect::new(area.x + MARGIN + index * box_pitch, area.y, BOX_WIDTH, BOX_HEIGHT);
+        let inner = canvas.boxed(box_area, Border::Solid(Tone::Accent), strong(manager_name(manager)), Text::default());
         let lines = [
             warning(format!("{} locked", symbol::WARNING)),
-            dim(symbol::SNAPSHOT.repeat(12)),
+            dim(symbol::SNAPSHOT.repeat(ENCRYPTED_BAR_WIDTH)),
             dim(format!("needs {}", key_name(manager))),
         ];
-        let room = usize::from(inner.width - 2);
-        canvas.lines(inner, lines.map(|text| Text::default().padded(room.saturating_sub(text.width()) / 2) + text));
+        canvas.lines(inner, lines.map(|text| centred(text, wrap_width(inner))));
     }
-    below(area, BOX_HEIGHT + 1)
+    below(area, BOX_HEIGHT + BLANK_LINE)
 }
 
-fn draw_field(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked) {
+fn centred(text: Text, width: usize) -> Text {
+    let indent = width.saturating_sub(text.width()) / 2;
+    Text::default().padded(indent) + text
+}
+
+fn draw_key_field(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked) {
     if area.height == 0 {
         return;
     }
-    let typed = match (locked.is_sending(), locked.opened) {
-        (true, _) => "(sent, waiting for a response)".to_owned(),
-        (_, true) => "(unlocked)".to_owned(),
-        _ => locked.input.shown(model.now_ms),
+    let content = if locked.is_sending() {
+        "(sent, waiting for a response)".to_owned()
+    } else if locked.opened {
+        "(unlocked)".to_owned()
+    } else {
+        locked.input.shown(model.now_ms)
     };
-    let end = canvas.text((area.x + 1, area.y), area.width.saturating_sub(2), labelled("Unlock key", plain(typed)));
-    canvas.highlight(Rect::new(area.x + 1 + to_u16(LABEL), area.y, FIELD, 1));
+    let x = area.x + MARGIN;
+    let end = canvas.text((x, area.y), content_width(area), labelled("Unlock key", plain(content)));
+    canvas.highlight(Rect::new(x + to_u16(LABEL_WIDTH), area.y, FIELD_WIDTH, 1));
     canvas.cursor = Some(Position::new(end, area.y));
 }
 
-/// The shares and the wrong keys so far.
-fn progress(model: &Model, locked: &Locked) -> Vec<Text> {
+/// Lines that say how many shares and how many wrong keys have been entered so far.
+fn progress_lines(model: &Model, locked: &Locked) -> Vec<Text> {
     let mut lines = Vec::new();
     if let Some(Shares { have, need }) = locked.shares() {
         let entered = Dots { count: have as usize, symbol: symbol::GOOD, tone: Tone::Good };
         let missing = Dots { count: need.saturating_sub(have) as usize, symbol: symbol::WAITING, tone: Tone::Dim };
-        lines.push(labelled("Shares", dots(&[entered, missing], 16) + plain(format!("  {have} of {need} entered"))));
+        let progress = dots(&[entered, missing], MAX_SHARE_DOTS) + plain(format!("  {have} of {need} entered"));
+        lines.push(labelled("Shares", progress));
     }
-    let wrong = locked.facts.as_ref().map_or(0, |facts| facts.wrong);
-    let waits = locked.until_ms > model.now_ms;
-    if wrong > 0 || waits {
+
+    let wrong_key_count = locked.facts.as_ref().map(|status| status.wrong).unwrap_or_default();
+    let must_wait = locked.until_ms > model.now_ms;
+    if wrong_key_count > 0 || must_wait {
         // Round up to the next full second.
-        let at = time::clock(locked.until_ms.saturating_add(999));
-        let until = if waits { format!("; the next attempt is allowed at {at}") } else { String::new() };
-        lines.push(labelled("Attempts", warning(format!("{}{until}", format::count(wrong, "wrong key")))));
+        let allowed_at = time::clock(locked.until_ms.saturating_add(999));
+        let wait = if must_wait { format!("; the next attempt is allowed at {allowed_at}") } else { String::new() };
+        lines.push(labelled("Attempts", warning(format!("{}{wait}", format::count(wrong_key_count, "wrong key")))));
     }
     lines
 }

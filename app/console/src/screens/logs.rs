@@ -1,5 +1,5 @@
-//! Draws the output of tasks: the time and the task of every line, and as much of its text as fits. Rotations of its
-//! secrets stand between the lines. While the user reads older lines, the view is held and new lines are collected.
+//! Draws the output of tasks: the time and the task of every line, and as much of its text as fits. Rotations of the
+//! service's secrets are shown between the lines. While the user reads older lines, the view does not scroll.
 
 use std::collections::BTreeSet;
 
@@ -9,22 +9,33 @@ use wardroom_api::v1::RotationPhase;
 use wardroom_view::{format, time};
 
 use super::Canvas;
-use super::parts::layout::{flow, subject};
+use super::parts::layout::{
+    COLUMN_GAP, MARGIN, TITLE_HEIGHT, blank_line_if, content_width, draw_flowing, first_lines, width_from, wrap_width,
+};
 use super::parts::list;
+use super::parts::page::{draw_page_title, is_spacious_page};
+use super::parts::text::{horizontal_rule, wrap_styled};
 use crate::model::geometry::NO_ROW;
 use crate::model::logs::{Line, LoggedTask, Logs, Stream, Subject};
 use crate::model::{List, ListId, Model, ScreenId};
 use crate::theme::{Tone, symbol};
-use crate::widgets::{
-    SafeText, Text, accent, bad, below, dim, good, line as rule, plain, styled, to_u16, warning, wrap,
-};
+use crate::widgets::{SafeText, Text, accent, bad, below, dim, good, plain, styled, to_u16, warning};
 
-/// The width of a time, and of the longest name of a task beside a line.
-const TIME: u16 = 8;
-const NAME_MAX: usize = 12;
-const TASKS: [Tone; 4] = [Tone::FirstTask, Tone::SecondTask, Tone::ThirdTask, Tone::FourthTask];
-/// Words at the beginning of a line that say how bad it is.
-const LEVELS: [(&str, Tone); 6] = [
+/// The width of a timestamp, such as `12:04:11`.
+const TIME_WIDTH: u16 = 8;
+/// The width of the coloured bar that tells the tasks apart.
+const TASK_MARKER_WIDTH: u16 = 1;
+/// The maximum width of a task's name before a line.
+const MAX_NAME_WIDTH: usize = 12;
+/// The maximum height of the legend of tasks on a spacious page. Otherwise it has one line.
+const MAX_LEGEND_HEIGHT: u16 = 3;
+/// Lines are never wrapped at fewer columns than this.
+const MIN_WRAP_WIDTH: usize = 8;
+/// The maximum height of the section with the last output of failed tasks.
+const MAX_FAILURE_OUTPUT_HEIGHT: u16 = 12;
+const TASK_TONES: [Tone; 4] = [Tone::FirstTask, Tone::SecondTask, Tone::ThirdTask, Tone::FourthTask];
+/// The log levels that are highlighted in the output of programs.
+const LOG_LEVELS: [(&str, Tone); 6] = [
     ("FATAL", Tone::Bad),
     ("PANIC", Tone::Bad),
     ("CRITICAL", Tone::Bad),
@@ -35,50 +46,78 @@ const LEVELS: [(&str, Tone); 6] = [
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let ScreenId::Logs { service, task } = model.screen() else { return };
-    let service = model.cluster.services.get(service).map_or("a removed service", format::service_name);
-    let task = task.as_ref().and_then(|id| model.cluster.tasks.get(id));
-    let name = task.map_or_else(|| service.to_owned(), |task| format::with_hostnames(&model.cluster, &task.name));
-    let logs = model.logs.as_deref().filter(|logs| matches!(logs.about, Subject::Screen(_)));
-    // One task needs no legend.
-    let (facts, tasks) = match logs.map_or(&[][..], |logs| &logs.tasks) {
-        [only] => (dim("logs of ") + about_task(model, only), Vec::new()),
-        tasks => (dim("logs"), tasks.iter().enumerate().map(|(at, task)| mark(at) + about_task(model, task)).collect()),
+    let name = page_name(model, service, task.as_ref());
+    let logs = match model.logs.as_deref() {
+        Some(logs) if matches!(logs.about, Subject::Screen(_)) => logs,
+        _ => {
+            let area = draw_page_title(canvas, area, "Services", &name, dim("logs"));
+            canvas.section(area, "Logs", dim("opening"), true);
+            return;
+        }
     };
-    let area = subject(canvas, area, "Services", &name, facts);
-    let Some(logs) = logs else {
-        canvas.section(area, "Logs", dim("opening"), true);
-        return;
+
+    // A single task is described in the title. Several tasks get a legend with their colours.
+    let summary = match logs.tasks.as_slice() {
+        [only_task] => dim("logs of ") + task_description(model, only_task),
+        _ => dim("logs"),
     };
-    let head = Rect { height: if area.height > 22 { 3 } else { 1 }.min(area.height), ..area };
-    let used = if tasks.is_empty() { 0 } else { flow(canvas, head, tasks) };
-    let area = below(area, if area.height > 22 && used > 0 { used + 1 } else { used });
-    let list = model.list(ListId::Logs).filter(|list| !list.keys.is_empty());
-    if let (None, Stream::Broken(reason)) = (list, &logs.stream) {
+    let mut area = draw_page_title(canvas, area, "Services", &name, summary);
+    if logs.tasks.len() > 1 {
+        area = draw_legend(canvas, area, model, &logs.tasks);
+    }
+
+    if let Some(list) = model.list(ListId::Logs)
+        && !list.keys.is_empty()
+    {
+        let inner = canvas.section(area, "Logs", status_note(logs, list.selected.as_deref()), true);
+        Output::new(inner, model, logs, list).draw(canvas);
+    } else if let Stream::Broken(reason) = &logs.stream {
         let inner = canvas.section(area, "Logs", bad("cannot be read"), true);
-        canvas.lines(inner, wrap(reason, usize::from(inner.width.saturating_sub(2))).into_iter().map(bad));
-        return;
-    }
-    let inner = canvas.section(area, "Logs", note(logs, list), true);
-    match list {
-        Some(list) => lines(canvas, inner, model, logs, list),
-        None => canvas.lines(inner, [dim("no output yet")]),
+        canvas.lines(inner, wrap_styled(reason, wrap_width(inner), Tone::Bad));
+    } else {
+        let inner = canvas.section(area, "Logs", status_note(logs, None), true);
+        canvas.lines(inner, [dim("no output yet")]);
     }
 }
 
-/// The colour of the task at this place.
-fn mark(place: usize) -> Text {
-    styled(symbol::FOCUS.to_string(), TASKS[place % TASKS.len()])
+/// The name of the task if the page shows one that still exists, and otherwise the name of the service.
+fn page_name(model: &Model, service_id: &str, task_id: Option<&String>) -> String {
+    if let Some(task) = task_id.and_then(|id| model.cluster.tasks.get(id)) {
+        format::with_hostnames(&model.cluster, &task.name)
+    } else if let Some(service) = model.cluster.services.get(service_id) {
+        format::service_name(service).to_owned()
+    } else {
+        "a removed service".to_owned()
+    }
 }
 
-/// The name of a task and its worker, and how it has ended.
-fn about_task(model: &Model, task: &LoggedTask) -> Text {
+/// Draws each task with its colour. Returns the area below.
+fn draw_legend(canvas: &mut Canvas<'_>, area: Rect, model: &Model, tasks: &[LoggedTask]) -> Rect {
+    let is_spacious = is_spacious_page(area);
+    let legend_area = first_lines(area, if is_spacious { MAX_LEGEND_HEIGHT } else { 1 });
+    let items = tasks.iter().enumerate().map(|(index, task)| task_marker(index) + task_description(model, task));
+    let used_height = draw_flowing(canvas, legend_area, items);
+    below(area, used_height + blank_line_if(is_spacious))
+}
+
+/// A bar in the colour of the task with this index.
+fn task_marker(task_index: usize) -> Text {
+    styled(symbol::FOCUS.to_string(), TASK_TONES[task_index % TASK_TONES.len()])
+}
+
+/// The name of a task and of its worker, and how the task has ended if it has.
+fn task_description(model: &Model, task: &LoggedTask) -> Text {
     let view = &model.cluster;
     let worker = if task.node_id.is_empty() { "" } else { view.hostname(&task.node_id) };
-    let ended = task.ended.as_ref().map(|how| dim(format!(" {} {how}", symbol::NOTHING)));
-    plain(format::with_hostnames(view, &task.name)) + dim(format!(" {worker}")) + ended.unwrap_or_default()
+    let description = plain(format::with_hostnames(view, &task.name)) + dim(format!(" {worker}"));
+    match &task.ended {
+        Some(exit_reason) => description + dim(format!(" {} {exit_reason}", symbol::NOTHING)),
+        None => description,
+    }
 }
 
-fn note(logs: &Logs, list: Option<&List>) -> Text {
+/// The search with its number of matches, if there is one, and the state of the stream.
+fn status_note(logs: &Logs, selected_key: Option<&str>) -> Text {
     let state = match &logs.stream {
         Stream::Broken(reason) => bad(format!("interrupted: {reason}")),
         Stream::Over => dim("end of the logs"),
@@ -90,221 +129,289 @@ fn note(logs: &Logs, list: Option<&List>) -> Text {
     if logs.search().is_empty() {
         return state;
     }
-    let hits = logs.hits();
-    let selected: Option<u64> = list.and_then(|list| list.selected.as_ref()?.parse().ok());
-    let at = hits.iter().position(|hit| Some(*hit) == selected);
-    let count = at
-        .map_or_else(|| format::count(hits.len(), "matching line"), |at| format!("match {} of {}", at + 1, hits.len()));
+
+    let matching_lines = logs.hits();
+    let selected_line: Option<u64> = selected_key.and_then(|key| key.parse().ok());
+    let count = match matching_lines.iter().position(|number| Some(*number) == selected_line) {
+        Some(index) => format!("match {} of {}", index + 1, matching_lines.len()),
+        None => format::count(matching_lines.len(), "matching line"),
+    };
     styled(format!("/{}", logs.search()), Tone::Hit) + dim(format!("  {count}   ")) + state
 }
 
-/// A step of a rotation, which stands between the lines of output.
+/// The start or the failure of a rotation, which is shown between the lines of output.
 struct Milestone {
     at_ms: i64,
     text: Text,
 }
 
-/// When the rotations of the service's secrets have started, and when they have failed. Oldest first.
-fn milestones(model: &Model) -> Vec<Milestone> {
+/// The milestones of all rotations that have affected the screen's service, oldest first.
+fn rotation_milestones(model: &Model) -> Vec<Milestone> {
     let view = &model.cluster;
-    let ScreenId::Logs { service, .. } = model.screen() else { return Vec::new() };
-    let grants = view.services.get(service).and_then(|it| it.spec.as_ref()).into_iter().flat_map(|spec| &spec.grants);
-    let secret_ids: BTreeSet<&str> = grants.map(|grant| grant.secret_id.as_str()).collect();
-    let mut found = Vec::new();
+    let ScreenId::Logs { service: service_id, .. } = model.screen() else { return Vec::new() };
+    let Some(spec) = view.services.get(service_id).and_then(|service| service.spec.as_ref()) else { return Vec::new() };
+    let secret_ids: BTreeSet<&str> = spec.grants.iter().map(|grant| grant.secret_id.as_str()).collect();
+
+    let mut milestones = Vec::new();
     for rotation in secret_ids.into_iter().flat_map(|id| view.rotations.of(id)) {
-        if rotation.services.iter().all(|part| part.service_id != *service) {
+        if rotation.services.iter().all(|service| service.service_id != *service_id) {
             continue;
         }
         let name = &rotation.secret_name;
-        let started = accent(format!("{} rotation of {name} to v{} started", symbol::RENEWED, rotation.to));
-        found.push(Milestone { at_ms: rotation.started_at_ms, text: started });
+        let start = accent(format!("{} rotation of {name} to v{} started", symbol::RENEWED, rotation.to));
+        milestones.push(Milestone { at_ms: rotation.started_at_ms, text: start });
         let failure = match rotation.phase() {
             RotationPhase::RolledBack => format!("{name} rolled back to v{}", rotation.from),
             RotationPhase::Failed => format!("rotation of {name} failed"),
             _ => continue,
         };
-        found.push(Milestone { at_ms: rotation.finished_at_ms, text: bad(format!("{} {failure}", symbol::BAD)) });
+        milestones.push(Milestone { at_ms: rotation.finished_at_ms, text: bad(format!("{} {failure}", symbol::BAD)) });
     }
-    found.sort_by_key(|milestone| milestone.at_ms);
-    found
+    milestones.sort_by_key(|milestone| milestone.at_ms);
+    milestones
 }
 
-/// The milestones between a line and the next one.
-fn milestones_after<'a>(all: &'a [Milestone], logs: &Logs, key: &str) -> &'a [Milestone] {
-    let Ok(number) = key.parse::<u64>() else { return &[] };
-    let Some(line) = logs.get(number) else { return &[] };
-    let until_ms = match logs.get(number + 1) {
-        Some(next) => next.at_ms,
-        // Lines that are not shown yet may come before them.
-        None if logs.is_held() => return &[],
-        None => i64::MAX,
-    };
-    let first = all.partition_point(|milestone| milestone.at_ms < line.at_ms);
-    let end = all.partition_point(|milestone| milestone.at_ms < until_ms);
-    all.get(first..end).unwrap_or_default()
+/// The layout of the scrollable output. Each row of `list` is one log line, and its key is the number of that line.
+struct Output<'a> {
+    area: Rect,
+    model: &'a Model,
+    logs: &'a Logs,
+    list: &'a List,
+    milestones: Vec<Milestone>,
+    /// The short name of each task, in the order of `logs.tasks`.
+    task_names: Vec<SafeText>,
+    name_width: u16,
+    /// The column at which the text of each line starts.
+    text_x: u16,
 }
 
-/// Draws as many lines as fit. The selected line is always shown.
-fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: &List) {
-    // The part that differs from the others of the service: `3` for `web.3`.
-    let short = |task: &LoggedTask| {
-        let part = task.name.rsplit_once('.').map_or(task.name.as_str(), |(_, part)| part);
-        SafeText::new(model.cluster.hostname(part)).cut(NAME_MAX)
-    };
-    let names: Vec<SafeText> = logs.tasks.iter().map(short).collect();
-    let widest = names.iter().map(SafeText::width).max().unwrap_or(0);
-    let name_width = to_u16(widest);
-    let tells_tasks_apart = names.len() > 1;
-    let text_x = area.x + 1 + TIME + 2 + if tells_tasks_apart { name_width + 2 } else { 0 };
-    let width = usize::from(area.right().saturating_sub(text_x + 1));
-    let line = |key: &String| logs.get(key.parse().ok()?);
-    let parts = |key: &String| {
-        let text = line(key).map_or("", |line| line.text.as_str());
-        if logs.wraps { broken(text, width) } else { vec![scrolled(text, logs.shift)] }
-    };
-    let milestones = milestones(model);
-    let room = usize::from(area.height);
-    let at = list.position().unwrap_or(0);
-    let mut from = canvas.geometry.viewport(ListId::Logs, list).scroll_to(Some(at), list.keys.len(), room);
-    let mut needed = 0;
-    for row in (from..=at).rev() {
-        needed += parts(&list.keys[row]).len() + milestones_after(&milestones, logs, &list.keys[row]).len();
-        if needed > room {
-            from = (row + 1).min(at);
-            break;
+impl<'a> Output<'a> {
+    fn new(area: Rect, model: &'a Model, logs: &'a Logs, list: &'a List) -> Self {
+        let task_names: Vec<SafeText> = logs.tasks.iter().map(|task| short_task_name(model, task)).collect();
+        let name_width = to_u16(task_names.iter().map(SafeText::width).max().unwrap_or(0));
+        let mut text_x = x_after_time(area);
+        if task_names.len() > 1 {
+            text_x += TASK_MARKER_WIDTH + name_width + 1;
         }
+        Self { area, model, logs, list, milestones: rotation_milestones(model), task_names, name_width, text_x }
     }
-    let mut shown = Vec::new();
-    for (row, key) in list.keys.iter().enumerate().skip(from) {
-        if shown.len() >= room {
-            break;
-        }
-        let Some(line) = line(key) else { continue };
-        for (number, part) in parts(key).into_iter().enumerate() {
-            let y = area.y + to_u16(shown.len());
-            if y >= area.bottom() {
+
+    /// Draws as many lines as fit. The selected line is always among them.
+    fn draw(&self, canvas: &mut Canvas<'_>) {
+        let height = usize::from(self.area.height);
+        let first_row = self.scroll_to_selection(canvas);
+        let mut row_of_line = Vec::new();
+        for (row, key) in self.list.keys.iter().enumerate().skip(first_row) {
+            if row_of_line.len() >= height {
                 break;
             }
-            shown.push(row);
-            if number == 0 {
-                canvas.text((area.x + 1, y), TIME, dim(time::clock(line.at_ms)));
+            let Some(line) = self.line(key) else { continue };
+            for (index, part) in self.text_parts(key).into_iter().take(height - row_of_line.len()).enumerate() {
+                self.draw_part(canvas, self.area.y + to_u16(row_of_line.len()), line, part, index == 0);
+                row_of_line.push(row);
             }
-            let place = logs.place_of(&line.task);
-            if tells_tasks_apart && !line.task.is_empty() {
-                canvas.text((area.x + TIME + 3, y), 1, mark(place));
-                let name = names.get(place).filter(|_| number == 0);
-                canvas.text((area.x + TIME + 4, y), name_width, name.cloned().map_or_else(Text::default, dim));
+            for milestone in self.milestones_after(key).iter().take(height - row_of_line.len()) {
+                draw_milestone(canvas, below(self.area, to_u16(row_of_line.len())), milestone);
+                row_of_line.push(NO_ROW);
             }
-            let before = if line.lost && number == 0 { warning("(earlier lines were lost) ") } else { Text::default() };
-            let text = if line.ended {
-                let name = format::with_hostnames(&model.cluster, &line.task);
-                ruled(dim(SafeText::prose(&format!("{name} stopped: {part}"))), width)
-            } else {
-                levels(part).marked(logs.search())
-            };
-            canvas.text((text_x, y), to_u16(width), before + text);
         }
-        for milestone in milestones_after(&milestones, logs, key).iter().take(room - shown.len()) {
-            let text = dim(time::clock(milestone.at_ms)) + "  ".into();
-            let width = usize::from(area.width.saturating_sub(TIME + 4));
-            canvas.lines(below(area, to_u16(shown.len())), [text + ruled(milestone.text.clone(), width)]);
-            shown.push(NO_ROW);
+        canvas.geometry.viewport(ListId::Logs, self.list).set_lines(self.area, row_of_line);
+        list::highlight_selected(canvas, self.area, ListId::Logs, self.list, true);
+    }
+
+    /// Returns the first row to draw. The viewport assumes one line for each row, so further rows are skipped if
+    /// wrapped text and milestones would push the selected row out of view.
+    fn scroll_to_selection(&self, canvas: &mut Canvas<'_>) -> usize {
+        let height = usize::from(self.area.height);
+        let selected_row = self.list.position().unwrap_or(0);
+        let viewport = canvas.geometry.viewport(ListId::Logs, self.list);
+        let first_row = viewport.scroll_to(Some(selected_row), self.list.keys.len(), height);
+
+        let mut needed_height = 0;
+        for row in (first_row..=selected_row).rev() {
+            let key = &self.list.keys[row];
+            needed_height += self.text_parts(key).len() + self.milestones_after(key).len();
+            if needed_height > height {
+                return (row + 1).min(selected_row);
+            }
+        }
+        first_row
+    }
+
+    fn line(&self, key: &str) -> Option<&'a Line> {
+        self.logs.get(key.parse().ok()?)
+    }
+
+    /// The text of a log line, with one part for each line on the screen.
+    fn text_parts(&self, key: &str) -> Vec<&'a str> {
+        let text = self.line(key).map(|line| line.text.as_str()).unwrap_or_default();
+        if self.logs.wraps {
+            wrap_line(text, width_from(self.area, self.text_x).into())
+        } else {
+            vec![skip_columns(text, self.logs.shift)]
         }
     }
-    canvas.geometry.viewport(ListId::Logs, list).set_lines(area, shown);
-    list::select(canvas, area, ListId::Logs, list, true);
-}
 
-/// A rule across the output with a message that no task has written.
-fn ruled(message: Text, width: usize) -> Text {
-    let dashes = |length: usize| rule(std::iter::repeat_n(symbol::RULE, length).collect::<String>());
-    let rest = width.saturating_sub(message.width() + 4);
-    dashes(2) + " ".into() + message + " ".into() + dashes(rest)
-}
-
-/// Marks the word that says how bad a line is. Accents on letters are drawn, because the output of programs is not a
-/// name that could be mistaken for another.
-fn levels(text: &str) -> Text {
-    let found = LEVELS.iter().filter_map(|(word, tone)| Some((text.find(word)?, word.len(), *tone)));
-    match found.min_by_key(|(at, length, _)| (*at, std::cmp::Reverse(*length))) {
-        Some((at, length, tone)) => {
-            let (before, rest) = text.split_at(at);
-            let (word, after) = rest.split_at(length);
-            plain(SafeText::prose(before)) + styled(word, tone) + plain(SafeText::prose(after))
-        }
-        None => plain(SafeText::prose(text)),
-    }
-}
-
-/// The text without its first columns.
-fn scrolled(text: &str, shift: usize) -> &str {
-    let mut used = 0;
-    let start = text.char_indices().find(|(_, character)| {
-        let is_start = used >= shift;
-        used += character.width().unwrap_or(0);
-        is_start
-    });
-    if shift == 0 { text } else { start.map_or("", |(at, _)| &text[at..]) }
-}
-
-/// Breaks a text into parts of at most `width` columns: after a space if there is one near the end.
-fn broken(text: &str, width: usize) -> Vec<&str> {
-    let width = width.max(8);
-    let mut parts = Vec::new();
-    let mut rest = text;
-    loop {
-        let mut used = 0;
-        let end = rest.char_indices().find(|(_, character)| {
-            used += character.width().unwrap_or(0);
-            used > width
-        });
-        let Some((end, _)) = end else {
-            parts.push(rest);
-            return parts;
+    /// The milestones that happened between the log line with this key and the next one.
+    fn milestones_after(&self, key: &str) -> &[Milestone] {
+        let Ok(number) = key.parse::<u64>() else { return &[] };
+        let Some(line) = self.logs.get(number) else { return &[] };
+        let until_ms = match self.logs.get(number + 1) {
+            Some(next_line) => next_line.at_ms,
+            // While the view is paused, lines that are held back may belong before the newer milestones.
+            None if self.logs.is_held() => return &[],
+            None => i64::MAX,
         };
-        let space = rest[..end].rfind(' ').map(|at| at + 1).filter(|at| *at > end * 2 / 3);
-        let (part, after) = rest.split_at(space.unwrap_or(end));
-        parts.push(part);
-        rest = after;
+        let start = self.milestones.partition_point(|milestone| milestone.at_ms < line.at_ms);
+        let end = self.milestones.partition_point(|milestone| milestone.at_ms < until_ms);
+        self.milestones.get(start..end).unwrap_or_default()
+    }
+
+    /// Draws one part of a log line. Only the first part has the time and the name of the task.
+    fn draw_part(&self, canvas: &mut Canvas<'_>, y: u16, line: &Line, part: &str, is_first_part: bool) {
+        if is_first_part {
+            canvas.text((self.area.x + MARGIN, y), TIME_WIDTH, dim(time::clock(line.at_ms)));
+        }
+        if self.task_names.len() > 1 && !line.task.is_empty() {
+            let task_index = self.logs.place_of(&line.task);
+            let marker_x = x_after_time(self.area);
+            canvas.text((marker_x, y), TASK_MARKER_WIDTH, task_marker(task_index));
+            if is_first_part && let Some(name) = self.task_names.get(task_index) {
+                canvas.text((marker_x + TASK_MARKER_WIDTH, y), self.name_width, dim(name.clone()));
+            }
+        }
+
+        let width = width_from(self.area, self.text_x);
+        let prefix = if line.lost && is_first_part { warning("(earlier lines were lost) ") } else { Text::default() };
+        let text = if line.ended {
+            let name = format::with_hostnames(&self.model.cluster, &line.task);
+            message_on_rule(dim(SafeText::prose(&format!("{name} stopped: {part}"))), width.into())
+        } else {
+            highlight_log_level(part).marked(self.logs.search())
+        };
+        canvas.text((self.text_x, y), width, prefix + text);
     }
 }
 
-/// Draws the last lines of the service's failed tasks, if they are known.
-pub fn last_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let Some((logs, failed)) = failures(model) else { return };
-    // A title without a line would say nothing.
-    if area.height < 2 {
+/// The first column after the timestamp and the gap that follows it.
+fn x_after_time(area: Rect) -> u16 {
+    area.x + MARGIN + TIME_WIDTH + COLUMN_GAP
+}
+
+/// The part of a task's name that differs within its service: `3` for `web.3`, or the hostname for a global service.
+fn short_task_name(model: &Model, task: &LoggedTask) -> SafeText {
+    let suffix = match task.name.rsplit_once('.') {
+        Some((_, suffix)) => suffix,
+        None => &task.name,
+    };
+    SafeText::new(model.cluster.hostname(suffix)).cut(MAX_NAME_WIDTH)
+}
+
+fn draw_milestone(canvas: &mut Canvas<'_>, area: Rect, milestone: &Milestone) {
+    let timestamp = dim(time::clock(milestone.at_ms)) + "  ".into();
+    let width = width_from(area, x_after_time(area));
+    canvas.lines(area, [timestamp + message_on_rule(milestone.text.clone(), width.into())]);
+}
+
+/// Puts a message on a horizontal rule, which sets it apart from the output of the tasks.
+fn message_on_rule(message: Text, width: usize) -> Text {
+    let start = horizontal_rule(2, Tone::Line) + " ".into() + message + " ".into();
+    let remaining_width = width.saturating_sub(start.width());
+    start + horizontal_rule(remaining_width, Tone::Line)
+}
+
+/// Colours the first log level in a line, such as `ERROR`. The line is sanitized as prose, which keeps the accents on
+/// letters: unlike a name, the output of a program cannot be mistaken for another object.
+fn highlight_log_level(text: &str) -> Text {
+    let matches = LOG_LEVELS.iter().filter_map(|(level, tone)| Some((text.find(level)?, *level, *tone)));
+    // At the same position, the longer level wins: `WARNING` rather than `WARN`.
+    let first_match = matches.min_by_key(|(start, level, _)| (*start, std::cmp::Reverse(level.len())));
+    let Some((start, level, tone)) = first_match else { return plain(SafeText::prose(text)) };
+    let before = &text[..start];
+    let after = &text[start + level.len()..];
+    plain(SafeText::prose(before)) + styled(level, tone) + plain(SafeText::prose(after))
+}
+
+/// The text without the characters in its first `count` columns.
+fn skip_columns(text: &str, count: usize) -> &str {
+    let mut skipped_width = 0;
+    for (offset, character) in text.char_indices() {
+        if skipped_width >= count {
+            return &text[offset..];
+        }
+        skipped_width += character.width().unwrap_or(0);
+    }
+    ""
+}
+
+/// Breaks a line into parts of at most `width` columns. A part ends after a space if its last third contains one.
+fn wrap_line(text: &str, width: usize) -> Vec<&str> {
+    let width = width.max(MIN_WRAP_WIDTH);
+    let mut parts = Vec::new();
+    let mut remainder = text;
+    while let Some(limit) = first_offset_beyond(remainder, width) {
+        let end = match remainder[..limit].rfind(' ') {
+            Some(space) if space >= limit * 2 / 3 => space + 1,
+            _ => limit,
+        };
+        parts.push(&remainder[..end]);
+        remainder = &remainder[end..];
+    }
+    parts.push(remainder);
+    parts
+}
+
+/// The byte offset of the first character that does not fit into `width` columns. `None` if the whole text fits.
+fn first_offset_beyond(text: &str, width: usize) -> Option<usize> {
+    let mut used_width = 0;
+    for (offset, character) in text.char_indices() {
+        used_width += character.width().unwrap_or(0);
+        if used_width > width {
+            return Some(offset);
+        }
+    }
+    None
+}
+
+/// Draws the last output of the service's failed tasks, if it has been loaded.
+pub fn draw_failure_output(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let Some((logs, failed_task_count)) = failure_logs(model) else { return };
+    if area.height <= TITLE_HEIGHT {
         return;
     }
-    let names = logs.tasks.iter().map(|task| format::with_hostnames(&model.cluster, &task.name));
-    let names: Vec<String> = names.collect();
+    let names: Vec<String> = logs.tasks.iter().map(|task| format::with_hostnames(&model.cluster, &task.name)).collect();
     let title = match names.as_slice() {
-        [one] => format!("Last output of {one}"),
-        _ => format!("Last output of {}", format::count(failed, "failed task")),
+        [only_name] => format!("Last output of {only_name}"),
+        _ => format!("Last output of {}", format::count(failed_task_count, "failed task")),
     };
     let inner = canvas.section(area, title, Text::default(), false);
-    let numbers = logs.numbers().rev().take(usize::from(inner.height));
-    let shown: Vec<&Line> = numbers.filter_map(|number| logs.get(number)).collect();
-    for (y, line) in (inner.y..inner.bottom()).zip(shown.into_iter().rev()) {
-        let place = logs.place_of(&line.task);
-        let name = if names.len() > 1 { names.get(place).map_or("", String::as_str) } else { "" };
-        let text =
-            dim(time::clock(line.at_ms)) + "  ".into() + mark(place) + dim(name) + " ".into() + levels(&line.text);
-        canvas.text((inner.x + 1, y), inner.width.saturating_sub(2), text);
+
+    let newest_numbers = logs.numbers().rev().take(inner.height.into());
+    let newest_lines: Vec<&Line> = newest_numbers.filter_map(|number| logs.get(number)).collect();
+    for (y, line) in (inner.y..inner.bottom()).zip(newest_lines.into_iter().rev()) {
+        let task_index = logs.place_of(&line.task);
+        let name = match names.get(task_index) {
+            Some(name) if names.len() > 1 => name.as_str(),
+            _ => "",
+        };
+        let prefix = dim(time::clock(line.at_ms)) + "  ".into() + task_marker(task_index) + dim(name) + " ".into();
+        canvas.text((inner.x + MARGIN, y), content_width(inner), prefix + highlight_log_level(&line.text));
     }
 }
 
-fn failures(model: &Model) -> Option<(&Logs, usize)> {
+/// The loaded output of failed tasks, and the number of those tasks. `None` if no such output has arrived.
+fn failure_logs(model: &Model) -> Option<(&Logs, usize)> {
     let logs = model.logs.as_deref()?;
     match &logs.about {
-        Subject::Failures(tasks) if !logs.tasks.is_empty() => Some((logs, tasks.len())),
+        Subject::Failures(task_ids) if !logs.tasks.is_empty() => Some((logs, task_ids.len())),
         _ => None,
     }
 }
 
-/// The height that the last lines of failed tasks need; 0 if there are none.
-pub fn last_lines_height(model: &Model) -> u16 {
-    failures(model).map_or(0, |(logs, _)| to_u16(logs.numbers().count()).saturating_add(1).min(12))
+/// The height that [`draw_failure_output`] needs, or 0 if there is no output to draw.
+pub fn failure_output_height(model: &Model) -> u16 {
+    let Some((logs, _)) = failure_logs(model) else { return 0 };
+    to_u16(logs.numbers().count()).saturating_add(TITLE_HEIGHT).min(MAX_FAILURE_OUTPUT_HEIGHT)
 }
 
 #[cfg(test)]
@@ -313,9 +420,9 @@ mod tests {
 
     #[test]
     fn long_lines_are_broken_between_words_or_scrolled() {
-        assert_eq!(broken("one two three four", 10), ["one two ", "three four"]);
-        assert_eq!(broken("aaaaaaaaaaaa", 8), ["aaaaaaaa", "aaaa"]);
-        assert_eq!(broken("", 8), [""]);
-        assert_eq!((scrolled("abcdef", 2), scrolled("ab", 20), scrolled("鍵鍵a", 2)), ("cdef", "", "鍵a"));
+        assert_eq!(wrap_line("one two three four", 10), ["one two ", "three four"]);
+        assert_eq!(wrap_line("aaaaaaaaaaaa", 8), ["aaaaaaaa", "aaaa"]);
+        assert_eq!(wrap_line("", 8), [""]);
+        assert_eq!((skip_columns("abcdef", 2), skip_columns("ab", 20), skip_columns("鍵鍵a", 2)), ("cdef", "", "鍵a"));
     }
 }

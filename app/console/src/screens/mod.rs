@@ -1,5 +1,6 @@
-//! Draws the model: one file for each screen, and in `parts/` what they share. Drawing changes nothing. What only a
-//! frame can know, such as scroll offsets and the places of rows, is returned as a [`Geometry`].
+//! Draws the model. Each screen has its own file or directory, and `parts/` has what they share. Drawing never changes
+//! the model. Layout information that is only known after drawing, such as scroll offsets and the positions of rows, is
+//! returned as a [`Geometry`].
 
 mod audit;
 mod charts;
@@ -15,7 +16,6 @@ mod nodes;
 mod operation;
 mod overlay;
 mod parts;
-
 mod preview;
 mod raft;
 mod rotation;
@@ -34,33 +34,38 @@ use crate::model::{Link, Model, Overlay, ScreenId};
 use crate::theme::{Theme, Tone, to_ascii};
 use crate::widgets;
 pub use parts::frame::{key_at, tab_at};
-use parts::layout::columns;
+use parts::layout::{blank_line_if, split_columns};
 use parts::{frame, list};
 
 type Canvas<'a> = widgets::Canvas<'a, Geometry>;
 
-/// What drawing returns, beside the cells in the buffer.
+/// The lines of the header: the title and the tab bar.
+const HEADER_HEIGHT: u16 = 2;
+/// The minimum height of the terminal for a blank line below the header.
+const MIN_HEIGHT_FOR_HEADER_GAP: u16 = 16;
+
+/// What drawing returns, in addition to the cells that it writes into the buffer.
 #[derive(Debug)]
-pub struct Drawn {
+pub struct DrawResult {
     /// The position of the terminal's own cursor.
     pub cursor: Option<Position>,
-    /// Has to be given to `update::store_geometry` before the next message.
+    /// The caller must pass this to `update::store_geometry` before it handles the next message.
     pub geometry: Geometry,
 }
 
 /// Draws the whole console.
-pub fn draw(model: &Model, buffer: &mut Buffer, theme: Theme) -> Drawn {
+pub fn draw(model: &Model, buffer: &mut Buffer, theme: Theme) -> DrawResult {
     let mut canvas = Canvas::new(buffer, theme);
     canvas.capabilities = Capabilities::of(&model.cluster);
-    all(&mut canvas, model);
-    let drawn = Drawn { cursor: canvas.cursor, geometry: canvas.geometry };
+    draw_console(&mut canvas, model);
+    let result = DrawResult { cursor: canvas.cursor, geometry: canvas.geometry };
     if theme.is_ascii {
         to_ascii(buffer);
     }
-    drawn
+    result
 }
 
-fn all(canvas: &mut Canvas<'_>, model: &Model) {
+fn draw_console(canvas: &mut Canvas<'_>, model: &Model) {
     let area = canvas.area();
     if area.width < MIN_TERMINAL_SIZE.width || area.height < MIN_TERMINAL_SIZE.height {
         let text = format!(
@@ -70,36 +75,46 @@ fn all(canvas: &mut Canvas<'_>, model: &Model) {
         canvas.text((0, 0), area.width, text);
         return;
     }
-    frame::header(canvas, model);
-    let bottom = frame::footer(canvas, model);
-    // Leave one line empty, if there is room.
-    let top = if area.height < 16 { 2 } else { 3 };
-    let body = Rect { y: top, height: bottom.saturating_sub(top), ..area };
-    let [body, side] = lesson::split(model, body);
-    lesson::draw(canvas, side, model);
-    // What is old is drawn without colours. The header says how old it is.
-    canvas.fade(model.old_since_ms().is_some() && model.overlay.is_none() && model.operation.is_none());
-    self::body(canvas, body, model);
+
+    frame::draw_header(canvas, model);
+    let footer_y = frame::draw_footer(canvas, model);
+    let body_y = HEADER_HEIGHT + blank_line_if(area.height >= MIN_HEIGHT_FOR_HEADER_GAP);
+    let body = Rect { y: body_y, height: footer_y.saturating_sub(body_y), ..area };
+    let [body, lesson_area] = lesson::split_area(model, body);
+    lesson::draw(canvas, lesson_area, model);
+
+    // Stale data is drawn without colours. The header says how old it is.
+    let shows_stale_data = model.old_since_ms().is_some() && model.overlay.is_none() && model.operation.is_none();
+    canvas.fade(shows_stale_data);
+    draw_body(canvas, body, model);
     canvas.fade(false);
-    lesson::highlight(canvas, body, model);
-    frame::line(canvas, bottom, model);
+
+    lesson::highlight_goal_row(canvas, body, model);
+    frame::draw_input_line(canvas, footer_y, model);
 }
 
-fn body(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    match (&model.lock, &model.overlay, &model.operation) {
-        (Some(locked), None | Some(Overlay::Command(_) | Overlay::Filter(..)), _) => {
-            canvas.unfaded(|canvas| lock::draw(canvas, area, model, locked));
+/// Draws what is between the header and the footer: the unlock screen, an overlay, an operation or the current screen.
+fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    match &model.overlay {
+        Some(Overlay::Page(page)) => overlay::draw_text_page(canvas, area, page),
+        Some(Overlay::Shown(reveal)) => overlay::draw_reveal(canvas, area, model, reveal),
+        Some(Overlay::Menu(selected)) => overlay::draw_menu(canvas, area, model, *selected),
+        Some(Overlay::Columns(columns)) => overlay::draw_column_picker(canvas, area, model, columns),
+        // A command or a filter is typed at the bottom, and leaves the body visible.
+        None | Some(Overlay::Command(_) | Overlay::Filter(..)) => {
+            if let Some(locked) = &model.lock {
+                canvas.unfaded(|canvas| lock::draw(canvas, area, model, locked));
+            } else if let Some(page) = &model.operation {
+                operation::draw(canvas, area, model, page);
+            } else {
+                draw_screen(canvas, area, model);
+            }
         }
-        (_, Some(Overlay::Page(page)), _) => overlay::page(canvas, area, page),
-        (_, Some(Overlay::Shown(shown)), _) => overlay::shown(canvas, area, model, shown),
-        (_, Some(Overlay::Menu(at)), _) => overlay::menu(canvas, area, model, *at),
-        (_, Some(Overlay::Columns(columns)), _) => overlay::columns(canvas, area, model, columns),
-        (_, _, Some(page)) => operation::draw(canvas, area, model, page),
-        _ => screen(canvas, area, model),
     }
 }
 
-fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+/// Draws the current screen, and the preview of its selected row if there is space for one.
+fn draw_screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if let Link::Connecting(reason) = &model.link {
         let text = match reason {
             None => format!("connecting to {} ...", model.address),
@@ -108,7 +123,8 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         canvas.paragraph(area, text, Tone::Plain);
         return;
     }
-    let (area, right) = split_off(area, model);
+
+    let (area, side_area) = split_off_preview(area, model);
     match model.screen() {
         ScreenId::Cluster => map::draw(canvas, area, model),
         ScreenId::Raft => raft::draw(canvas, area, model),
@@ -128,37 +144,41 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         ScreenId::Service(id) => service::draw(canvas, area, model, id),
         ScreenId::Grants => grants::draw(canvas, area, model),
         ScreenId::Why { .. } => why::draw(canvas, area, model),
-        ScreenId::Node(id) => nodes::draw_one(canvas, area, model, id),
+        ScreenId::Node(id) => nodes::draw(canvas, area, model, id),
         ScreenId::Audit(_) => audit::draw(canvas, area, model),
         ScreenId::Tasks => tasks::draw(canvas, area, model),
         ScreenId::Logs { .. } => logs::draw(canvas, area, model),
         _ => list::draw_alone(canvas, area, model),
     }
-    if let Some(room) = right.or_else(|| preview::room_below(canvas, area, model)) {
-        charts::draw_selected(canvas, room, model);
+
+    if let Some(preview_area) = side_area {
+        charts::draw_selected(canvas, preview_area, model);
+    } else if let Some(preview_area) = preview::area_below_lists(canvas, area, model) {
+        charts::draw_selected(canvas, preview_area, model);
     }
 }
 
-/// Splits off the room for the selected row.
-fn split_off(area: Rect, model: &Model) -> (Rect, Option<Rect>) {
+/// Returns the area for the screen itself, and the area on its right if the preview of the selected row goes there.
+fn split_off_preview(area: Rect, model: &Model) -> (Rect, Option<Rect>) {
     let screen = model.screen();
-    let is_stacked = charts::takes_whole_width(screen) || preview::needs_whole_width(screen) || is_short(area, model);
-    if area.width < WIDEST || is_stacked {
+    let keeps_whole_width =
+        charts::takes_whole_width(screen) || preview::needs_whole_width(screen) || has_short_lists(area, model);
+    if area.width < WIDEST || keeps_whole_width {
         return (area, None);
     }
-    let [left, right] = columns(area, left_width(area.width));
+    let [left, right] = split_columns(area, left_width(area.width));
     (left, Some(right))
 }
 
-/// Whether the lists leave half of the lines to the selected row. A filter does not count, so that typing one does not
-/// change the layout.
-fn is_short(area: Rect, model: &Model) -> bool {
+/// Whether the screen's lists fill at most half of the lines, so that the preview fits below them. Rows that a filter
+/// hides are counted too, so that typing a filter does not change the layout.
+fn has_short_lists(area: Rect, model: &Model) -> bool {
     let screen = model.screen();
-    // These draw more than their lists.
+    // These screens draw more than their lists, so the number of rows does not tell how many lines are free.
     if matches!(screen, ScreenId::Service(_) | ScreenId::Why { .. }) {
         return false;
     }
     let lists = screen.lists().iter().filter_map(|id| model.list(*id));
-    let rows: usize = lists.map(|list| if list.prefixes.is_empty() { list.total } else { list.keys.len() }).sum();
-    rows <= usize::from(area.height / 2)
+    let row_count: usize = lists.map(|list| if list.prefixes.is_empty() { list.total } else { list.keys.len() }).sum();
+    row_count <= usize::from(area.height / 2)
 }

@@ -1,14 +1,15 @@
-//! Draws one node with the secrets in its memory, and the page on which a machine joins.
+//! Draws the page of one node with the secrets in its memory, and the page that explains how to add a node.
 
 use ratatui::layout::Rect;
 use wardroom_api::Word;
 use wardroom_api::v1::Node;
 use wardroom_view::{Backend, Capabilities, format, keys, members, time};
 
-use super::charts::diagram::{Station, chain};
+use super::charts::diagram::{ChainBox, draw_chain};
 use super::parts::details;
-use super::parts::layout::{Height, gone, stack, subject};
-use super::parts::list::{self, height};
+use super::parts::layout::{BLANK_LINE, COLUMN_GAP, Height, TITLE_HEIGHT, stack, table_height, width_from};
+use super::parts::list;
+use super::parts::page::{draw_page_title, draw_removed_notice};
 use super::{Canvas, tasks};
 use crate::model::{ListId, Model};
 use crate::rows::details::{Details, when};
@@ -18,72 +19,82 @@ use crate::rows::{lists, selection};
 use crate::theme::{Tint, Tone};
 use crate::widgets::{Border, Text, below, dim, key, plain, strong, warning};
 
-/// The lines of the steps to join, with their title.
+/// The height of the steps for joining, including their title.
 const STEPS_HEIGHT: u16 = 6;
-/// The lines of the diagram above them, with an empty one.
+/// The height of the diagram above the steps, including the blank line below it.
 const DIAGRAM_HEIGHT: u16 = 4;
+/// The height of the list of join tokens: its title, its headings, and one token for each role.
+const TOKENS_HEIGHT: u16 = 4;
+/// The height that the two lists below the steps need before the diagram is drawn.
+const MIN_JOIN_LISTS_HEIGHT: u16 = 7;
+/// The index of the line of the steps that shows the join command, and the column at which that command starts.
+const COMMAND_LINE: u16 = 2;
+const COMMAND_INDENT: u16 = 3;
 
-/// Draws what the selected node has in memory, or the facts about one that runs no tasks.
+/// Draws the files that the selected node has in memory, or a summary if the node runs no tasks.
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
     if !node.runs_tasks {
         details::draw(canvas, area, &summary(model, node));
         return;
     }
     let area = list::draw_static(canvas, area, &node.hostname, status_text(model, node), &files_table(model, &node.id));
-    tasks::activity(canvas, area, model, &node.id);
+    tasks::draw_activity(canvas, area, model, &node.id);
 }
 
-/// What neither the list nor the card shows.
+/// The state of a node, when it joined, when its certificate expires, and which disk key it uses.
 fn summary(model: &Model, node: &Node) -> Details {
-    // This time is that of the node's session, and says nothing about a manager's place in Raft.
-    let has_time = node.runs_tasks && !model.cluster.lost_managers.contains_key(&node.id);
-    let since = if has_time {
+    let lost_reason = model.cluster.lost_managers.get(&node.id);
+    // `state_since_ms` refers to the node's session as a worker. It says nothing about a manager's state in Raft.
+    let since = if node.runs_tasks && lost_reason.is_none() {
         format!(" since {}", time::clock_or_day(model.now_ms, node.state_since_ms))
     } else {
         String::new()
     };
-    let mut facts = vec![
+    let mut fields = vec![
         ("state", status_text(model, node) + dim(since)),
-        ("why", warning(model.cluster.lost_managers.get(&node.id).map_or("", String::as_str))),
+        ("why", warning(lost_reason.map(String::as_str).unwrap_or_default())),
         ("joined", when(model, node.created_at_ms)),
     ];
+
     let capabilities = Capabilities::of(&model.cluster);
     if capabilities.reports_certificate_expiry {
-        facts.push(("certificate", plain(format!("expires {}", time::date(node.certificate_not_after_ms)))));
+        fields.push(("certificate", plain(format!("expires {}", time::date(node.certificate_not_after_ms)))));
     }
     if capabilities.reports_disk_keys
         && let Some(manager) = keys::of_manager(&model.cluster, &node.id)
     {
-        facts.push(("disk key", plain(format!("generation {}", manager.dek_epoch()))));
+        fields.push(("disk key", plain(format!("generation {}", manager.dek_epoch()))));
     }
-    Details::new(&node.hostname, facts)
+    Details::new(&node.hostname, fields)
 }
 
-pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
-    let Some(node) = model.cluster.nodes.get(id) else { return gone(canvas, area, "node") };
+/// Draws the page of the node with this id.
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
+    let Some(node) = model.cluster.nodes.get(id) else {
+        draw_removed_notice(canvas, area, "node");
+        return;
+    };
     let role = members::role_words(node, "becomes");
     let program = Capabilities::of(&model.cluster).server_name;
-    let facts = status_text(model, node) + dim(format!("   {role}, {program} {}", node.version));
-    let area = subject(canvas, area, "Nodes", &node.hostname, facts);
+    let status = status_text(model, node) + dim(format!("   {role}, {program} {}", node.version));
+    let area = draw_page_title(canvas, area, "Nodes", &node.hostname, status);
     if !node.runs_tasks && model.list(ListId::NodeFiles).is_none_or(|files| files.keys.is_empty()) {
-        return draw_manager(canvas, area, model, node);
+        draw_manager(canvas, area, model, node);
+        return;
     }
-    let parts = stack(
-        area,
-        [
-            Height::new(6, list::height_within(model, ListId::NodeFiles, area)),
-            Height::new(4, height(model, ListId::NodeTasks)),
-        ],
-    );
-    list::draw(canvas, parts[0], model, ListId::NodeFiles, "Secrets in memory", Text::default());
-    list::draw(canvas, parts[1], model, ListId::NodeTasks, "Tasks", Text::default());
-    tasks::activity(canvas, below(area, parts[1].bottom() + 1 - area.y), model, id);
+
+    let files_height = Height::new(table_height(4), list::height_within(model, ListId::NodeFiles, area));
+    let tasks_height = Height::new(table_height(2), list::full_height(model, ListId::NodeTasks));
+    let [files_area, tasks_area] = stack(area, [files_height, tasks_height]);
+    list::draw(canvas, files_area, model, ListId::NodeFiles, "Secrets in memory", Text::default());
+    list::draw(canvas, tasks_area, model, ListId::NodeTasks, "Tasks", Text::default());
+    tasks::draw_activity(canvas, below(area, tasks_area.bottom() + BLANK_LINE - area.y), model, id);
 }
 
-/// Draws a node that runs no tasks: its log, its disk and its keys, beside those of the other managers.
+/// Draws a node that runs no tasks: its log, its disk and its keys, and below them a table of all managers.
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
-    let facts = raft::manager_details(model, &selection::of(model)).unwrap_or_else(|| summary(model, node));
-    let area = details::draw(canvas, area, &facts);
+    let node_details = raft::manager_details(model, &selection::of(model)).unwrap_or_else(|| summary(model, node));
+    let area = details::draw(canvas, area, &node_details);
     let tolerance = raft::fault_tolerance(&model.cluster);
     let area = list::draw_static(canvas, area, "All managers", tolerance, &raft::managers_table(model));
     let text = "This node runs no tasks. A manager stores every secret encrypted. Press 3 to see the keys, or 2 to \
@@ -91,38 +102,44 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node)
     canvas.paragraph(area, text, Tone::Dim);
 }
 
-/// Draws what to do on a new machine, and the machines that have joined meanwhile.
+/// Draws the instructions for a new machine, the join tokens, and the machines that have joined in the meantime.
 pub fn draw_join(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let area = subject(canvas, area, "Nodes", "Join", Text::default());
-    let tokens = Height::new(4, 4);
-    let joined = Height::new(2, height(model, ListId::Joined));
-    let has_diagram = area.height >= STEPS_HEIGHT + DIAGRAM_HEIGHT + 7;
-    let text = STEPS_HEIGHT + if has_diagram { DIAGRAM_HEIGHT } else { 0 };
-    let [above, tokens, joined] = stack(area, [Height::new(text, text), tokens, joined]);
-    let mut inner = canvas.section(above, "How to add a node", Text::default(), false);
+    let area = draw_page_title(canvas, area, "Nodes", "Join", Text::default());
+    let has_diagram = area.height >= STEPS_HEIGHT + DIAGRAM_HEIGHT + MIN_JOIN_LISTS_HEIGHT;
+    let instructions_height = if has_diagram { STEPS_HEIGHT + DIAGRAM_HEIGHT } else { STEPS_HEIGHT };
+    let joined_height = Height::new(TITLE_HEIGHT + 1, list::full_height(model, ListId::Joined));
+    let [instructions_area, tokens_area, joined_area] =
+        stack(area, [Height::exact(instructions_height), Height::exact(TOKENS_HEIGHT), joined_height]);
+
+    let mut inner = canvas.section(instructions_area, "How to add a node", Text::default(), false);
     if has_diagram {
-        inner = below(join_diagram(canvas, inner, model), 1);
+        inner = below(draw_join_diagram(canvas, inner, model), BLANK_LINE);
     }
-    join_steps(canvas, inner, model);
-    list::draw(canvas, tokens, model, ListId::Tokens, "Join tokens", Text::default());
-    list::draw(canvas, joined, model, ListId::Joined, "New machines", Text::default());
+    canvas.lines(inner, join_steps(model));
+    draw_join_command(canvas, below(inner, COMMAND_LINE), model);
+    list::draw(canvas, tokens_area, model, ListId::Tokens, "Join tokens", Text::default());
+    list::draw(canvas, joined_area, model, ListId::Joined, "New machines", Text::default());
 }
 
-/// Returns the area below.
-fn join_diagram(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
+/// Draws how a new machine gets into the cluster through a manager. Returns the area below.
+fn draw_join_diagram(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let view = &model.cluster;
-    let manager = model.attached.as_ref().and_then(|id| view.nodes.get(id));
-    let stations = [
-        Station::new("new machine", dim("presents a token")).bordered(Border::Broken(Tone::Accent)),
-        Station::new(manager.map_or("a manager", |node| &node.hostname), dim("signs a certificate")),
-        Station::new(members::cluster_name(view), dim(format!("has {} now", format::count(view.nodes.len(), "node")))),
+    let manager_name = match model.attached.as_ref().and_then(|id| view.nodes.get(id)) {
+        Some(manager) => manager.hostname.as_str(),
+        None => "a manager",
+    };
+    let boxes = [
+        ChainBox::new("new machine", dim("presents a token")).with_border(Border::Broken(Tone::Accent)),
+        ChainBox::new(manager_name, dim("signs a certificate")),
+        ChainBox::new(members::cluster_name(view), dim(format!("has {} now", format::count(view.nodes.len(), "node")))),
     ];
-    chain(canvas, area, stations)
+    draw_chain(canvas, area, boxes)
 }
 
-fn join_steps(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+/// The numbered steps for adding a node. One line is left empty for the join command.
+fn join_steps(model: &Model) -> Vec<Text> {
     let role = selection::token_role(model).word();
-    let (install, token) = if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm {
+    let (install_step, token_step) = if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm {
         ("Install Docker on the new machine.", format!("Replace TOKEN with the token for {role}s."))
     } else {
         (
@@ -130,21 +147,32 @@ fn join_steps(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
             format!("Paste the token for {role}s when prompted."),
         )
     };
-    let token = format!("{token} Press enter to see it.");
-    let step = |number: &str, text: &str| key(number) + plain(format!("  {text}"));
-    let mut steps =
-        vec![step("1", install), step("2", "Run this command on the new machine:"), Text::default(), step("3", &token)];
+    let mut lines = vec![
+        numbered_step("1", install_step),
+        numbered_step("2", "Run this command on the new machine:"),
+        Text::default(),
+        numbered_step("3", &format!("{token_step} Press enter to see it.")),
+    ];
     if model.is_embedded {
-        steps.push(warning("This cluster runs in one process, and only this machine can reach it."));
+        lines.push(warning("This cluster runs in one process, and only this machine can reach it."));
     }
-    canvas.lines(area, steps);
-    let line = below(area, 2);
-    if line.height == 0 {
+    lines
+}
+
+fn numbered_step(number: &str, text: &str) -> Text {
+    key(number) + plain(format!("  {text}"))
+}
+
+fn draw_join_command(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    if area.height == 0 {
         return;
     }
     let Some(command) = lists::cluster::nodes::join_command(model) else {
-        return canvas.lines(line, [dim("   the manager's address is not known yet")]);
+        canvas.lines(area, [dim("   the manager's address is not known yet")]);
+        return;
     };
-    let end = canvas.chip((line.x + 3, line.y), line.width.saturating_sub(4), strong(command), Tint::Accent);
-    canvas.text((end + 2, line.y), line.right().saturating_sub(end + 3), key("c") + dim(" copy"));
+    let command_x = area.x + COMMAND_INDENT;
+    let command_end = canvas.chip((command_x, area.y), width_from(area, command_x), strong(command), Tint::Accent);
+    let hint_x = command_end + COLUMN_GAP;
+    canvas.text((hint_x, area.y), width_from(area, hint_x), key("c") + dim(" copy"));
 }

@@ -5,137 +5,176 @@ use wardroom_api::v1::Role;
 use wardroom_view::{Backend, Capabilities};
 
 use super::Canvas;
-use super::parts::layout::{Height, flow, stack};
+use super::parts::layout::{
+    BLANK_LINE, MARGIN, below_part, content_width, draw_flowing, first_lines, line_at, scroll_offset,
+};
 use crate::keymap::{self, Offer};
 use crate::model::overlay::{Columns, Reveal, RevealKind, RevealStage, TextPage, word_lines};
 use crate::model::{Model, Sort, SortOrder};
 use crate::rows::selection;
 use crate::theme::Tone;
-use crate::widgets::{Column, key, strong, table};
-use crate::widgets::{Text, accent, below, dim, plain, to_u16, warning};
+use crate::widgets::{Column, Text, accent, below, dim, key, plain, strong, table, to_u16, warning};
 
-pub fn page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
-    let target = page.link.and_then(|at| page.links.get(at));
-    let note = match target {
+/// The lines that the menu leaves to the common keys below it, including a blank line.
+const COMMON_KEYS_HEIGHT: u16 = 2;
+/// The maximum height of the page that reveals a token or key.
+const REVEAL_HEIGHT: u16 = 16;
+
+/// Draws a scrollable page of text, such as a page of the manual.
+pub fn draw_text_page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
+    let selected_link = page.link.and_then(|index| page.links.get(index));
+    let note = match selected_link {
         Some(link) => dim(format!("enter opens {}", link.section.page().name)),
         None => dim("esc back"),
     };
     let inner = canvas.section(area, &page.title, note, true);
+
     let height = usize::from(inner.height);
     let top = page.top.min(page.lines.len().saturating_sub(height));
     canvas.geometry.text_page_height = Some(height);
     canvas.lines(inner, page.lines.iter().skip(top).map(|line| line.clone().marked(&page.search).scrolled(page.left)));
-    if let Some((link, line)) = target.and_then(|link| Some((link, link.line.checked_sub(top)?)))
-        && line < height
+
+    if let Some(link) = selected_link
+        && (top..top + height).contains(&link.line)
     {
-        let x = inner.x.saturating_add(1).saturating_add(to_u16(link.column));
-        let y = inner.y + to_u16(line);
+        let x = inner.x.saturating_add(MARGIN).saturating_add(to_u16(link.column));
+        let y = inner.y + to_u16(link.line - top);
         canvas.highlight(Rect::new(x, y, to_u16(link.width), 1));
     }
 }
 
-/// Draws all that can be done with the selected row.
-pub fn menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: usize) {
-    let offers = keymap::menu(model);
-    let title = selection::name(model)
-        .map_or_else(|| "What you can do here".to_owned(), |name| format!("What you can do with {name}"));
+/// Draws the menu of all actions for the selected row. `selected` is the index of the selected action.
+pub fn draw_menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: usize) {
+    let title = match selection::name(model) {
+        Some(name) => format!("What you can do with {name}"),
+        None => "What you can do here".to_owned(),
+    };
     let inner = canvas.section(area, title, dim("you review a plan before any change"), true);
-    let height = to_u16(offers.len()).min(inner.height.saturating_sub(2).max(1));
-    let common = keymap::common_offers(model);
-    let hint = |offer: &Offer| Some(key(offer.keys.first()?.name()) + plain(format!(" {}", offer.binding.word)));
-    if offers.is_empty() && common.is_empty() {
-        return canvas.lines(inner, [dim("no actions; ? lists the keys for this screen")]);
-    }
-    flow(canvas, below(inner, height + u16::from(height > 0)), common.iter().filter_map(hint));
-    let inner = Rect { height: height.min(inner.height), ..inner };
-    if inner.height == 0 {
+    let offers = keymap::menu(model);
+    let common_offers = keymap::common_offers(model);
+    if offers.is_empty() && common_offers.is_empty() {
+        canvas.lines(inner, [dim("no actions; ? lists the keys for this screen")]);
         return;
     }
-    let first = (selected + 1).saturating_sub(inner.height.into());
-    let cells = |offer: &Offer| {
-        let word = if offer.binding.writes { strong(offer.binding.word) } else { plain(offer.binding.word) };
-        vec![key(offer.keys.first().map_or_else(String::new, |key| key.name())), word, dim(offer.binding.help)]
-    };
-    let rows: Vec<Vec<Text>> = offers.iter().skip(first).map(cells).collect();
-    table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
-    canvas.select(Rect { y: inner.y + to_u16(selected - first), height: 1, ..inner }.intersection(inner));
+
+    let max_height = inner.height.saturating_sub(COMMON_KEYS_HEIGHT).max(1);
+    let menu_height = to_u16(offers.len()).min(max_height);
+    draw_flowing(canvas, below_part(inner, menu_height), common_offers.iter().filter_map(key_hint));
+
+    let menu_area = first_lines(inner, menu_height);
+    if menu_area.height == 0 {
+        return;
+    }
+    let first = scroll_offset(Some(selected), menu_area.height.into());
+    let rows: Vec<Vec<Text>> = offers.iter().skip(first).map(menu_cells).collect();
+    table::draw(canvas, menu_area, &vec![Column::untitled(); 3], &rows);
+    canvas.select(line_at(menu_area, menu_area.y + to_u16(selected - first)).intersection(menu_area));
 }
 
-pub fn columns(canvas: &mut Canvas<'_>, area: Rect, model: &Model, columns: &Columns) {
+/// The first key of an action, and its label. `None` if the action has no key.
+fn key_hint(offer: &Offer) -> Option<Text> {
+    let first_key = offer.keys.first()?;
+    Some(key(first_key.name()) + plain(format!(" {}", offer.binding.word)))
+}
+
+/// The key, the label and the help text of an action. The label is bold if the action changes something.
+fn menu_cells(offer: &Offer) -> Vec<Text> {
+    let key_name = offer.keys.first().map(|first_key| first_key.name()).unwrap_or_default();
+    let label = if offer.binding.writes { strong(offer.binding.word) } else { plain(offer.binding.word) };
+    vec![key(key_name), label, dim(offer.binding.help)]
+}
+
+/// Draws a checkbox for each column of a list, with which the user hides or shows that column.
+pub fn draw_column_picker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, columns: &Columns) {
     let inner = canvas.section(area, "Columns of this list", dim("esc back"), true);
-    let hidden = model.hidden_columns.get(&columns.list);
-    let order = model.list(columns.list).and_then(|list| list.sort);
-    for (at, (y, title)) in (inner.y..inner.bottom()).zip(&columns.titles).enumerate() {
-        let is_hidden = hidden.is_some_and(|hidden| hidden.contains(title));
-        let mark = if is_hidden { dim("[ ] ") } else { accent("[x] ") };
-        let sorted = match order {
-            Some(order) if order == SortOrder::by(Sort::Column(at)) => "  sorted",
-            Some(order) if order.by == Sort::Column(at) => "  sorted in reverse order",
+    let hidden_titles = model.hidden_columns.get(&columns.list);
+    let sort_order = model.list(columns.list).and_then(|list| list.sort);
+    for (index, (y, title)) in (inner.y..inner.bottom()).zip(&columns.titles).enumerate() {
+        let is_hidden = hidden_titles.is_some_and(|titles| titles.contains(title));
+        let checkbox = if is_hidden { dim("[ ] ") } else { accent("[x] ") };
+        let sort_note = match sort_order {
+            Some(order) if order == SortOrder::by(Sort::Column(index)) => "  sorted",
+            Some(order) if order.by == Sort::Column(index) => "  sorted in reverse order",
             _ => "",
         };
-        canvas.text((inner.x + 1, y), inner.width - 2, mark + plain(title) + dim(sorted));
-        if at == columns.at {
-            canvas.select(Rect { y, height: 1, ..inner });
+        canvas.text((inner.x + MARGIN, y), content_width(inner), checkbox + plain(title) + dim(sort_note));
+        if index == columns.at {
+            canvas.select(line_at(inner, y));
         }
     }
 }
 
-pub fn shown(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &Reveal) {
-    let title = match shown.what {
+/// Draws the page that reveals a token or an unlock key: first a caution, and on request the text with a countdown.
+pub fn draw_reveal(canvas: &mut Canvas<'_>, area: Rect, model: &Model, reveal: &Reveal) {
+    let title = match reveal.what {
         RevealKind::Token(Role::Manager) => "Join token for managers",
         RevealKind::Token(_) => "Join token for workers",
         RevealKind::UnlockKey => "Unlock key",
         RevealKind::RunnerToken => "Token of the new runner",
     };
-    let [area] = stack(area, [Height::new(area.height.min(12), 16)]);
-    let inner = canvas.section(area, title, Text::default(), true);
-    let text = Rect { x: inner.x + 1, width: inner.width - 2, ..inner };
-    let caution = match shown.what {
+    let inner = canvas.section(first_lines(area, REVEAL_HEIGHT), title, Text::default(), true);
+    let text_area = Rect { x: inner.x + MARGIN, width: content_width(inner), ..inner };
+
+    match &reveal.stage {
+        RevealStage::Hidden(message) => {
+            let mut caution_area = inner;
+            if !message.is_empty() {
+                caution_area = below(canvas.paragraph(inner, message, Tone::Warning), BLANK_LINE);
+            }
+            canvas.paragraph(caution_area, caution(reveal), Tone::Plain);
+        }
+        RevealStage::Waiting(_) => {
+            canvas.text((text_area.x, text_area.y), text_area.width, dim("asking the manager ..."));
+        }
+        RevealStage::Open { text, address, until_ms, .. } => {
+            // Round up to the next full second.
+            let seconds = (until_ms.saturating_sub(model.now_ms).max(0) + 999) / 1000;
+            let countdown = warning(format!("hidden again in {seconds} s; esc hides it now"));
+            canvas.text((text_area.x, text_area.y), text_area.width, countdown);
+            draw_revealed_text(canvas, text_area, &text.bytes, usage_hint(model, reveal, address));
+        }
+    }
+}
+
+fn caution(reveal: &Reveal) -> &'static str {
+    match reveal.what {
         RevealKind::Token(_) => "Anyone with this token can add nodes. It is shown for 30 seconds.",
         RevealKind::RunnerToken => "This token is not stored anywhere. If you lose it, renew the runner.",
         RevealKind::UnlockKey => "This key decrypts the managers' disks. Save it now: it is shown for 30 seconds.",
-    };
-    match &shown.stage {
-        RevealStage::Hidden(message) => {
-            let rest =
-                if message.is_empty() { inner } else { below(canvas.paragraph(inner, message, Tone::Warning), 1) };
-            canvas.paragraph(rest, caution, Tone::Plain);
+    }
+}
+
+/// Says what to do with the revealed text. `address` is where a new machine joins.
+fn usage_hint(model: &Model, reveal: &Reveal, address: &str) -> String {
+    match reveal.what {
+        RevealKind::Token(_) if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm => {
+            format!("docker swarm join --token TOKEN {address}")
         }
-        RevealStage::Waiting(_) => {
-            canvas.text((text.x, text.y), text.width, dim("asking the manager ..."));
-        }
-        RevealStage::Open { text: hidden, address, until_ms, .. } => {
-            let seconds = (until_ms.saturating_sub(model.now_ms).max(0) + 999) / 1000;
-            canvas.text(
-                (text.x, text.y),
-                text.width,
-                warning(format!("hidden again in {seconds} s; esc hides it now")),
-            );
-            let lines = word_lines(&hidden.bytes, text.width.into());
-            // A part of the text would be useless, so show all of it or nothing.
-            if lines.len() + 2 > usize::from(text.height) {
-                canvas.text((text.x, text.y + 1), text.width, "the terminal is too small to show all of it");
-                return;
-            }
-            let mut y = text.y + 2;
-            for line in lines {
-                canvas.ascii((text.x, y), text.width, line);
-                y += 1;
-            }
-            let message = match shown.what {
-                RevealKind::Token(_) if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm => {
-                    format!("docker swarm join --token TOKEN {address}")
-                }
-                RevealKind::Token(_) => {
-                    format!("on the new machine: sudo wardroom swarm join {address}, then paste it")
-                }
-                RevealKind::RunnerToken => "shown only now: store it as WARDROOM_TOKEN in the CI system".to_owned(),
-                RevealKind::UnlockKey => "press y once you have saved the key; managers may then require it".to_owned(),
-            };
-            if y + 1 < text.bottom() {
-                canvas.text((text.x, y), text.width, dim("ignore the line breaks, or press c to copy it"));
-                canvas.text((text.x, y + 1), text.width, plain(message));
-            }
-        }
+        RevealKind::Token(_) => format!("on the new machine: sudo wardroom swarm join {address}, then paste it"),
+        RevealKind::RunnerToken => "shown only now: store it as WARDROOM_TOKEN in the CI system".to_owned(),
+        RevealKind::UnlockKey => "press y once you have saved the key; managers may then require it".to_owned(),
+    }
+}
+
+/// Draws the token or key below the countdown, which is on the first line of the area, and then how to use it.
+fn draw_revealed_text(canvas: &mut Canvas<'_>, area: Rect, secret_text: &[u8], usage_hint: String) {
+    const COUNTDOWN_HEIGHT: u16 = 1;
+
+    let lines = word_lines(secret_text, area.width.into());
+    let offset = COUNTDOWN_HEIGHT + BLANK_LINE;
+    // A part of the text would be useless, so show all of it or nothing.
+    if usize::from(offset) + lines.len() > usize::from(area.height) {
+        canvas.text((area.x, area.y + COUNTDOWN_HEIGHT), area.width, "the terminal is too small to show all of it");
+        return;
+    }
+
+    let mut y = area.y + offset;
+    for line in lines {
+        canvas.ascii((area.x, y), area.width, line);
+        y += 1;
+    }
+    if y + 1 < area.bottom() {
+        canvas.text((area.x, y), area.width, dim("ignore the line breaks, or press c to copy it"));
+        canvas.text((area.x, y + 1), area.width, plain(usage_hint));
     }
 }

@@ -1,22 +1,24 @@
-//! Draws the selected row in full: beside its list on a wide screen, and else in the room that the lists leave.
+//! Draws the preview of the selected row: beside its list on a wide screen, and otherwise in the space below the lists.
 
 use ratatui::layout::Rect;
 
 use super::parts::details;
+use super::parts::layout::{blank_line_if, free_space};
 use super::{Canvas, health, nodes, secret, service};
 use crate::model::{ListId, Model, ScreenId};
 use crate::rows::selection;
 use crate::widgets::below;
 
-/// With fewer lines, a title would stand over almost nothing.
-const HEIGHT_MIN: u16 = 4;
+/// With fewer lines, a preview would consist of little more than its title.
+pub const MIN_HEIGHT: u16 = 4;
 
-/// Whether the screen has no use for a part beside it. The time line of Health gains from every column.
+/// Whether the screen leaves no space for a preview at its side. Health uses the whole width for its time line.
 pub fn needs_whole_width(screen: &ScreenId) -> bool {
-    fills_the_screen(screen) || *screen == ScreenId::Checks
+    has_own_layout(screen) || *screen == ScreenId::Checks
 }
 
-fn fills_the_screen(screen: &ScreenId) -> bool {
+/// Whether the screen fills its whole area by itself, including any preview.
+fn has_own_layout(screen: &ScreenId) -> bool {
     matches!(
         screen,
         ScreenId::Cluster
@@ -33,41 +35,51 @@ fn fills_the_screen(screen: &ScreenId) -> bool {
     )
 }
 
-pub fn room_below(canvas: &Canvas<'_>, area: Rect, model: &Model) -> Option<Rect> {
+/// The area for a preview below what the screen has drawn. `None` if the screen needs no preview, or has no space left.
+pub fn area_below_lists(canvas: &Canvas<'_>, area: Rect, model: &Model) -> Option<Rect> {
     let screen = model.screen();
-    // These say all about their rows by themselves.
-    let is_complete = fills_the_screen(screen) || matches!(screen, ScreenId::Why { .. });
-    Some(below(canvas.unused(area), 1)).filter(|room| !is_complete && room.height >= HEIGHT_MIN)
+    if has_own_layout(screen) || matches!(screen, ScreenId::Why { .. }) {
+        return None;
+    }
+    let free_area = free_space(canvas, area);
+    if free_area.height >= MIN_HEIGHT { Some(free_area) } else { None }
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    // Health says what to do directly below its findings.
+    // The Health screen has already drawn the details of the selected finding, directly below its list.
     if model.focused() != ListId::Checks {
-        selected_row(canvas, area, model);
+        draw_selected_row(canvas, area, model);
     }
     if *model.screen() == ScreenId::Checks {
-        let rest = canvas.unused(area);
-        health::draw_passed(canvas, below(rest, u16::from(rest != area)), model);
+        let free_area = canvas.unused(area);
+        let is_below_preview = free_area != area;
+        health::draw_passed_checks(canvas, below(free_area, blank_line_if(is_below_preview)), model);
     }
 }
 
-/// Draws the facts about the row, then the secret, service or node that it belongs to.
-fn selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
+/// Draws the details of the row, and then the secret, service or node that it belongs to. An object is skipped if the
+/// current screen is that object's own page.
+fn draw_selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
     if let Some(details) = selection::details(model) {
         area = details::draw(canvas, area, &details);
     }
-    if area.height < HEIGHT_MIN {
+    if area.height < MIN_HEIGHT {
         return;
     }
-    let is_elsewhere = |screen: ScreenId| *model.screen() != screen;
-    let secret = selection::secret(model).filter(|it| is_elsewhere(ScreenId::Secret(it.id.clone())));
-    let service = || selection::service(model).filter(|it| is_elsewhere(ScreenId::Service(it.id.clone())));
-    let node = || selection::of(model).node.filter(|it| it.runs_tasks && is_elsewhere(ScreenId::Node(it.id.clone())));
-    if let Some(secret) = secret {
+
+    let screen = model.screen();
+    if let Some(secret) = selection::secret(model)
+        && *screen != ScreenId::Secret(secret.id.clone())
+    {
         secret::draw_preview(canvas, area, model, secret);
-    } else if let Some(service) = service() {
+    } else if let Some(service) = selection::service(model)
+        && *screen != ScreenId::Service(service.id.clone())
+    {
         service::draw_preview(canvas, area, model, service);
-    } else if let Some(node) = node() {
+    } else if let Some(node) = selection::of(model).node
+        && node.runs_tasks
+        && *screen != ScreenId::Node(node.id.clone())
+    {
         nodes::draw_preview(canvas, area, model, node);
     }
 }

@@ -1,4 +1,5 @@
-//! Draws one rotation while it runs: a lane for each task, or for many a sign, and the progress of each service.
+//! Draws the page of one rotation: its overall progress, the progress of each task, and the state of each service. A
+//! few tasks get a row each; many tasks get only a symbol each.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +9,16 @@ use wardroom_api::{ClusterView, Word};
 use wardroom_spec::config_name::shown;
 use wardroom_view::{Capabilities, copies, format, history, rotations, secrets, time};
 
-use super::charts::diagram::fan;
-use super::parts::layout::{Height, gone, stack, subject};
+use super::charts::diagram::draw_fan;
+use super::parts::layout::{
+    BLANK_LINE, HEADINGS_HEIGHT, Height, MARGIN, TITLE_HEIGHT, blank_line_if, content_width, stack, table_height,
+    wrap_width,
+};
+use super::parts::page::{draw_page_title, draw_removed_notice};
 use super::parts::strips::{self, StripStyle, Strips};
 use super::parts::{list, swarm};
 use super::{Canvas, logs, secret};
-use crate::model::{List, ListId, Model};
+use crate::model::{ListId, Model};
 use crate::rows::Status;
 use crate::rows::lists;
 use crate::rows::lists::secrets::rotation::{Symbol, Versions, glyph, sign_label, symbols, versions};
@@ -21,75 +26,102 @@ use crate::rows::lists::services::service;
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{
-    Column, Text, accent, bad, bar, below, dim, good, heading, plain, strong, styled, table, to_u16, wrap,
+    Column, Text, accent, bad, bar, below, dim, good, heading, key, plain, strong, styled, table, to_u16, wrap,
 };
 
-/// The most symbols for the tasks of one service.
-const TASK_DOTS: usize = 20;
-const OUTCOME_LINES: u16 = 3;
+pub const PROGRESS_BAR_HEIGHT: u16 = 1;
+/// The maximum number of symbols for the tasks of one service in the preview.
+const MAX_TASK_DOTS: usize = 20;
+const MAX_OUTCOME_HEIGHT: u16 = 3;
+/// From this height on, a blank line is drawn above the strips of task symbols.
+const MIN_HEIGHT_FOR_STRIPS_GAP: u16 = 5;
+/// Shorter durations are rounded up to this, so that they never read as zero seconds.
+const MIN_DURATION_MS: i64 = 1000;
 
+/// Draws the page of the rotation with this id.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
-    let Some(rotation) = model.cluster.rotations.get(id) else { return gone(canvas, area, "rotation") };
-    let who = history::who(&model.cluster, &rotation.actor);
-    let began = format!("to v{}, started by {who} at {}", rotation.to, time::clock(rotation.started_at_ms));
-    let area = subject(canvas, area, "Secrets", &rotation.secret_name, dim(began));
-    let Some(list) = model.list(ListId::RotationTasks) else { return };
-    let found = symbols(model, rotation);
-    let strips = Strips::new(ListId::RotationTasks, &strips::groups(&list.keys, |id| worker(model, id)), area.width, 1);
-    let has_lanes = list.total <= usize::from(area.height / 3);
-    let tasks = match found.len() {
-        0 => 0,
-        _ if has_lanes => list::height(model, ListId::RotationTasks),
-        _ => strips.height().saturating_add(2),
+    let Some(rotation) = model.cluster.rotations.get(id) else {
+        draw_removed_notice(canvas, area, "rotation");
+        return;
     };
-    let services = if rotation.services.is_empty() { 0 } else { to_u16(rotation.services.len()).saturating_add(2) };
-    let lines = logs::last_lines_height(model);
-    let Outcome { text, tone } = outcome(model, rotation);
-    let above = to_u16(wrap(&text, area.width.saturating_sub(2).into()).len()).min(OUTCOME_LINES) + 2;
-    // The Swarm's services say nothing about a rotation that has ended.
-    let copies = model.cluster.unconfirmed_copies.of(&rotation.secret_id).filter(|_| rotations::is_running(rotation));
-    let swarm_rows = lists::services::swarm::rows(&model.cluster, copies::swarm::users(copies));
-    let [progress, tasks, services, in_swarm, lines] = stack(
+    let actor = history::who(&model.cluster, &rotation.actor);
+    let summary = format!("to v{}, started by {actor} at {}", rotation.to, time::clock(rotation.started_at_ms));
+    let area = draw_page_title(canvas, area, "Secrets", &rotation.secret_name, dim(summary));
+    let Some(list) = model.list(ListId::RotationTasks) else { return };
+
+    let task_symbols = symbols(model, rotation);
+    let tasks_by_worker = strips::group_rows(&list.keys, |task_id| worker_name(model, task_id));
+    let strips = Strips::new(ListId::RotationTasks, &tasks_by_worker, area.width);
+    let has_task_rows = list.total <= usize::from(area.height / 3);
+    let tasks_height = if task_symbols.is_empty() {
+        0
+    } else if has_task_rows {
+        list::full_height(model, ListId::RotationTasks)
+    } else {
+        strips.height().saturating_add(BLANK_LINE + HEADINGS_HEIGHT)
+    };
+
+    let outcome = outcome(model, rotation);
+    let outcome_height = to_u16(wrap(&outcome.text, wrap_width(area)).len()).min(MAX_OUTCOME_HEIGHT);
+    let services_height = if rotation.services.is_empty() { 0 } else { table_height(rotation.services.len()) };
+    let swarm_rows = swarm_rows(model, rotation);
+    let [progress_area, tasks_area, services_area, swarm_area, output_area] = stack(
         area,
         [
-            Height::new(above, above),
-            Height::new(5, tasks),
-            Height::new(4, services),
+            Height::exact(TITLE_HEIGHT + PROGRESS_BAR_HEIGHT + outcome_height),
+            Height::new(table_height(3), tasks_height),
+            Height::new(table_height(2), services_height),
             swarm::height(&swarm_rows),
-            Height::new(lines.min(4), lines),
+            Height::new(TITLE_HEIGHT + 3, logs::failure_output_height(model)),
         ],
     );
-    let inner = canvas.section(progress, title(rotation), keys(model, rotation), !has_lanes);
-    canvas.text((inner.x + 1, inner.y), inner.width.saturating_sub(2), measure(model, rotation, inner.width));
-    canvas.paragraph(below(inner, 1), text, tone);
-    if has_lanes {
-        list::draw(canvas, tasks, model, ListId::RotationTasks, "Tasks", Text::default());
+
+    // Strips have no title of their own, so this title shows the focus for them.
+    let inner = canvas.section(progress_area, title(rotation), title_note(model, rotation), !has_task_rows);
+    canvas.text((inner.x + MARGIN, inner.y), content_width(inner), progress_bar(model, rotation, inner.width));
+    canvas.paragraph(below(inner, PROGRESS_BAR_HEIGHT), outcome.text, outcome.tone);
+    if has_task_rows {
+        list::draw(canvas, tasks_area, model, ListId::RotationTasks, "Tasks", Text::default());
     } else {
-        draw_tasks(canvas, tasks, model, rotation, &found, &strips, list);
+        draw_task_strips(canvas, tasks_area, model, rotation, &task_symbols, &strips);
     }
-    draw_services(canvas, services, model, rotation);
-    swarm::draw(canvas, in_swarm, &swarm_rows);
-    logs::last_lines(canvas, lines, model);
+    draw_services(canvas, services_area, model, rotation);
+    swarm::draw(canvas, swarm_area, &swarm_rows);
+    logs::draw_failure_output(canvas, output_area, model);
 }
 
-/// Draws a rotation below its list: a branch with the tasks of each service, and the versions of the secret.
-pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
-    let inner = canvas.section(area, title(rotation), keys(model, rotation), false);
-    let root = strong(shown(&rotation.secret_name));
-    let branch = |part: &RotationProgress| {
-        let TaskCount { has, all } = progress(model, rotation, Some(&part.service_id));
-        let groups = [
-            Dots { count: has, symbol: symbol::GOOD, tone: Tone::Good },
-            Dots { count: all - has, symbol: symbol::WAITING, tone: Tone::Dim },
-        ];
-        vec![plain(&part.service_name), dots(&groups, TASK_DOTS), service_state(model, rotation, part)]
-    };
-    let rest = fan(canvas, inner, root, rotation.services.len(), rotation.services.iter().map(branch));
-    let Outcome { text, tone } = outcome(model, rotation);
-    let rest = canvas.paragraph(rest, text, tone);
-    if let Some(secret) = model.cluster.secrets.get(&rotation.secret_id) {
-        secret::newest_versions(canvas, below(rest, 1), model, secret);
+/// The rows for the Docker Swarm services that have the secret. Empty once the rotation has ended, because their
+/// current state says nothing about a past rotation.
+fn swarm_rows(model: &Model, rotation: &Rotation) -> Vec<Vec<Text>> {
+    if !rotations::is_running(rotation) {
+        return Vec::new();
     }
+    let copies = model.cluster.unconfirmed_copies.of(&rotation.secret_id);
+    lists::services::swarm::rows(&model.cluster, copies::swarm::users(copies))
+}
+
+/// Draws the preview of a rotation: a branch with the tasks of each service, and the versions of the secret.
+pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
+    let inner = canvas.section(area, title(rotation), title_note(model, rotation), false);
+    let root = strong(shown(&rotation.secret_name));
+    let branches = rotation.services.iter().map(|service| service_branch(model, rotation, service));
+    let free_area = draw_fan(canvas, inner, root, rotation.services.len(), branches);
+
+    let Outcome { text, tone } = outcome(model, rotation);
+    let free_area = canvas.paragraph(free_area, text, tone);
+    if let Some(secret) = model.cluster.secrets.get(&rotation.secret_id) {
+        secret::draw_newest_versions(canvas, below(free_area, BLANK_LINE), model, secret);
+    }
+}
+
+/// The name of a service, a dot for each of its tasks, and its state in the rotation.
+fn service_branch(model: &Model, rotation: &Rotation, service: &RotationProgress) -> Vec<Text> {
+    let TaskCount { updated, total } = count_tasks(model, rotation, Some(&service.service_id));
+    let task_dots = [
+        Dots { count: updated, symbol: symbol::GOOD, tone: Tone::Good },
+        Dots { count: total - updated, symbol: symbol::WAITING, tone: Tone::Dim },
+    ];
+    vec![plain(&service.service_name), dots(&task_dots, MAX_TASK_DOTS), service_state(model, rotation, service)]
 }
 
 pub fn title(rotation: &Rotation) -> String {
@@ -101,96 +133,128 @@ pub fn title(rotation: &Rotation) -> String {
     }
 }
 
-/// The keys that steer a running rotation; else when it ended.
-pub fn keys(model: &Model, rotation: &Rotation) -> Text {
-    let key = crate::widgets::key;
-    let can_pause = Capabilities::of(&model.cluster).runs_rotations;
-    match (rotations::is_running(rotation), rotation.paused) {
-        (false, _) => dim(time::clock_or_day(model.now_ms, rotation.finished_at_ms)),
-        (true, true) => key("p") + dim(" resume   ") + key("b") + dim(" roll back"),
-        (true, false) if can_pause => key("p") + dim(" pause   ") + key("b") + dim(" roll back"),
-        (true, false) => key("b") + dim(" roll back"),
+/// The keys that control a running rotation, or the time at which a finished one ended.
+pub fn title_note(model: &Model, rotation: &Rotation) -> Text {
+    if !rotations::is_running(rotation) {
+        return dim(time::clock_or_day(model.now_ms, rotation.finished_at_ms));
+    }
+    let roll_back = key("b") + dim(" roll back");
+    if rotation.paused {
+        key("p") + dim(" resume   ") + roll_back
+    } else if Capabilities::of(&model.cluster).runs_rotations {
+        key("p") + dim(" pause   ") + roll_back
+    } else {
+        roll_back
     }
 }
 
-/// The estimated time until every task has the new version, from the time that the others took.
+/// Estimates the milliseconds until every task has the new version, from the time that the updated tasks took. `None`
+/// if the rotation is not moving forward, or if no task or every task is updated.
 fn time_to_go(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<i64> {
-    let forwards = matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying);
+    if rotation.paused || !is_rolling_forward(rotation) {
+        return None;
+    }
     let progress = rotations::progress(view, rotation);
-    let verified = i64::try_from(progress.done).ok()?;
-    let left = i64::try_from(progress.tasks.saturating_sub(progress.done)).ok()?;
-    let estimate = (now_ms - rotation.started_at_ms).max(0).saturating_mul(left).checked_div(verified)?;
-    (forwards && !rotation.paused && left > 0).then_some(estimate)
+    let updated_tasks = i64::try_from(progress.done).ok()?;
+    let remaining_tasks = i64::try_from(progress.tasks.saturating_sub(progress.done)).ok()?;
+    if updated_tasks == 0 || remaining_tasks == 0 {
+        return None;
+    }
+    let elapsed_ms = (now_ms - rotation.started_at_ms).max(0);
+    Some(elapsed_ms.saturating_mul(remaining_tasks) / updated_tasks)
+}
+
+fn is_rolling_forward(rotation: &Rotation) -> bool {
+    matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying)
 }
 
 struct TaskCount {
-    /// The tasks with the version that they should have.
-    has: usize,
-    all: usize,
+    /// The number of tasks that have the version that they should have.
+    updated: usize,
+    total: usize,
 }
 
-fn progress(model: &Model, rotation: &Rotation, service_id: Option<&str>) -> TaskCount {
-    let counts = |id: &str| service_id.is_none_or(|wanted| wanted == id);
-    // What happens to the tasks afterwards does not change how the rotation has ended.
+/// Counts the rotation's tasks: those of one service, or those of all services if `only_service` is `None`.
+fn count_tasks(model: &Model, rotation: &Rotation, only_service: Option<&str>) -> TaskCount {
+    let services = rotation.services.iter().filter(|service| only_service.is_none_or(|id| id == service.service_id));
+
+    // A finished rotation keeps its final numbers, no matter what has happened to the tasks since.
     if matches!(rotation.phase(), RotationPhase::Done | RotationPhase::RolledBack) {
-        let parts = rotation.services.iter().filter(|part| counts(&part.service_id));
-        let all = parts.map(|part| part.tasks as usize).sum();
-        return TaskCount { has: all, all };
+        let total = services.map(|service| service.tasks as usize).sum();
+        return TaskCount { updated: total, total };
     }
-    if matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying) {
-        let mut count = TaskCount { has: 0, all: 0 };
-        for part in rotation.services.iter().filter(|part| counts(&part.service_id)) {
-            let rotations::Progress { done, tasks, .. } = rotations::service_progress(&model.cluster, rotation, part);
-            count.has += usize::try_from(done).unwrap_or(usize::MAX);
-            count.all += usize::try_from(tasks).unwrap_or(usize::MAX);
+
+    if is_rolling_forward(rotation) {
+        let mut count = TaskCount { updated: 0, total: 0 };
+        for service in services {
+            let progress = rotations::service_progress(&model.cluster, rotation, service);
+            count.updated += usize::try_from(progress.done).unwrap_or(usize::MAX);
+            count.total += usize::try_from(progress.tasks).unwrap_or(usize::MAX);
         }
         return count;
     }
-    let mut found = symbols(model, rotation);
-    found.retain(|(task, _)| counts(&task.service_id));
-    TaskCount { has: found.iter().filter(|(_, symbol)| *symbol == Symbol::Has).count(), all: found.len() }
+
+    let mut task_symbols = symbols(model, rotation);
+    task_symbols.retain(|(task, _)| only_service.is_none_or(|id| id == task.service_id));
+    let updated = task_symbols.iter().filter(|(_, symbol)| *symbol == Symbol::Has).count();
+    TaskCount { updated, total: task_symbols.len() }
 }
 
-/// The bar with the number of tasks that have the version they should have.
-pub fn measure(model: &Model, rotation: &Rotation, width: u16) -> Text {
+/// A bar and a caption that show how many tasks have the version that they should have. Both fit into an area that is
+/// `width` columns wide.
+pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
+    /// The columns that stay free: both margins, and one more after the caption.
+    const FREE_COLUMNS: u16 = 2 * MARGIN + 1;
+
     let status = lists::services::tasks::rotation_state(rotation);
-    let Status { tone, word, .. } = status;
-    let Versions { to, from } = versions(rotation);
-    let TaskCount { has, all } = progress(model, rotation, None);
-    if all == 0 {
+    let Status { tone, word: phase_label, .. } = status;
+    let TaskCount { updated, total } = count_tasks(model, rotation, None);
+    if total == 0 {
         return status.text() + dim(format!(", {}", lists::services::tasks::without_tasks(rotation)));
     }
-    let what = if to < from { format!("back on v{to}") } else { word.to_owned() };
-    let left = time_to_go(&model.cluster, rotation, model.now_ms)
-        .map(|left| format!("   about {} to go", time::counted(left.max(1000))));
-    let figure = format!("  {has} of {}, {what}{}", format::count(all, "task"), left.unwrap_or_default());
-    let width = usize::from(width.saturating_sub(3)).saturating_sub(figure.len());
-    let tone = if to < from && has == all { Tone::Good } else { tone };
-    bar(has as u64, all as u64, width, tone) + plain(figure)
+
+    let Versions { to, from } = versions(rotation);
+    let is_rollback = to < from;
+    let state = if is_rollback { format!("back on v{to}") } else { phase_label.to_owned() };
+    let estimate = match time_to_go(&model.cluster, rotation, model.now_ms) {
+        Some(remaining_ms) => format!("   about {} to go", time::counted(remaining_ms.max(MIN_DURATION_MS))),
+        None => String::new(),
+    };
+    let caption = format!("  {updated} of {}, {state}{estimate}", format::count(total, "task"));
+
+    let bar_width = usize::from(width.saturating_sub(FREE_COLUMNS)).saturating_sub(caption.len());
+    let bar_tone = if is_rollback && updated == total { Tone::Good } else { tone };
+    bar(updated as u64, total as u64, bar_width, bar_tone) + plain(caption)
 }
 
 /// The state of one service in the rotation.
-pub fn service_state(model: &Model, rotation: &Rotation, part: &RotationProgress) -> Text {
+pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgress) -> Text {
     let Versions { to, from } = versions(rotation);
-    let TaskCount { has, all } = progress(model, rotation, Some(&part.service_id));
-    let mut tasks = model.cluster.tasks_of_service(&part.service_id).filter(|task| format::is_active(task));
-    let is_syncing = tasks.any(wardroom_api::v1::Task::is_syncing);
-    match () {
-        () if all == 0 => dim(format!("{} no running task", symbol::WAITING)),
-        () if rotation.phase() == RotationPhase::Failed && has < all => {
-            bad(symbol::BAD) + plain(format!(" {has} of {all} have v{to}"))
-        }
-        () if has == all && to < from => good(symbol::GOOD) + plain(format!(" back on v{to}")),
-        () if rotation.phase() == RotationPhase::Done => good(symbol::GOOD) + plain(format!(" every task got v{to}")),
-        () if has == all && part.settled >= part.tasks => good(symbol::GOOD) + plain(format!(" every task has v{to}")),
-        () if has == all => accent(symbol::UNDER_WAY) + plain(" is being monitored"),
-        () if is_syncing => accent(symbol::UNDER_WAY) + plain(" is syncing"),
-        () if has > 0 || part.verified > 0 => accent(symbol::UNDER_WAY) + plain(format!(" {has} of {all}")),
-        () => dim(format!("{} waiting", symbol::WAITING)),
+    let TaskCount { updated, total } = count_tasks(model, rotation, Some(&service.service_id));
+    let mut active_tasks = model.cluster.tasks_of_service(&service.service_id).filter(|task| format::is_active(task));
+
+    if total == 0 {
+        dim(format!("{} no running task", symbol::WAITING))
+    } else if rotation.phase() == RotationPhase::Failed && updated < total {
+        bad(symbol::BAD) + plain(format!(" {updated} of {total} have v{to}"))
+    } else if updated == total && to < from {
+        good(symbol::GOOD) + plain(format!(" back on v{to}"))
+    } else if rotation.phase() == RotationPhase::Done {
+        good(symbol::GOOD) + plain(format!(" every task got v{to}"))
+    } else if updated == total && service.settled >= service.tasks {
+        good(symbol::GOOD) + plain(format!(" every task has v{to}"))
+    } else if updated == total {
+        accent(symbol::UNDER_WAY) + plain(" is being monitored")
+    } else if active_tasks.any(Task::is_syncing) {
+        accent(symbol::UNDER_WAY) + plain(" is syncing")
+    } else if updated > 0 || service.verified > 0 {
+        accent(symbol::UNDER_WAY) + plain(format!(" {updated} of {total}"))
+    } else {
+        dim(format!("{} waiting", symbol::WAITING))
     }
 }
 
-/// What happened, or what happens if a task fails.
+/// A sentence that says how a rotation has ended, what it is waiting for, or what will happen if a task fails.
 pub struct Outcome {
     pub text: String,
     pub tone: Tone,
@@ -198,107 +262,136 @@ pub struct Outcome {
 
 pub fn outcome(model: &Model, rotation: &Rotation) -> Outcome {
     let message = format::with_hostnames(&model.cluster, rotations::cause(rotation));
-    let if_it_fails = |text| Outcome { text, tone: Tone::Dim };
     match rotation.phase() {
         RotationPhase::Failed | RotationPhase::RollingBack | RotationPhase::RolledBack => {
-            let text = if message.is_empty() { "no reason was recorded".to_owned() } else { message };
-            Outcome { text: format!("Why it failed: {text}"), tone: Tone::Bad }
+            let reason = if message.is_empty() { "no reason was recorded".to_owned() } else { message };
+            Outcome { text: format!("Why it failed: {reason}"), tone: Tone::Bad }
         }
-        RotationPhase::Done if message.is_empty() => Outcome { text: result(model, rotation), tone: Tone::Dim },
+        RotationPhase::Done if message.is_empty() => Outcome { text: success_text(model, rotation), tone: Tone::Dim },
         RotationPhase::Done => Outcome { text: message, tone: Tone::Dim },
-        _ if !message.is_empty() => Outcome { text: message, tone: Tone::Plain },
-        _ if rotation.from == 0 => {
-            if_it_fails("If a task fails, the rotation waits: there is no earlier value to restore.".to_owned())
-        }
-        _ => if_it_fails(format!("If a task fails, every service returns to v{} automatically.", rotation.from)),
+        _ if message.is_empty() => Outcome { text: failure_policy_text(rotation), tone: Tone::Dim },
+        _ => Outcome { text: message, tone: Tone::Plain },
     }
 }
 
-/// How long a successful rotation took, and what has become of the old version.
-fn result(model: &Model, rotation: &Rotation) -> String {
-    let took = time::counted(rotation.finished_at_ms.saturating_sub(rotation.started_at_ms).max(1000));
-    let finished = format!("The rotation to v{} finished within {took}.", rotation.to);
-    match rotation.from {
-        0 => finished,
-        from if secrets::is_encrypted(&model.cluster, &rotation.secret_id, from) => {
-            format!("{finished} The managers still store v{from}.")
-        }
-        from => format!("{finished} The managers have erased v{from}."),
+/// Says what will happen if a task fails during the rotation.
+fn failure_policy_text(rotation: &Rotation) -> String {
+    if rotation.from == 0 {
+        "If a task fails, the rotation waits: there is no earlier value to restore.".to_owned()
+    } else {
+        format!("If a task fails, every service returns to v{} automatically.", rotation.from)
     }
 }
 
-fn worker(model: &Model, id: &str) -> String {
-    let node = model.cluster.tasks.get(id).map_or("", |task| task.node_id.as_str());
-    if node.is_empty() { "no worker yet".to_owned() } else { model.cluster.hostname(node).to_owned() }
+/// Says how long a successful rotation took, and what has become of the old version.
+fn success_text(model: &Model, rotation: &Rotation) -> String {
+    let duration_ms = rotation.finished_at_ms.saturating_sub(rotation.started_at_ms).max(MIN_DURATION_MS);
+    let finished = format!("The rotation to v{} finished within {}.", rotation.to, time::counted(duration_ms));
+    let old_version = rotation.from;
+    if old_version == 0 {
+        finished
+    } else if secrets::is_encrypted(&model.cluster, &rotation.secret_id, old_version) {
+        format!("{finished} The managers still store v{old_version}.")
+    } else {
+        format!("{finished} The managers have erased v{old_version}.")
+    }
 }
 
-fn draw_tasks(
+fn worker_name(model: &Model, task_id: &str) -> String {
+    match model.cluster.tasks.get(task_id) {
+        Some(task) if !task.node_id.is_empty() => model.cluster.hostname(&task.node_id).to_owned(),
+        _ => "no worker yet".to_owned(),
+    }
+}
+
+/// Draws a line for each worker, with a symbol for each of its tasks.
+fn draw_task_strips(
     canvas: &mut Canvas<'_>,
     area: Rect,
     model: &Model,
     rotation: &Rotation,
-    found: &[(&Task, Symbol)],
+    task_symbols: &[(&Task, Symbol)],
     strips: &Strips,
-    list: &List,
 ) {
+    let Some(list) = model.list(ListId::RotationTasks) else { return };
     let by_id: BTreeMap<&str, (&Task, Symbol)> =
-        found.iter().map(|(task, symbol)| (task.id.as_str(), (*task, *symbol))).collect();
-    let mut symbols = vec![Symbol::Has, Symbol::Changing, Symbol::Before, Symbol::Failed];
-    symbols.retain(|symbol| found.iter().any(|(_, known)| known == symbol));
-    let legend = symbols.into_iter().map(|symbol| glyph(symbol) + dim(format!(" {}   ", sign_label(rotation, symbol))));
-    let legend = legend.fold(heading("TASKS   "), |all, one| all + one);
-    let rank = |id: &str| match by_id.get(id) {
-        Some((_, Symbol::Failed)) => 2,
-        Some((_, Symbol::Changing)) => 1,
-        _ => 0,
+        task_symbols.iter().map(|(task, symbol)| (task.id.as_str(), (*task, *symbol))).collect();
+    let style = StripStyle {
+        title: "WORKER",
+        legend: strips_legend(rotation, task_symbols),
+        symbol: &|task_id| match by_id.get(task_id) {
+            Some((_, symbol)) => glyph(*symbol),
+            None => dim(" "),
+        },
+        urgency: &|task_id| match by_id.get(task_id) {
+            Some((_, Symbol::Failed)) => 2,
+            Some((_, Symbol::Changing)) => 1,
+            _ => 0,
+        },
+        max_urgency: 2,
+        note: &|task_id| match by_id.get(task_id) {
+            Some((task, symbol)) => task_note(model, rotation, task, *symbol),
+            None => Text::default(),
+        },
     };
-    let note = |id: &str| {
-        let Some((task, symbol)) = by_id.get(id).copied() else { return Text::default() };
-        let since = time::counted(model.now_ms.saturating_sub(task.state_since_ms));
-        let name = format::with_hostnames(&model.cluster, &task.name);
-        let text = match symbol {
-            // A running task gets the file in place. It has been running for much longer.
-            Symbol::Changing if task.state() != TaskState::Running => {
-                format!("{name} {}, for {since}", task.state().word())
-            }
-            _ => format!("{name} {}", sign_label(rotation, symbol)),
-        };
-        let tone = match symbol {
-            Symbol::Changing => Tone::Accent,
-            Symbol::Failed => Tone::Bad,
-            Symbol::Has | Symbol::Before => Tone::Dim,
-        };
-        styled(text, tone)
+    strips.draw(canvas, below(area, blank_line_if(area.height >= MIN_HEIGHT_FOR_STRIPS_GAP)), list, &style);
+}
+
+/// Explains the symbols that at least one task has.
+fn strips_legend(rotation: &Rotation, task_symbols: &[(&Task, Symbol)]) -> Text {
+    let mut legend = heading("TASKS   ");
+    for symbol in [Symbol::Has, Symbol::Changing, Symbol::Before, Symbol::Failed] {
+        if task_symbols.iter().any(|(_, task_symbol)| *task_symbol == symbol) {
+            legend = legend + glyph(symbol) + dim(format!(" {}   ", sign_label(rotation, symbol)));
+        }
+    }
+    legend
+}
+
+/// The name of a task and its state in the rotation.
+fn task_note(model: &Model, rotation: &Rotation, task: &Task, symbol: Symbol) -> Text {
+    let name = format::with_hostnames(&model.cluster, &task.name);
+    // A running task gets the new file in place, so the age of its state has nothing to do with the rotation.
+    let text = if symbol == Symbol::Changing && task.state() != TaskState::Running {
+        let duration = time::counted(model.now_ms.saturating_sub(task.state_since_ms));
+        format!("{name} {}, for {duration}", task.state().word())
+    } else {
+        format!("{name} {}", sign_label(rotation, symbol))
     };
-    let symbol = |id: &str| by_id.get(id).map_or_else(|| dim(" "), |(_, symbol)| glyph(*symbol));
-    let spacing = u16::from(area.height > 4);
-    let area = below(area, spacing);
-    let style =
-        StripStyle { title: "WORKER", legend, symbol: &symbol, rank: &rank, worst: 2, note: &note, counts: false };
-    strips.draw(canvas, area, list, true, &style);
+    let tone = match symbol {
+        Symbol::Changing => Tone::Accent,
+        Symbol::Failed => Tone::Bad,
+        Symbol::Has | Symbol::Before => Tone::Dim,
+    };
+    styled(text, tone)
 }
 
 fn draw_services(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
     let inner = canvas.section(area, "Services", Text::default(), false);
-    let row = |part: &RotationProgress| {
-        let service = model.cluster.services.get(&part.service_id);
-        let grants = service.and_then(|service| service.spec.as_ref()).map_or(&[][..], |spec| &spec.grants);
-        let grant = grants.iter().find(|grant| grant.secret_id == rotation.secret_id);
-        let TaskCount { has, all } = progress(model, rotation, Some(&part.service_id));
-        vec![
-            strong(&part.service_name),
-            service.zip(grant).map_or_else(|| dim("-"), |(service, grant)| plain(service::on_rotation(service, grant))),
-            plain(format!("{has} of {all}")),
-            service_state(model, rotation, part),
-        ]
-    };
-    let rows: Vec<Vec<Text>> = rotation.services.iter().map(row).collect();
-    table::draw(
-        canvas,
-        inner,
-        &[Column::new("SERVICE"), Column::new("METHOD"), Column::new("UPDATED").right_aligned(), Column::new("STATE")],
-        &rows,
-    );
+    let mut rows = Vec::new();
+    for service in &rotation.services {
+        let TaskCount { updated, total } = count_tasks(model, rotation, Some(&service.service_id));
+        rows.push(vec![
+            strong(&service.service_name),
+            update_method(model, rotation, &service.service_id),
+            plain(format!("{updated} of {total}")),
+            service_state(model, rotation, service),
+        ]);
+    }
+    let columns =
+        [Column::new("SERVICE"), Column::new("METHOD"), Column::new("UPDATED").right_aligned(), Column::new("STATE")];
+    table::draw(canvas, inner, &columns, &rows);
+}
+
+/// Says how the tasks of a service get the new value. A dash if the service or its grant no longer exists.
+fn update_method(model: &Model, rotation: &Rotation, service_id: &str) -> Text {
+    if let Some(service) = model.cluster.services.get(service_id)
+        && let Some(spec) = &service.spec
+        && let Some(grant) = spec.grants.iter().find(|grant| grant.secret_id == rotation.secret_id)
+    {
+        return plain(service::on_rotation(service, grant));
+    }
+    dim("-")
 }
 
 #[cfg(test)]

@@ -9,8 +9,11 @@ use wardroom_view::copies::{self, Copies, Erasure};
 use wardroom_view::{credentials, format, rotations, secrets, time};
 
 use super::charts::axis;
-use super::parts::layout::{Height, columns, flow, gone, stack, subject};
-use super::parts::list::{self, height};
+use super::parts::layout::{
+    BLANK_LINE, Height, TITLE_HEIGHT, blank_line_if, draw_flowing, first_lines, split_columns, stack, table_height,
+};
+use super::parts::list;
+use super::parts::page::{draw_page_title, draw_removed_notice, is_spacious_page};
 use super::rotation::{self, Outcome};
 use super::{Canvas, map};
 use crate::model::size::WIDE;
@@ -23,146 +26,188 @@ use crate::rows::{Row, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, below, dim, good, plain, table, to_u16, warning};
 
-/// The most open copies on the page of a secret.
-const COPIES_SHOWN: u16 = 5;
-/// The most versions in the preview of a secret.
-const VERSIONS_SHOWN: u16 = 6;
-/// The most services in one state that the progress of a rotation names.
-const SERVICES_NAMED: usize = 3;
+/// The maximum number of unconfirmed copies that the page of a secret lists.
+const MAX_COPIES: usize = 5;
+/// The maximum number of versions in the preview of a secret.
+const MAX_PREVIEW_VERSIONS: u16 = 6;
+/// If more services than this are in the same state of a rotation, they are counted instead of named.
+const MAX_NAMED_SERVICES: usize = 3;
 /// How long a finished rotation stays on the page.
-const ROTATION_SHOWN_MS: i64 = 3_600_000;
+const FINISHED_ROTATION_VISIBLE_MS: i64 = 3_600_000;
+/// The height of the history on a spacious page.
+const HISTORY_HEIGHT: u16 = 8;
+/// From this height on, a blank line follows the axis below the versions of a preview.
+const MIN_HEIGHT_FOR_AXIS_GAP: u16 = 17;
+/// From this height of a rotation's section on, not counting its title, a blank line follows the progress bar.
+const MIN_HEIGHT_FOR_BAR_GAP: u16 = 5;
 
+/// Draws the page of the secret with this id.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(secret) = model.cluster.secrets.get(id) else {
-        let is_unread = model.unread.as_ref().is_some_and(|unread| !unread.removed.contains(id));
-        let reads = [dim("loading this secret")];
-        return if is_unread { canvas.lines(area, reads) } else { gone(canvas, area, "secret") };
+        let may_be_loading = model.unread.as_ref().is_some_and(|unread| !unread.removed.contains(id));
+        if may_be_loading {
+            canvas.lines(area, [dim("loading this secret")]);
+        } else {
+            draw_removed_notice(canvas, area, "secret");
+        }
+        return;
     };
-    let area = subject(canvas, area, "Secrets", &secret.name, facts(model, secret));
-    let roomy = area.height > 22;
-    let rotation = shown_rotation(model, secret);
-    let progress = rotation.map_or(0, |rotation| progress_height(rotation, roomy));
-    let versions = height(model, ListId::Versions);
-    let readers = height(model, ListId::Readers);
-    let history = if roomy { 8 } else { 0 };
-    let open = model.cluster.unconfirmed_copies.of(id).count() + Copies::of(&model.cluster, id, 0).machines.len();
-    let open = u16::try_from(open).unwrap_or(u16::MAX);
-    let copies = if open == 0 { 0 } else { open.min(COPIES_SHOWN) + 2 };
-    let parts = stack(
+    let area = draw_page_title(canvas, area, "Secrets", &secret.name, summary(model, secret));
+
+    let is_spacious = is_spacious_page(area);
+    let rotation = recent_rotation(model, secret);
+    let copy_count = model.cluster.unconfirmed_copies.of(id).count() + Copies::of(&model.cluster, id, 0).machines.len();
+    let versions_height = list::full_height(model, ListId::Versions);
+    let rotation_height = rotation.map(|rotation| rotation_height(rotation, is_spacious)).unwrap_or_default();
+    let copies_height = if copy_count == 0 { 0 } else { table_height(copy_count.min(MAX_COPIES)) };
+    let [versions_area, readers_area, rotation_area, copies_area, mut history_area] = stack(
         area,
         [
-            Height::new(2, versions),
-            Height::new(4, readers),
-            Height::new(progress, progress),
-            Height::new(copies.min(3), copies),
-            Height::new(0, history),
+            Height::new(TITLE_HEIGHT + 1, versions_height),
+            Height::new(table_height(2), list::full_height(model, ListId::Readers)),
+            Height::exact(rotation_height),
+            Height::new(table_height(1), copies_height),
+            Height::new(0, if is_spacious { HISTORY_HEIGHT } else { 0 }),
         ],
     );
-    list::draw(canvas, parts[0], model, ListId::Versions, "Versions", Text::default());
-    // The axis takes the line that is left below the versions.
-    if parts[0].height == versions {
-        axis::of_list(canvas, parts[0].bottom() - 1, ListId::Versions, &lifetime(model, secret));
+
+    list::draw(canvas, versions_area, model, ListId::Versions, "Versions", Text::default());
+    // The versions have no column headings, so at its full height the list has a spare last line for the axis.
+    if versions_area.height == versions_height {
+        axis::draw_for_list(canvas, versions_area.bottom() - 1, ListId::Versions, &lifetime(model, secret));
     }
-    let mut note = in_memory(model, secret);
-    if parts[1].height < readers {
-        let services = format::count(model.cluster.services_granted(id).count(), "service");
+    draw_readers_list(canvas, readers_area, model, secret);
+    if let Some(rotation) = rotation {
+        draw_rotation(canvas, rotation_area, model, rotation);
+    }
+
+    // While the readers have the focus, the remaining space is kept for the preview of the selected reader.
+    let may_fill_page = model.focused() != ListId::Readers;
+    if may_fill_page {
+        history_area.height = area.bottom().saturating_sub(history_area.y);
+    }
+    draw_history_and_people(canvas, history_area, model, secret);
+    if copy_count > 0 {
+        draw_unconfirmed_copies(canvas, copies_area, model, secret, to_u16(copy_count));
+    }
+    if may_fill_page {
+        map::draw_in_free_space(canvas, area, model, secret);
+    }
+}
+
+/// Draws the scrollable list of the tasks that read the secret.
+fn draw_readers_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
+    let mut note = files_note(model, secret);
+    if area.height < list::full_height(model, ListId::Readers) {
+        let services = format::count(model.cluster.services_granted(&secret.id).count(), "service");
         note = dim(format!("tab scrolls {services}   ")) + note;
     }
-    list::draw(canvas, parts[1], model, ListId::Readers, "Who reads it", note);
-    if let Some(rotation) = rotation {
-        self::rotation(canvas, parts[2], model, rotation);
-    }
-    // The selected reader is drawn below, if there is room.
-    let rest = Rect { height: area.bottom().saturating_sub(parts[4].y), ..parts[4] };
-    history_and_people(canvas, if model.focused() == ListId::Readers { parts[4] } else { rest }, model, secret);
-    if open > 0 {
-        let can_write_off = unconfirmed_copies::needs_write_off(&model.cluster, secret);
-        let note = dim(format!("{open}{}", if can_write_off { "; press . (dot) to write them off" } else { "" }));
-        list::draw_static(canvas, parts[3], "Copies that no worker will erase", note, &copies_table(model, id));
-    }
-    if model.focused() != ListId::Readers {
-        map::draw_in_spare_room(canvas, area, model, secret);
-    }
+    list::draw(canvas, area, model, ListId::Readers, "Who reads it", note);
+}
+
+fn draw_unconfirmed_copies(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret, copy_count: u16) {
+    let can_write_off = unconfirmed_copies::needs_write_off(&model.cluster, secret);
+    let hint = if can_write_off { "; press . (dot) to write them off" } else { "" };
+    let note = dim(format!("{copy_count}{hint}"));
+    list::draw_static(canvas, area, "Copies that no worker will erase", note, &copies_table(model, &secret.id));
 }
 
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
-    let mut area = newest_versions(canvas, area, model, secret);
-    if let Some(rotation) = shown_rotation(model, secret).filter(|it| rotations::is_running(it)) {
-        let height = progress_height(rotation, false);
-        self::rotation(canvas, Rect { height: height.min(area.height), ..area }, model, rotation);
-        area = below(area, height + 1);
+    let mut area = draw_newest_versions(canvas, area, model, secret);
+    if let Some(rotation) = recent_rotation(model, secret)
+        && rotations::is_running(rotation)
+    {
+        let height = compact_rotation_height(rotation);
+        draw_rotation(canvas, first_lines(area, height), model, rotation);
+        area = below(area, height + BLANK_LINE);
     }
-    draw_readers(canvas, area, model, secret);
+    draw_readers_and_history(canvas, area, model, secret);
 }
 
-/// Draws the tasks that read the secret, and below them its history.
-pub fn draw_readers(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
+/// Draws the tasks that read the secret, and below them its history and the people who can read it.
+pub fn draw_readers_and_history(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
     let readers = readers::table(model, &secret.id);
-    let area = list::draw_static(canvas, area, "Who reads it", in_memory(model, secret), &readers);
-    history_and_people(canvas, area, model, secret);
+    let area = list::draw_static(canvas, area, "Who reads it", files_note(model, secret), &readers);
+    draw_history_and_people(canvas, area, model, secret);
 }
 
-/// Draws both side by side if there is room, and else the history first.
-fn history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
+/// Draws the secret's history and the people who can read it: side by side on a wide screen, and otherwise stacked.
+fn draw_history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
     let history = history_table(model, &[secret]);
-    // Every viewer can read a config.
+    // A config needs no list of people, because every viewer can read it.
     if edit_config::is_config(secret) {
-        list::draw_filling(canvas, area, "History", Text::default(), &history);
+        list::draw_static_filling(canvas, area, "History", Text::default(), &history);
         return;
     }
-    let rest = if area.width >= WIDE {
-        let [left, right] = columns(area, area.width / 2);
-        list::draw_filling(canvas, left, "History", Text::default(), &history);
+    let people_area = if area.width >= WIDE {
+        let [left, right] = split_columns(area, area.width / 2);
+        list::draw_static_filling(canvas, left, "History", Text::default(), &history);
         right
     } else {
         list::draw_static(canvas, area, "History", Text::default(), &history)
     };
+
     let people = people::of(model, secret);
-    let count = people.len();
-    let note = if count >= usize::from(rest.height) { dim("more in the . menu") } else { Text::default() };
+    let overflows = people.len() >= usize::from(people_area.height);
+    let note = if overflows { dim("more in the . menu") } else { Text::default() };
     let table = Table::of(
         vec![Column::untitled(); 2],
         people,
         |person| Row::new(person.name.clone(), ""),
         |person| vec![plain(&person.name), person.reason.clone()],
     );
-    list::draw_filling(canvas, rest, "People with access", note, &table);
+    list::draw_static_filling(canvas, people_area, "People with access", note, &table);
 }
 
-fn facts(model: &Model, secret: &Secret) -> Text {
-    let mut facts = Vec::new();
-    if let Some(current) = secret.current_version() {
-        facts.extend((current.size > 0).then(|| format::size(current.size.into())));
-    }
-    match (secrets::next_value(secret, model.now_ms), i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX)) {
-        (Some(next), _) => facts.push(next),
-        (None, 0) => {}
-        (None, age) => facts.push(format!("rotate it manually {}", time::every(age))),
-    }
-    facts.extend((!secret.rotate_hours.is_empty()).then(|| format!("only {}", secret.rotate_hours)));
-    facts.extend(secret.retire_hook.as_ref().map(|hook| format!("hook {} retires old values", hook.name)));
-    if !secret.labels.is_empty() {
-        facts.push(format::labels(&secret.labels));
-    }
-    let mut facts = dim(facts.join(", "));
+/// The text after the secret's name: first its warnings, then its properties.
+fn summary(model: &Model, secret: &Secret) -> Text {
+    let mut summary = dim(properties(model, secret).join(", "));
+
     let mut unfinished = credentials::unfinished(secret);
     unfinished.retain(|credential| !credentials::is_current_again(credential));
-    let unretired = secrets::version_names(unfinished.iter().map(|credential| credential.version));
-    if !unretired.is_empty() {
-        facts = warning(format!("{unretired} not retired yet  ")) + facts;
+    let unretired_versions = secrets::version_names(unfinished.iter().map(|credential| credential.version));
+    if !unretired_versions.is_empty() {
+        summary = warning(format!("{unretired_versions} not retired yet  ")) + summary;
     }
-    match secret.schedule_error.as_str() {
-        "" => facts,
-        error => warning(format!("the next value could not be created: {error}  ")) + facts,
+    if !secret.schedule_error.is_empty() {
+        summary = warning(format!("the next value could not be created: {}  ", secret.schedule_error)) + summary;
     }
+    summary
 }
 
-fn in_memory(model: &Model, secret: &Secret) -> Text {
+/// Describes the size, the rotation policy and the labels of a secret, as far as it has them.
+fn properties(model: &Model, secret: &Secret) -> Vec<String> {
+    let mut properties = Vec::new();
+    if let Some(current) = secret.current_version()
+        && current.size > 0
+    {
+        properties.push(format::size(current.size.into()));
+    }
+    if let Some(next_value) = secrets::next_value(secret, model.now_ms) {
+        properties.push(next_value);
+    } else if secret.max_age_ms != 0 {
+        let max_age_ms = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
+        properties.push(format!("rotate it manually {}", time::every(max_age_ms)));
+    }
+    if !secret.rotate_hours.is_empty() {
+        properties.push(format!("only {}", secret.rotate_hours));
+    }
+    if let Some(hook) = &secret.retire_hook {
+        properties.push(format!("hook {} retires old values", hook.name));
+    }
+    if !secret.labels.is_empty() {
+        properties.push(format::labels(&secret.labels));
+    }
+    properties
+}
+
+/// Names the workers that still have to erase files of the secret, or else counts its files in memory.
+fn files_note(model: &Model, secret: &Secret) -> Text {
     let files = model.states.files(&secret.id);
     if files.erasure_pending > 0 {
-        // These belong to tasks that have ended, so no row shows them.
-        let left = model.states.pending_erasures(&model.cluster, &secret.id);
-        let workers: BTreeSet<String> = left.map(|file| model.cluster.hostname(&file.node_id).to_owned()).collect();
+        // These files belong to tasks that have ended, so no row of the list shows them.
+        let pending = model.states.pending_erasures(&model.cluster, &secret.id);
+        let workers: BTreeSet<String> = pending.map(|file| model.cluster.hostname(&file.node_id).to_owned()).collect();
         let workers = copies::list(&Vec::from_iter(workers));
         return bad(format!("{} {} to erase on {workers}", symbol::BAD, format::count(files.erasure_pending, "file")));
     }
@@ -170,86 +215,115 @@ fn in_memory(model: &Model, secret: &Secret) -> Text {
 }
 
 /// Draws the newest versions on their time line. Returns the area below.
-pub fn newest_versions(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) -> Rect {
-    if area.height < 2 {
+pub fn draw_newest_versions(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) -> Rect {
+    if area.height <= TITLE_HEIGHT {
         return below(area, area.height);
     }
-    let inner = canvas.section(area, shown(&secret.name), facts(model, secret), false);
+    let inner = canvas.section(area, shown(&secret.name), summary(model, secret), false);
     let versions = versions_table(model, &secret.id, area.width);
-    let newest = versions.rows().into_iter().take(inner.height.min(VERSIONS_SHOWN).into());
+    let newest = versions.rows().into_iter().take(inner.height.min(MAX_PREVIEW_VERSIONS).into());
     let rows: Vec<Vec<Text>> = newest.map(|row| versions.cells(&row.key)).collect();
-    let layout = table::draw_with(canvas, inner, &versions.columns, &rows, table::Options::default());
-    let rest = below(inner, to_u16(rows.len()));
-    if let Some(place) = layout.time_line.filter(|_| rest.height > 0) {
-        axis::draw(canvas, place, rest.y, &lifetime(model, secret));
+    let column_layout = table::draw_with(canvas, inner, &versions.columns, &rows, table::Options::default());
+
+    let free_area = below(inner, to_u16(rows.len()));
+    if let Some(time_line_columns) = column_layout.time_line
+        && free_area.height > 0
+    {
+        axis::draw(canvas, time_line_columns, free_area.y, &lifetime(model, secret));
     }
-    below(rest, if area.height > 16 { 2 } else { 1 })
+    below(free_area, axis::HEIGHT + blank_line_if(area.height >= MIN_HEIGHT_FOR_AXIS_GAP))
 }
 
-fn shown_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {
-    let newest = model.cluster.rotation_of_secret(&secret.id)?;
-    let fresh = model.now_ms.saturating_sub(newest.finished_at_ms) < ROTATION_SHOWN_MS;
-    let has_news = !newest.services.is_empty() || newest.erases_old;
-    (rotations::is_running(newest) || fresh && has_news).then_some(newest)
+/// The secret's newest rotation, if it is still running, or if it has finished recently and affected services or the
+/// old version.
+fn recent_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {
+    let rotation = model.cluster.rotation_of_secret(&secret.id)?;
+    let is_recent = model.now_ms.saturating_sub(rotation.finished_at_ms) < FINISHED_ROTATION_VISIBLE_MS;
+    let had_effects = !rotation.services.is_empty() || rotation.erases_old;
+    if rotations::is_running(rotation) || (is_recent && had_effects) { Some(rotation) } else { None }
 }
 
-fn progress_height(rotation: &Rotation, roomy: bool) -> u16 {
-    let outcome_lines = u16::from(roomy || !rotation.message.is_empty());
-    if roomy { 5 + outcome_lines } else { 3 + outcome_lines }
+/// The height of a rotation's section on the page of a secret.
+fn rotation_height(rotation: &Rotation, is_spacious: bool) -> u16 {
+    const SPACIOUS_HEIGHT: u16 = 6;
+
+    if is_spacious { SPACIOUS_HEIGHT } else { compact_rotation_height(rotation) }
 }
 
-/// Draws the progress of a rotation: a bar, and the state of each service. A failure comes first.
-fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
-    let inner = canvas.section(area, rotation::title(rotation), rotation::keys(model, rotation), false);
-    canvas.lines(inner, [rotation::measure(model, rotation, inner.width)]);
-    let mut rest = below(inner, if inner.height > 4 { 2 } else { 1 });
+/// The height for the title, the progress bar, one line of services, and the rotation's message if it has one.
+fn compact_rotation_height(rotation: &Rotation) -> u16 {
+    let height = TITLE_HEIGHT + rotation::PROGRESS_BAR_HEIGHT + 1;
+    if rotation.message.is_empty() { height } else { height + 1 }
+}
+
+/// Draws the progress of a rotation: a bar, the state of each service, and the outcome. If the rotation has failed, the
+/// outcome comes before the services, so that it is never cut off.
+fn draw_rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
+    let inner = canvas.section(area, rotation::title(rotation), rotation::title_note(model, rotation), false);
+    canvas.lines(inner, [rotation::progress_bar(model, rotation, inner.width)]);
+    let gap = blank_line_if(inner.height >= MIN_HEIGHT_FOR_BAR_GAP);
+    let body = below(inner, rotation::PROGRESS_BAR_HEIGHT + gap);
+
+    let mut states = service_states(model, rotation);
+    if let Some(state) = old_version_state(model, rotation) {
+        states.push(state);
+    }
     let Outcome { text, tone } = rotation::outcome(model, rotation);
     if tone == Tone::Bad {
-        rest = canvas.paragraph(rest, &text, tone);
-    }
-    let states = service_states(model, rotation);
-    let is_running = rotations::is_running(rotation);
-    let is_destroyed = !secrets::is_encrypted(&model.cluster, &rotation.secret_id, rotation.from);
-    let is_pinned = !pinned_by(model, &rotation.secret_id, rotation.from).is_empty();
-    let erased = (rotation.erases_old && rotation.from > 0 && (is_running || is_destroyed || is_pinned)).then(|| {
-        let left = Erasure::after_rotation(&model.cluster, rotation);
-        if is_pinned {
-            warning(symbol::WARNING) + plain(format!(" v{} stays, because it is pinned", rotation.from))
-        } else if !left.lost.is_empty() {
-            bad(format!("{} v{} is not erased everywhere", symbol::BAD, rotation.from))
-        } else if left.is_complete() && unconfirmed_copies::is_synced(&model.cluster, &rotation.secret_id) {
-            accent(symbol::UNVERIFIED)
-                + plain(format!(" v{} is erased (in the Swarm, according to Docker)", rotation.from))
-        } else if left.is_complete() {
-            good(symbol::GOOD) + plain(format!(" v{} is erased on managers and workers", rotation.from))
-        } else {
-            dim(format!("{} v{} is still to be erased", symbol::WAITING, rotation.from))
-        }
-    });
-    let used = flow(canvas, rest, states.into_iter().chain(erased));
-    if tone != Tone::Bad {
-        canvas.paragraph(below(rest, used), text, tone);
+        let states_area = canvas.paragraph(body, text, tone);
+        draw_flowing(canvas, states_area, states);
+    } else {
+        let states_height = draw_flowing(canvas, body, states);
+        canvas.paragraph(below(body, states_height), text, tone);
     }
 }
 
-/// Many services in the same state are counted, and come after the others.
+/// Says whether the version that a rotation replaces is erased. `None` if the rotation does not erase it.
+fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
+    let old_version = rotation.from;
+    if !rotation.erases_old || old_version == 0 {
+        return None;
+    }
+    if !pinned_by(model, &rotation.secret_id, old_version).is_empty() {
+        return Some(warning(symbol::WARNING) + plain(format!(" v{old_version} stays, because it is pinned")));
+    }
+    let is_still_stored = secrets::is_encrypted(&model.cluster, &rotation.secret_id, old_version);
+    if is_still_stored && !rotations::is_running(rotation) {
+        return None;
+    }
+
+    let erasure = Erasure::after_rotation(&model.cluster, rotation);
+    Some(if !erasure.lost.is_empty() {
+        bad(format!("{} v{old_version} is not erased everywhere", symbol::BAD))
+    } else if !erasure.is_complete() {
+        dim(format!("{} v{old_version} is still to be erased", symbol::WAITING))
+    } else if unconfirmed_copies::is_synced(&model.cluster, &rotation.secret_id) {
+        accent(symbol::UNVERIFIED) + plain(format!(" v{old_version} is erased (in the Swarm, according to Docker)"))
+    } else {
+        good(symbol::GOOD) + plain(format!(" v{old_version} is erased on managers and workers"))
+    })
+}
+
+/// The state of each service in a rotation. If many services are in the same state, they share one item that counts
+/// them. Such items come last.
 fn service_states(model: &Model, rotation: &Rotation) -> Vec<Text> {
-    let mut by_state: Vec<(Text, Vec<&str>)> = Vec::new();
-    for part in &rotation.services {
-        let state = rotation::service_state(model, rotation, part);
-        match by_state.iter_mut().find(|(known, _)| *known == state) {
-            Some((_, names)) => names.push(&part.service_name),
-            None => by_state.push((state, vec![&part.service_name])),
+    let mut names_by_state: Vec<(Text, Vec<&str>)> = Vec::new();
+    for service in &rotation.services {
+        let state = rotation::service_state(model, rotation, service);
+        match names_by_state.iter_mut().find(|(existing_state, _)| *existing_state == state) {
+            Some((_, names)) => names.push(&service.service_name),
+            None => names_by_state.push((state, vec![&service.service_name])),
         }
     }
-    by_state.sort_by_key(|(_, names)| names.len() > SERVICES_NAMED);
-    let mut texts = Vec::new();
-    for (state, names) in by_state {
-        if names.len() > SERVICES_NAMED {
-            texts.push(plain(format!("each of {}: ", format::count(names.len(), "service"))) + state);
+    names_by_state.sort_by_key(|(_, names)| names.len() > MAX_NAMED_SERVICES);
+
+    let mut items = Vec::new();
+    for (state, names) in names_by_state {
+        if names.len() > MAX_NAMED_SERVICES {
+            items.push(plain(format!("each of {}: ", format::count(names.len(), "service"))) + state);
         } else {
-            texts.extend(names.iter().map(|name| plain(format!("{name} ")) + state.clone()));
+            items.extend(names.iter().map(|name| plain(format!("{name} ")) + state.clone()));
         }
     }
-    texts
+    items
 }

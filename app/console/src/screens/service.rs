@@ -6,10 +6,14 @@ use wardroom_api::{Word, service_of};
 use wardroom_view::{copies, format, service_status, time};
 
 use super::charts::axis;
-use super::parts::layout::{Height, columns, gone, stack, subject};
-use super::parts::list::{self, height};
+use super::parts::layout::{
+    BLANK_LINE, HEADINGS_HEIGHT, Height, TABLE_HEADER_HEIGHT, TITLE_HEIGHT, below_part, first_lines, free_space,
+    split_columns, stack, table_height, wrap_width,
+};
+use super::parts::list;
+use super::parts::page::{draw_page_title, draw_removed_notice};
 use super::parts::swarm;
-use super::{Canvas, logs, tasks};
+use super::{Canvas, logs, preview, tasks};
 use crate::model::activity::Event;
 use crate::model::screen_cache::Stack;
 use crate::model::size::{WIDEST, left_width};
@@ -22,186 +26,225 @@ use crate::rows::{Table, selection};
 use crate::theme::Tone;
 use crate::widgets::{SafeText, Text, below, dim, plain, table};
 
-/// A longer command is a script, which the editor shows better.
-const PROGRAM_WIDTH: usize = 50;
-/// With this many lines for the settings, the last hour gets a chart of its own below them.
-const CHART_FROM: u16 = 12;
-/// The lines that the selected row needs, and the height from which a long list leaves room for it.
-const SELECTED_MIN: u16 = 4;
-const SELECTED_FROM: u16 = 28;
+/// A longer command is cut. It is probably a script, which is easier to read in the editor.
+const MAX_PROGRAM_WIDTH: usize = 50;
+/// If the settings have this many lines, the last hour gets a chart of its own below them.
+const MIN_HEIGHT_FOR_CHART: u16 = 12;
+/// From this height on, even a long list leaves space for the preview of the selected row.
+const MIN_HEIGHT_TO_RESERVE_PREVIEW: u16 = 28;
+/// The maximum height of the explanation of a failure.
+const MAX_FAILURE_HEIGHT: u16 = 6;
 
-/// Draws the list of services, and below it the selected service or stack. A wide screen has two columns for that.
+/// Draws the list of services, and below it a preview of the selected service or stack.
 pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let most = if area.height >= SELECTED_FROM { area.height * 3 / 5 } else { area.height };
-    let above = Rect { height: list::height_within(model, ListId::Services, area).min(most), ..area };
-    list::draw(canvas, above, model, ListId::Services, "", totals(model));
-    let rest = below(area, above.height + 1);
-    if rest.height < SELECTED_MIN {
+    let max_list_height = if area.height >= MIN_HEIGHT_TO_RESERVE_PREVIEW { area.height * 3 / 5 } else { area.height };
+    let list_height = list::height_within(model, ListId::Services, area).min(max_list_height);
+    list::draw(canvas, first_lines(area, list_height), model, ListId::Services, "", totals_note(model));
+
+    let preview_area = below(area, list_height + BLANK_LINE);
+    if preview_area.height < preview::MIN_HEIGHT {
         return;
     }
     let row = selection::of(model);
-    match (row.service, row.stack.and_then(|name| model.screen_cache.stacks.get_key_value(name))) {
-        (Some(service), _) if rest.width < WIDEST => draw_preview(canvas, rest, model, service),
-        (Some(service), _) => draw_wide_preview(canvas, rest, model, service),
-        (None, Some((name, stack))) => draw_stack(canvas, rest, model, name, stack),
-        (None, None) => {}
+    if let Some(service) = row.service {
+        if preview_area.width >= WIDEST {
+            draw_wide_preview(canvas, preview_area, model, service);
+        } else {
+            draw_preview(canvas, preview_area, model, service);
+        }
+    } else if let Some(name) = row.stack
+        && let Some(stack) = model.screen_cache.stacks.get(name)
+    {
+        draw_stack(canvas, preview_area, model, name, stack);
     }
 }
 
-fn totals(model: &Model) -> Text {
-    let services = format::count(model.cluster.services.len(), "service");
-    match model.screen_cache.stacks.len() {
-        0 => Text::default(),
-        stacks => dim(format!("{services}, {}", format::count(stacks, "stack"))),
+/// Counts the services and the stacks. Empty if there are no stacks.
+fn totals_note(model: &Model) -> Text {
+    let stack_count = model.screen_cache.stacks.len();
+    if stack_count == 0 {
+        return Text::default();
     }
+    dim(format!("{}, {}", format::count(model.cluster.services.len(), "service"), format::count(stack_count, "stack")))
 }
 
+/// Draws the tasks, secrets and settings of a service on the left, and its failures and audit records on the right.
 fn draw_wide_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
-    let [left, right] = columns(area, left_width(area.width));
-    let rest = draw_tasks(canvas, left, model, service, &tasks_table(model, &service.id, left.width));
-    let rest = list::draw_static(canvas, rest, "Secrets", Text::default(), &grants_table(model, &service.id));
-    settings(canvas, rest, model, service);
-    let height = logs::last_lines_height(model).min(right.height);
-    logs::last_lines(canvas, Rect { height, ..right }, model);
+    let [left, right] = split_columns(area, left_width(area.width));
+    let free_area = draw_tasks(canvas, left, model, service, &tasks_table(model, &service.id, left.width));
+    let free_area = list::draw_static(canvas, free_area, "Secrets", Text::default(), &grants_table(model, &service.id));
+    draw_settings(canvas, free_area, model, service);
+
+    let output_area = first_lines(right, logs::failure_output_height(model));
+    logs::draw_failure_output(canvas, output_area, model);
     let name = format::service_name(service);
-    let is_own = |record: &AuditRecord| match record.receipt() {
-        Some(receipt) => service_of(receipt.task) == name,
-        None => record.object == name && record.action.starts_with("service."),
-    };
-    tasks::draw_latest(canvas, below(right, height + u16::from(height > 0)), model, "Latest", is_own);
+    let records_area = below_part(right, output_area.height);
+    tasks::draw_latest_records(canvas, records_area, model, "Latest", |record| is_about_service(record, name));
+}
+
+/// Whether the record is a change to the service, or a receipt from one of its tasks.
+fn is_about_service(record: &AuditRecord, service_name: &str) -> bool {
+    match record.receipt() {
+        Some(receipt) => service_of(receipt.task) == service_name,
+        None => record.object == service_name && record.action.starts_with("service."),
+    }
 }
 
 /// Draws the tasks of a stack, and its secrets beside or below them.
 fn draw_stack(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, stack: &Stack) {
     let tasks = lists::services::tasks::table(model, |task| stack.services.contains(&task.service_id));
-    let active: Vec<_> = tasks.rows().into_iter().filter(|row| !row.is_old).map(|row| row.key.into_owned()).collect();
-    let [left, right] = columns(area, if area.width >= WIDEST { area.width * 2 / 5 } else { area.width });
-    draw_first(canvas, left, &format!("Tasks of {name}"), &tasks, &active, active.len());
-    let rest = if right.width > 0 { right } else { below(canvas.unused(area), 1) };
-    if stack.secret_count > 0 && rest.height >= SELECTED_MIN {
+    let active_task_ids = list::current_row_keys(&tasks);
+    let [left, right] = split_columns(area, if area.width >= WIDEST { area.width * 2 / 5 } else { area.width });
+    draw_first_rows(canvas, left, &format!("Tasks of {name}"), &tasks, &active_task_ids, active_task_ids.len());
+
+    let secrets_area = if right.width > 0 { right } else { free_space(canvas, area) };
+    if stack.secret_count > 0 && secrets_area.height >= preview::MIN_HEIGHT {
         let secrets = lists::table(model, ListId::Secrets);
-        draw_first(canvas, rest, "Secrets and configs", &secrets, &stack.secrets, stack.secret_count);
+        draw_first_rows(canvas, secrets_area, "Secrets and configs", &secrets, &stack.secrets, stack.secret_count);
     }
 }
 
-/// Draws as many of the rows as fit, and says how many there are.
-fn draw_first(canvas: &mut Canvas<'_>, area: Rect, title: &str, table: &Table<'_>, keys: &[String], total: usize) {
-    let rows: Vec<_> = keys.iter().take(area.height.saturating_sub(2).into()).map(|key| table.cells(key)).collect();
+/// Draws as many of the rows with these keys as fit. If those are fewer than `total`, the title line says so.
+fn draw_first_rows(canvas: &mut Canvas<'_>, area: Rect, title: &str, table: &Table<'_>, keys: &[String], total: usize) {
+    let max_rows = usize::from(area.height.saturating_sub(TABLE_HEADER_HEIGHT));
+    let rows: Vec<_> = keys.iter().take(max_rows).map(|key| table.cells(key)).collect();
     let note = if rows.len() < total { format!("{} of {}", rows.len(), format::number(total)) } else { String::new() };
     let inner = canvas.section(area, title, dim(note), false);
     if rows.is_empty() {
-        return canvas.lines(inner, [dim(table.empty)]);
+        canvas.lines(inner, [dim(table.empty)]);
+    } else {
+        table::draw(canvas, inner, &table.columns, &rows);
     }
-    table::draw(canvas, inner, &table.columns, &rows);
 }
 
+/// Draws the page of the service with this id.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
-    let Some(service) = model.cluster.services.get(id) else { return gone(canvas, area, "service") };
-    let area = subject(canvas, area, "Services", format::service_name(service), facts(model, service));
+    let Some(service) = model.cluster.services.get(id) else {
+        draw_removed_notice(canvas, area, "service");
+        return;
+    };
+    let area = draw_page_title(canvas, area, "Services", format::service_name(service), summary(model, service));
     let area = draw_failure(canvas, area, model, service);
-    let wanted = [ListId::ServiceTasks, ListId::ServiceGrants].map(|list| height(model, list));
-    let last_lines = logs::last_lines_height(model);
-    let users = copies::swarm::users(model.cluster.unconfirmed_copies.values());
-    let users =
-        users.filter(|user| copies::swarm::syncs(service) && user.copy.service == format::service_name(service));
-    let in_swarm = lists::services::swarm::rows(&model.cluster, users);
-    let parts = stack(
+
+    let swarm_rows = swarm_rows(model, service);
+    let [tasks_area, output_area, secrets_area, swarm_area] = stack(
         area,
         [
-            Height::new(5, wanted[0]),
-            Height::new(last_lines.min(5), last_lines),
-            Height::new(4, wanted[1]),
-            swarm::height(&in_swarm),
+            Height::new(table_height(3), list::full_height(model, ListId::ServiceTasks)),
+            Height::new(TITLE_HEIGHT + 4, logs::failure_output_height(model)),
+            Height::new(table_height(2), list::full_height(model, ListId::ServiceGrants)),
+            swarm::height(&swarm_rows),
         ],
     );
-    list::draw(canvas, parts[0], model, ListId::ServiceTasks, "Tasks", Text::default());
-    axis::over_heading(canvas, parts[0], ListId::ServiceTasks, &recent_period(model));
-    logs::last_lines(canvas, parts[1], model);
-    list::draw(canvas, parts[2], model, ListId::ServiceGrants, "Secrets", Text::default());
-    swarm::draw(canvas, parts[3], &in_swarm);
-    let last = if in_swarm.is_empty() { parts[2] } else { parts[3] };
-    settings(canvas, below(area, last.bottom() + 1 - area.y), model, service);
+    list::draw(canvas, tasks_area, model, ListId::ServiceTasks, "Tasks", Text::default());
+    axis::draw_over_heading(canvas, tasks_area, ListId::ServiceTasks, &recent_period(model));
+    logs::draw_failure_output(canvas, output_area, model);
+    list::draw(canvas, secrets_area, model, ListId::ServiceGrants, "Secrets", Text::default());
+    swarm::draw(canvas, swarm_area, &swarm_rows);
+
+    let last_part = if swarm_rows.is_empty() { secrets_area } else { swarm_area };
+    draw_settings(canvas, below(area, last_part.bottom() + BLANK_LINE - area.y), model, service);
 }
 
+/// The rows for the Docker Swarm services that use what this service syncs. Empty if it does not sync a Swarm.
+fn swarm_rows(model: &Model, service: &Service) -> Vec<Vec<Text>> {
+    if !copies::swarm::syncs(service) {
+        return Vec::new();
+    }
+    let all_users = copies::swarm::users(model.cluster.unconfirmed_copies.values());
+    let users = all_users.filter(|user| user.copy.service == format::service_name(service));
+    lists::services::swarm::rows(&model.cluster, users)
+}
+
+/// Draws the tasks, secrets and settings of a service in one column, and then its first active task if that fits.
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
-    let table = tasks_table(model, &service.id, area.width);
-    let area = draw_tasks(canvas, area, model, service, &table);
-    let height = logs::last_lines_height(model);
-    logs::last_lines(canvas, Rect { height: height.min(area.height), ..area }, model);
-    let area = if height > 0 { below(area, height + 1) } else { area };
+    let tasks = tasks_table(model, &service.id, area.width);
+    let area = draw_tasks(canvas, area, model, service, &tasks);
+    let output_height = logs::failure_output_height(model);
+    logs::draw_failure_output(canvas, first_lines(area, output_height), model);
     let secrets = grants_table(model, &service.id);
-    let area = list::draw_static(canvas, area, "Secrets", Text::default(), &secrets);
-    settings(canvas, area, model, service);
-    let rest = below(canvas.unused(area), 1);
-    if rest.height < 2 {
-        return;
-    }
-    let first = table.rows().into_iter().find(|row| !row.is_old).and_then(|row| model.cluster.tasks.get(&*row.key));
-    if let Some(task) = first.filter(|task| task.files.len() < usize::from(rest.height)) {
-        tasks::draw_preview(canvas, rest, model, task);
+    let area = list::draw_static(canvas, below_part(area, output_height), "Secrets", Text::default(), &secrets);
+    draw_settings(canvas, area, model, service);
+
+    let free_area = free_space(canvas, area);
+    if free_area.height > TITLE_HEIGHT
+        && let Some(row) = tasks.rows().into_iter().find(|row| !row.is_old)
+        && let Some(task) = model.cluster.tasks.get(&*row.key)
+        && task.files.len() < usize::from(free_area.height)
+    {
+        tasks::draw_preview(canvas, free_area, model, task);
     }
 }
 
-/// Draws the active tasks, with the axis of their time lines. Returns the area below.
+/// Draws the active tasks, with the axis of their time lines in place of that column's heading. Returns the area below.
 fn draw_tasks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service, table: &Table<'_>) -> Rect {
-    let rest = list::draw_static(canvas, area, format::service_name(service), facts(model, service), table);
-    let headings = Rect { height: 1, ..below(area, 1) };
-    if let Some(heading) = canvas.find(headings, TIME_LINE).first() {
+    let free_area = list::draw_static(canvas, area, format::service_name(service), summary(model, service), table);
+    let headings_area = Rect { height: HEADINGS_HEIGHT, ..below(area, TITLE_HEIGHT) };
+    if let Some(heading) = canvas.find(headings_area, TIME_LINE).first() {
         let width = time_line_width(model, area.width);
         axis::draw(canvas, heading.x..heading.x + width, heading.y, &recent_period(model));
     }
-    rest
+    free_area
 }
 
-fn facts(model: &Model, service: &Service) -> Text {
-    let verdict = service_status::of_service(&model.cluster, service, model.now_ms);
+/// The status and the age of a service.
+fn summary(model: &Model, service: &Service) -> Text {
+    let status = service_status::of_service(&model.cluster, service, model.now_ms);
     let age = time::age(model.now_ms, service.created_at_ms);
-    status_text(&verdict) + dim(format!("   created {age} ago"))
+    status_text(&status) + dim(format!("   created {age} ago"))
 }
 
-/// Draws in full why the service does not run as it should, and what to do.
+/// If the service does not run as it should, draws the reason and what to do. Returns the area below.
 fn draw_failure(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) -> Rect {
-    let verdict = service_status::of_service(&model.cluster, service, model.now_ms);
-    let Some(failure) = verdict.failure() else { return area };
-    let text = Rect { height: area.height.min(6), ..area };
-    let mut rest = canvas.paragraph(text, &failure.reason, Tone::Warning);
+    let status = service_status::of_service(&model.cluster, service, model.now_ms);
+    let Some(failure) = status.failure() else { return area };
+    let mut free_area = canvas.paragraph(first_lines(area, MAX_FAILURE_HEIGHT), &failure.reason, Tone::Warning);
     if !failure.next.is_empty() {
-        rest = canvas.paragraph(rest, &failure.next, Tone::Dim);
+        free_area = canvas.paragraph(free_area, &failure.next, Tone::Dim);
     }
-    below(area, rest.y + 1 - area.y)
+    below(area, free_area.y + BLANK_LINE - area.y)
 }
 
-/// Draws the main settings in words, and below them the last hour. The editor and the details have all settings.
-fn settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
-    let Some(spec) = service.spec.as_ref().filter(|_| area.height > 1) else { return };
+/// Draws the most important settings, and the activity of the last hour. The editor and the details have all settings.
+fn draw_settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
+    let Some(spec) = &service.spec else { return };
+    if area.height <= TITLE_HEIGHT {
+        return;
+    }
     let run = spec.run.clone().unwrap_or_default();
-    // The values of variables may be confidential.
-    let variables: Vec<&str> = run.env.iter().filter_map(|variable| variable.split('=').next()).collect();
-    let program = match image(service) {
-        Some(image) => image.to_owned(),
-        None if run.take_over => "a Swarm sync that replaces existing secrets".to_owned(),
-        None if copies::swarm::syncs(service) => "a sync into a Docker Swarm".to_owned(),
-        None => spec.command().join(" "),
+    let program = if let Some(image) = image(service) {
+        image.to_owned()
+    } else if run.take_over {
+        "a Swarm sync that replaces existing secrets".to_owned()
+    } else if copies::swarm::syncs(service) {
+        "a sync into a Docker Swarm".to_owned()
+    } else {
+        spec.command().join(" ")
     };
-    let has_chart = area.height >= CHART_FROM;
-    let facts = vec![
-        ("runs", plain(SafeText::from(program).cut(PROGRAM_WIDTH)) + dim(format!("  ({})", spec.executor().word()))),
-        ("tasks", plain(placement(spec))),
-        ("ports", plain(run.ports.iter().map(port).collect::<Vec<_>>().join(", "))),
+    let program = plain(SafeText::from(program).cut(MAX_PROGRAM_WIDTH));
+    // Only the names of the variables are shown, because their values may be confidential.
+    let variable_names: Vec<&str> = run.env.iter().filter_map(|variable| variable.split('=').next()).collect();
+
+    let has_chart = area.height >= MIN_HEIGHT_FOR_CHART;
+    let fields = vec![
+        ("runs", program + dim(format!("  ({})", spec.executor().word()))),
+        ("tasks", plain(placement_text(spec))),
+        ("ports", plain(run.ports.iter().map(port_text).collect::<Vec<_>>().join(", "))),
         ("user", plain(&run.user)),
-        ("variables", plain(variables.join(", "))),
-        ("last hour", if has_chart { Text::default() } else { last_hour(model, service) }),
+        ("variables", plain(variable_names.join(", "))),
+        ("last hour", if has_chart { Text::default() } else { inline_activity(model, service) }),
     ];
-    let details = Details::new("Settings", facts);
+    let details = Details::new("Settings", fields);
     let note = if model.read_only() { Text::default() } else { dim("press e to edit") };
     let inner = canvas.section(area, &details.title, note, false);
-    canvas.lines(inner, details.lines(inner.width.saturating_sub(2).into()));
+    canvas.lines(inner, details.lines(wrap_width(inner)));
     if has_chart {
-        tasks::activity(canvas, below(canvas.unused(area), 1), model, &service.id);
+        tasks::draw_activity(canvas, free_space(canvas, area), model, &service.id);
     }
 }
 
-fn placement(spec: &ServiceSpec) -> String {
+/// Says how many tasks a service has, and on which nodes they may run.
+fn placement_text(spec: &ServiceSpec) -> String {
     let mut text = if spec.global { "one on every node".to_owned() } else { format::count(spec.replicas, "replica") };
     if spec.max_per_node > 0 {
         text = format!("{text}, at most {} on a node", spec.max_per_node);
@@ -212,15 +255,15 @@ fn placement(spec: &ServiceSpec) -> String {
     text
 }
 
-fn port(port: &Port) -> String {
+fn port_text(port: &Port) -> String {
     match port.published {
         0 => port.target.to_string(),
         published => format!("{} published as {published}", port.target),
     }
 }
 
-/// The restarts and the reads side by side, because small charts above each other look like one.
-fn last_hour(model: &Model, service: &Service) -> Text {
+/// Small charts of the last hour's restarts and reads, on one line. On adjacent lines, they would look like one chart.
+fn inline_activity(model: &Model, service: &Service) -> Text {
     let mut text = Text::default();
     for event in [Event::Restart, Event::Read] {
         if model.activity.of(&service.id, event).iter().flatten().any(|count| *count > 0) {

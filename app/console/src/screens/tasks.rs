@@ -6,9 +6,9 @@ use wardroom_spec::config_name::shown;
 use wardroom_view::{format, time};
 
 use super::charts::axis;
-use super::charts::diagram::fan;
-use super::parts::layout::{Height, stack};
-use super::parts::list::{self, height};
+use super::charts::diagram::draw_fan;
+use super::parts::layout::{BLANK_LINE, Height, TITLE_HEIGHT, below_part, first_lines, stack, table_height};
+use super::parts::list;
 use super::{Canvas, logs};
 use crate::model::activity::Event;
 use crate::model::{ListId, Model};
@@ -18,21 +18,28 @@ use crate::rows::{Row, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, below, dim, key, plain, strong};
 
-/// So many of the newest audit records are searched for each frame.
-const RECORDS_SEARCHED: usize = 5_000;
+/// How many of the newest audit records are searched for a section of latest records. The search runs for each frame.
+const MAX_RECORDS_SEARCHED: usize = 5_000;
+/// The chart of the last hour needs its title and two rows.
+const MIN_ACTIVITY_HEIGHT: u16 = TITLE_HEIGHT + 2;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let rotations = height(model, ListId::Rotations);
-    let [rotations, tasks] =
-        stack(area, [Height::new(4, rotations.min(area.height / 2)), Height::new(5, height(model, ListId::Tasks))]);
-    list::draw(canvas, rotations, model, ListId::Rotations, "Rotations", Text::default());
-    let legend = accent(symbol::GOOD) + dim(" file delivered   ") + bad(symbol::BAD) + dim(" failed");
-    let has_tasks = !model.cluster.tasks.is_empty();
-    list::draw(canvas, tasks, model, ListId::Tasks, "Tasks", if has_tasks { legend } else { Text::default() });
-    axis::over_heading(canvas, tasks, ListId::Tasks, &recent_period(model));
+    let rotations_height = list::full_height(model, ListId::Rotations).min(area.height / 2);
+    let tasks_height = list::full_height(model, ListId::Tasks);
+    let [rotations_area, tasks_area] =
+        stack(area, [Height::new(table_height(2), rotations_height), Height::new(table_height(3), tasks_height)]);
+    list::draw(canvas, rotations_area, model, ListId::Rotations, "Rotations", Text::default());
+
+    let legend = if model.cluster.tasks.is_empty() {
+        Text::default()
+    } else {
+        accent(symbol::GOOD) + dim(" file delivered   ") + bad(symbol::BAD) + dim(" failed")
+    };
+    list::draw(canvas, tasks_area, model, ListId::Tasks, "Tasks", legend);
+    axis::draw_over_heading(canvas, tasks_area, ListId::Tasks, &recent_period(model));
 }
 
-/// Draws a task with a branch for each of its files, and why it has a problem. Returns the area below.
+/// Draws a task: its state, its problem if it has one, and a branch for each of its files. Returns the area below.
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &Task) -> Rect {
     let view = &model.cluster;
     let status = status(model, task);
@@ -41,17 +48,18 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &T
     if matches!(status.tone, Tone::Bad | Tone::Warning) && !task.files.is_empty() {
         note = note + "   ".into() + key("w") + dim(" why");
     }
-    let mut rest = canvas.section(area, format::with_hostnames(view, &task.name), note, false);
+    let mut free_area = canvas.section(area, format::with_hostnames(view, &task.name), note, false);
     if let Some(problem) = format::task_problem(task) {
-        rest = canvas.paragraph(rest, problem, Tone::Warning);
+        free_area = canvas.paragraph(free_area, problem, Tone::Warning);
     }
+
     let worker = if task.node_id.is_empty() { dim("no worker yet") } else { strong(view.hostname(&task.node_id)) };
     if task.files.is_empty() {
-        canvas.lines(rest, [worker + dim("   its service has no secrets")]);
-        return below(rest, 2);
+        canvas.lines(free_area, [worker + dim("   its service has no secrets")]);
+        return below(free_area, 1 + BLANK_LINE);
     }
     let files = task.files.iter().map(|file| file_cells(model, task, file));
-    below(fan(canvas, rest, worker, task.files.len(), files), 1)
+    below(draw_fan(canvas, free_area, worker, task.files.len(), files), BLANK_LINE)
 }
 
 fn file_cells(model: &Model, task: &Task, file: &SecretFile) -> Vec<Text> {
@@ -65,27 +73,27 @@ fn file_cells(model: &Model, task: &Task, file: &SecretFile) -> Vec<Text> {
     ]
 }
 
-/// Draws what the failed tasks of a service wrote last, and its last hour.
+/// Draws the last output of a service's failed tasks, and below it the service's activity in the last hour.
 pub fn draw_recent(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service_id: &str) {
-    let height = logs::last_lines_height(model).min(area.height);
-    logs::last_lines(canvas, Rect { height, ..area }, model);
-    activity(canvas, if height > 0 { below(area, height + 1) } else { area }, model, service_id);
+    let output_area = first_lines(area, logs::failure_output_height(model));
+    logs::draw_failure_output(canvas, output_area, model);
+    draw_activity(canvas, below_part(area, output_area.height), model, service_id);
 }
 
-/// Draws the newest audit records that are wanted.
-pub fn draw_latest<'a>(
+/// Draws a section with the newest audit records for which `is_relevant` returns true.
+pub fn draw_latest_records<'a>(
     canvas: &mut Canvas<'_>,
     area: Rect,
     model: &'a Model,
     title: &str,
-    mut wanted: impl FnMut(&'a AuditRecord) -> bool,
+    mut is_relevant: impl FnMut(&'a AuditRecord) -> bool,
 ) {
-    if area.height < 2 {
+    if area.height <= TITLE_HEIGHT {
         return;
     }
     let inner = canvas.section(area, title, Text::default(), false);
-    let records =
-        model.records().rev().take(RECORDS_SEARCHED).filter(|record| wanted(record)).take(inner.height.into());
+    let newest_records = model.records().rev().take(MAX_RECORDS_SEARCHED);
+    let records = newest_records.filter(|record| is_relevant(record)).take(inner.height.into());
     let mut lines: Vec<Text> = records.map(|record| audit::line(model, record)).collect();
     if lines.is_empty() {
         lines.push(dim("no recent records"));
@@ -93,25 +101,34 @@ pub fn draw_latest<'a>(
     canvas.lines(inner, lines);
 }
 
-/// Draws the restarts and reads of a service or node, with one bar for each minute, if there is room. Returns the area
-/// below.
-pub fn activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) -> Rect {
-    if area.height < 3 {
+/// Draws a chart of the restarts and reads in the last hour, if it fits. `id` is that of a service or a node. Returns
+/// the area below.
+pub fn draw_activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) -> Rect {
+    if area.height < MIN_ACTIVITY_HEIGHT {
         return area;
     }
-    let row = |event: &Event| Row::new(event.label(), event.label());
-    let cells = |event: &Event| {
-        let minutes = model.activity.of(id, *event);
-        let sum = minutes.iter().flatten().copied().reduce(|a, b| a + b);
-        let sum = match (sum, minutes.iter().flatten().count()) {
-            (None, _) => dim("-"),
-            (Some(sum), known) if known == minutes.len() => plain(format::number(sum)),
-            (Some(sum), known) => plain(format::number(sum)) + dim(format!(" in {known} min")),
-        };
-        vec![dim(event.label()), event_bars(minutes, *event), sum]
-    };
     let events =
         if canvas.capabilities.tracks_reads { vec![Event::Restart, Event::Read] } else { vec![Event::Restart] };
-    let table = Table::of(vec![Column::untitled(); 3], events, row, cells);
+    let table = Table::of(
+        vec![Column::untitled(); 3],
+        events,
+        |event| Row::new(event.label(), event.label()),
+        |event| activity_cells(model, id, *event),
+    );
     list::draw_static(canvas, area, "The last hour", dim("one bar per minute"), &table)
+}
+
+/// The name of an event, a bar for each minute, and the total of the minutes for which the console has data.
+fn activity_cells(model: &Model, id: &str, event: Event) -> Vec<Text> {
+    let minutes = model.activity.of(id, event);
+    let observed_minutes = minutes.iter().flatten().count();
+    let sum: u32 = minutes.iter().flatten().sum();
+    let total = if observed_minutes == 0 {
+        dim("-")
+    } else if observed_minutes == minutes.len() {
+        plain(format::number(sum))
+    } else {
+        plain(format::number(sum)) + dim(format!(" in {observed_minutes} min"))
+    };
+    vec![dim(event.label()), event_bars(minutes, event), total]
 }

@@ -1,5 +1,5 @@
-//! Draws why services can read secrets, or cannot: for each task a chain from the grant to the program. A chain ends
-//! where it breaks.
+//! Draws the Why screen, which explains whether services can read their secrets. Each task has a chain of steps from
+//! the grant to the program, and a chain ends at the first step that fails.
 
 use std::collections::BTreeSet;
 
@@ -9,114 +9,147 @@ use wardroom_view::{copies, format};
 
 use super::Canvas;
 use super::logs;
-use super::parts::layout::{Height, stack, subject};
-use super::parts::list::{self, height};
+use super::parts::layout::{BLANK_LINE, Height, MARGIN, TITLE_HEIGHT, content_width, first_lines, stack, wrap_width};
+use super::parts::list;
+use super::parts::page::draw_page_title;
 use crate::model::{ListId, Model, ScreenId};
 use crate::rows::details::Details;
 use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, to_u16};
 
-/// The lines that a long list leaves to the selected chain.
-const EXPLANATION: u16 = 12;
+/// The lines that a long list leaves for the explanation of the selected chain.
+const EXPLANATION_HEIGHT: u16 = 12;
+/// The minimum height of the list, and of the explanations below it.
+const MIN_PART_HEIGHT: u16 = 5;
+/// A further explanation is only started if its title and two lines fit.
+const MIN_EXPLANATION_HEIGHT: u16 = TITLE_HEIGHT + 2;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let found = chains(model);
-    let (Some(first), Some(list)) = (found.first(), model.list(ListId::Why)) else {
-        return canvas.lines(area, [dim("there are no grants to show: press esc, then a, to grant a secret")]);
+    let chains = chains(model);
+    let (Some(first_chain), Some(list)) = (chains.first(), model.list(ListId::Why)) else {
+        canvas.lines(area, [dim("there are no grants to show: press esc, then a, to grant a secret")]);
+        return;
     };
-    let one_secret = found.iter().all(|chain| chain.secret == first.secret);
-    let one_service = found.iter().all(|chain| chain.service == first.service);
-    let title = match (one_service, one_secret) {
-        (true, true) => format!("{} reads {}", first.service, first.secret),
-        (true, false) => format!("{} and its secrets", first.service),
-        (false, _) => format!("services that read {}", first.secret),
-    };
-    let area = subject(canvas, area, "Why", &title, Text::default());
-    let area = copies_to_erase(canvas, area, model);
-    let rows = height(model, ListId::Why).min((area.height / 2).max(area.height.saturating_sub(EXPLANATION))).max(5);
-    let [above, mut rest] = stack(area, [Height::new(5, rows), Height::new(5, area.height.saturating_sub(rows + 1))]);
-    let broken = found.iter().filter(|chain| chain.problem().is_some()).count();
-    let note = match broken {
-        0 if found.iter().any(|chain| chain.links.iter().any(|link| chain.is_unverified(link))) => {
-            accent(symbol::UNVERIFIED) + plain(" every task has it, according to Docker")
-        }
-        0 => good(symbol::GOOD) + plain(" every task has it"),
-        _ => bad(format!("{} {broken} of {} incomplete", symbol::BAD, found.len())),
-    };
-    list::draw(canvas, above, model, ListId::Why, "From the grant to the program", note);
-    let selected = list.selected.as_ref().and_then(|key| found.iter().find(|chain| chain.key == *key));
-    let others = found.iter().filter(|chain| chain.problem().is_some() && Some(&chain.key) != list.selected.as_ref());
-    for chain in selected.into_iter().chain(others) {
-        if rest.height < 3 {
+    let area = draw_page_title(canvas, area, "Why", &page_title(first_chain, &chains), Text::default());
+    let area = draw_pending_erasures(canvas, area, model);
+
+    let max_list_height = (area.height / 2).max(area.height.saturating_sub(EXPLANATION_HEIGHT));
+    let list_height = list::full_height(model, ListId::Why).min(max_list_height).max(MIN_PART_HEIGHT);
+    let explanations_height = area.height.saturating_sub(list_height + BLANK_LINE);
+    let [list_area, mut free_area] =
+        stack(area, [Height::new(MIN_PART_HEIGHT, list_height), Height::new(MIN_PART_HEIGHT, explanations_height)]);
+    list::draw(canvas, list_area, model, ListId::Why, "From the grant to the program", chains_summary(&chains));
+
+    // The selected chain is explained first, and then as many other chains with a problem as fit.
+    let selected_key = list.selected.as_ref();
+    let selected_chain = chains.iter().find(|chain| Some(&chain.key) == selected_key);
+    let other_chains = chains.iter().filter(|chain| chain.problem().is_some() && Some(&chain.key) != selected_key);
+    for chain in selected_chain.into_iter().chain(other_chains) {
+        if free_area.height < MIN_EXPLANATION_HEIGHT {
             break;
         }
-        rest = explain(canvas, rest, chain, Some(&chain.key) == list.selected.as_ref());
+        free_area = draw_explanation(canvas, free_area, chain, Some(&chain.key) == selected_key);
     }
-    logs::last_lines(canvas, Rect { height: logs::last_lines_height(model).min(rest.height), ..rest }, model);
+    logs::draw_failure_output(canvas, first_lines(free_area, logs::failure_output_height(model)), model);
 }
 
-/// Complete chains say nothing about the copies that earlier tasks have left. Returns the area below.
-fn copies_to_erase(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
+/// Names what all chains have in common with the first one: their service, their secret, or both.
+fn page_title(first: &Chain<'_>, chains: &[Chain<'_>]) -> String {
+    if chains.iter().any(|chain| chain.service != first.service) {
+        format!("services that read {}", first.secret)
+    } else if chains.iter().any(|chain| chain.secret != first.secret) {
+        format!("{} and its secrets", first.service)
+    } else {
+        format!("{} reads {}", first.service, first.secret)
+    }
+}
+
+/// Counts the incomplete chains, or says that every task has its secret.
+fn chains_summary(chains: &[Chain<'_>]) -> Text {
+    let incomplete_count = chains.iter().filter(|chain| chain.problem().is_some()).count();
+    if incomplete_count > 0 {
+        bad(format!("{} {incomplete_count} of {} incomplete", symbol::BAD, chains.len()))
+    } else if chains.iter().any(|chain| chain.links.iter().any(|link| chain.is_unverified(link))) {
+        accent(symbol::UNVERIFIED) + plain(" every task has it, according to Docker")
+    } else {
+        good(symbol::GOOD) + plain(" every task has it")
+    }
+}
+
+/// Warns about files of earlier tasks that are not erased yet, because no chain shows them. Returns the area below.
+fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let ScreenId::Why { pairs, .. } = model.screen() else { return area };
-    let secrets: BTreeSet<&str> = pairs.iter().map(|pair| pair.secret_id.as_str()).collect();
-    let left: Vec<_> = secrets.into_iter().flat_map(|id| model.states.pending_erasures(&model.cluster, id)).collect();
-    if left.is_empty() {
+    let secret_ids: BTreeSet<&str> = pairs.iter().map(|pair| pair.secret_id.as_str()).collect();
+    let files: Vec<_> =
+        secret_ids.into_iter().flat_map(|id| model.states.pending_erasures(&model.cluster, id)).collect();
+    if files.is_empty() {
         return area;
     }
-    let text = format!("{} {} still to be erased", symbol::BAD, format::count(left.len(), "old file"));
-    canvas.lines(area, [bad(text) + dim(format!(": {}", copies::list(&copies::places(&model.cluster, left))))]);
-    below(area, 2)
+    let count = bad(format!("{} {} still to be erased", symbol::BAD, format::count(files.len(), "old file")));
+    let locations = copies::list(&copies::places(&model.cluster, files));
+    canvas.lines(area, [count + dim(format!(": {locations}"))]);
+    below(area, 1 + BLANK_LINE)
 }
 
-/// Explains the first step that does not hold, and what to do. The key for that works on the selected chain. Returns
-/// the area below.
-fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_selected: bool) -> Rect {
-    let Some(link) = chain.problem() else {
+/// Explains the chain's first problem and its fix, or lists all steps of a complete chain. Returns the area below.
+fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_selected: bool) -> Rect {
+    let Some(problem) = chain.problem() else {
         let inner = canvas.section(area, format!("{}: complete", chain.name), Text::default(), false);
-        return below(complete_steps(canvas, inner, chain), 1);
+        return below(draw_complete_steps(canvas, inner, chain), BLANK_LINE);
     };
-    let title = match link.holds {
-        StepResult::NotYet => format!("{} is waiting at the {} step", chain.name, link.step.name()),
-        _ if link.uses_old() => format!("{} still uses an old value", chain.name),
-        _ if link.step == Step::Read => format!("{}: its program has exited", chain.name),
-        _ => format!("{} fails at the {} step", chain.name, link.step.name()),
-    };
-    let inner = canvas.section(area, title, Text::default(), false);
-    let mut rest = canvas.paragraph(inner, chain.text(link), Tone::Plain);
-    if !link.next.is_empty() && link.next != link.command {
+    let inner = canvas.section(area, problem_title(chain, problem), Text::default(), false);
+    let mut free_area = canvas.paragraph(inner, chain.text(problem), Tone::Plain);
+
+    if !problem.next.is_empty() && problem.next != problem.command {
         let label = strong("Fix") + " ".into();
-        let end = canvas.text((rest.x + 1, rest.y), rest.width.saturating_sub(2), label);
-        let right = Rect { x: end, width: rest.right().saturating_sub(end), ..rest };
-        let Rect { y, height, .. } = canvas.paragraph(right, &link.next, Tone::Dim);
-        rest = Rect { y, height, ..rest };
+        let label_end = canvas.text((free_area.x + MARGIN, free_area.y), content_width(free_area), label);
+        let advice_area = Rect { x: label_end, width: free_area.right().saturating_sub(label_end), ..free_area };
+        let Rect { y, height, .. } = canvas.paragraph(advice_area, &problem.next, Tone::Dim);
+        free_area = Rect { y, height, ..free_area };
     }
-    if let Some(command) = chain.fix().filter(|_| is_selected) {
-        canvas.lines(rest, [key("f") + dim("  $ ") + plain(command)]);
-        rest = below(rest, 1);
+    // The key `f` applies only to the selected chain.
+    if is_selected && let Some(command) = chain.fix() {
+        canvas.lines(free_area, [key("f") + dim("  $ ") + plain(command)]);
+        free_area = below(free_area, 1);
     }
-    below(rest, 1)
+    below(free_area, BLANK_LINE)
 }
 
-/// Draws a line for each step of a chain without a problem. Returns the area below.
-fn complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>) -> Rect {
-    let step = |link: &Link| {
-        let mark = match link.holds {
-            _ if chain.is_unverified(link) => accent(symbol::UNVERIFIED),
-            StepResult::Open => dim(symbol::NOTHING),
-            _ => good(symbol::GOOD),
-        };
-        let text = chain.text(link);
-        let text = match text.split_once(", ") {
-            // The second path, on the host, consists of ids. The details have it.
-            Some((in_task, _)) if link.step == Step::File => in_task,
-            _ => &text,
-        };
-        (link.step.name(), mark + dim(format!(" {text}")))
-    };
-    let lines =
-        Details::new("", chain.links.iter().copied().map(step).collect()).lines(area.width.saturating_sub(2).into());
-    let used = to_u16(lines.len());
+fn problem_title(chain: &Chain<'_>, problem: &Link) -> String {
+    if matches!(problem.holds, StepResult::NotYet) {
+        format!("{} is waiting at the {} step", chain.name, problem.step.name())
+    } else if problem.uses_old() {
+        format!("{} still uses an old value", chain.name)
+    } else if problem.step == Step::Read {
+        format!("{}: its program has exited", chain.name)
+    } else {
+        format!("{} fails at the {} step", chain.name, problem.step.name())
+    }
+}
+
+/// Draws a line for each step of a chain that has no problem. Returns the area below.
+fn draw_complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>) -> Rect {
+    let steps = chain.links.iter().map(|link| (link.step.name(), complete_step_text(chain, link)));
+    let lines = Details::new("", steps.collect()).lines(wrap_width(area));
+    let used_height = to_u16(lines.len());
     canvas.lines(area, lines);
-    below(area, used)
+    below(area, used_height)
+}
+
+fn complete_step_text(chain: &Chain<'_>, link: &Link) -> Text {
+    let marker = if chain.is_unverified(link) {
+        accent(symbol::UNVERIFIED)
+    } else if matches!(link.holds, StepResult::Open) {
+        dim(symbol::NOTHING)
+    } else {
+        good(symbol::GOOD)
+    };
+    let full_text = chain.text(link);
+    // The file step has two paths. The second one, on the host, consists of ids, so only the details show it.
+    let text = match full_text.split_once(", ") {
+        Some((path_in_task, _)) if link.step == Step::File => path_in_task,
+        _ => &full_text,
+    };
+    marker + dim(format!(" {text}"))
 }

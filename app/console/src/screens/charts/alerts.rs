@@ -1,4 +1,4 @@
-//! Draws the receivers of alerts, the way to them, and what each of them has got.
+//! Draws the Alerts screen: the receivers, the path of an alert to them, and what each receiver has been sent.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -11,22 +11,29 @@ use wardroom_view::order::Natural;
 use wardroom_view::{format, time};
 
 use super::axis;
-use super::diagram::{Station, chain};
+use super::diagram::{ChainBox, draw_chain};
 use crate::model::{ListId, Model};
 use crate::rows::lists::services::tasks::recent_period;
 use crate::rows::{lists, selection};
 use crate::screens::Canvas;
-use crate::screens::parts::details;
-use crate::screens::parts::list;
+use crate::screens::parts::layout::{BLANK_LINE, TITLE_HEIGHT, free_space, rows_that_fit};
+use crate::screens::parts::{details, list};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
 use crate::widgets::{Border, Column, Text, below, dim, good, line, plain, styled, table, to_u16, warning};
 
-/// The most findings on the time line.
-const FINDINGS_MAX: usize = 6;
-const WAITING_DOTS: usize = 4;
-/// The room for the notes after the strips.
+/// The maximum number of findings on the time line.
+const MAX_FINDINGS: usize = 6;
+const MAX_WAITING_DOTS: usize = 4;
+/// The width of the notes after the time lines.
 const NOTE_WIDTH: usize = 18;
+/// The margins of the table of time lines, and the gaps between its columns.
+const TIME_LINE_SPACING: usize = 8;
+const MIN_TIME_LINE_WIDTH: usize = 10;
+/// The deliveries need their title, two time lines and an axis.
+const MIN_DELIVERIES_HEIGHT: u16 = TITLE_HEIGHT + 2 + axis::HEIGHT;
+const MIN_GOALS_HEIGHT: u16 = TITLE_HEIGHT + 2;
+/// The width of one column in the table of the checks' goals.
 const GOAL_WIDTH: u16 = 60;
 const RECEIVER_KINDS: [(&str, &str); 4] = [
     ("Slack", "a message in a channel"),
@@ -38,140 +45,164 @@ const RECEIVER_KINDS: [(&str, &str); 4] = [
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw_alone(canvas, area, model);
     let Some(monitoring) = &model.cluster.monitoring else { return };
-    let rest = below(canvas.unused(area), 1);
-    let mut rest = below(route(canvas, rest, monitoring, model.now_ms), 1);
+    let mut free_area = free_space(canvas, area);
+    free_area = below(draw_alert_path(canvas, free_area, monitoring, model.now_ms), BLANK_LINE);
+
     if monitoring.receivers.is_empty() {
-        rest = current_findings(canvas, rest, model);
-        rest = receiver_kinds(canvas, rest);
-    } else if rest.height >= 4 {
-        strips(canvas, rest, model, monitoring);
-        rest = below(canvas.unused(area), 1);
-        let row = selection::of(model);
-        // The row says all about a receiver that works.
-        let is_fine = row.receiver.is_some_and(|receiver| receiver.error.is_empty() && receiver.dropped == 0);
-        if let Some(facts) = selection::details(model).filter(|_| !is_fine) {
-            rest = details::draw(canvas, rest, &facts);
+        free_area = draw_current_findings(canvas, free_area, model);
+        free_area = draw_receiver_kinds(canvas, free_area);
+    } else if free_area.height >= MIN_DELIVERIES_HEIGHT {
+        draw_deliveries(canvas, free_area, model, monitoring);
+        free_area = free_space(canvas, area);
+        // The details of a receiver that works would only repeat its row.
+        let selected_receiver = selection::of(model).receiver;
+        let works = selected_receiver.is_some_and(|receiver| receiver.error.is_empty() && receiver.dropped == 0);
+        if !works && let Some(row_details) = selection::details(model) {
+            free_area = details::draw(canvas, free_area, &row_details);
         }
-        rest = messages(canvas, rest, model, monitoring);
-        rest = current_findings(canvas, rest, model);
+        free_area = draw_sent_messages(canvas, free_area, model, monitoring);
+        free_area = draw_current_findings(canvas, free_area, model);
     }
-    watched(canvas, rest, model);
+    draw_check_goals(canvas, free_area, model);
 }
 
-/// Draws the way of an alert from the checks to the receivers. Returns the area below.
-fn route(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring, now_ms: i64) -> Rect {
-    let findings = match sent_findings(monitoring, now_ms).count() {
+/// Draws the path of an alert from the checks through the leader to the receivers. Returns the area below.
+fn draw_alert_path(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring, now_ms: i64) -> Rect {
+    let findings = match alerting_findings(monitoring, now_ms).count() {
         0 => good(symbol::GOOD) + plain(" nothing to send"),
         count => warning(symbol::WARNING) + plain(format!(" {}", format::count(count, "finding"))),
     };
-    let all = monitoring.receivers.len();
-    let failing = monitoring.receivers.iter().filter(|receiver| !receiver.error.is_empty()).count();
-    let broken = |text: String| {
-        Station::new("receivers", warning(format!("{} {text}", symbol::WARNING)))
-            .bordered(Border::Broken(Tone::Warning))
+    let leader = ChainBox::new("leader", plain(format!("waits {}", duration::short(monitoring.delay_ms))));
+    draw_chain(canvas, area, [ChainBox::new("checks", findings), leader, receivers_box(&monitoring.receivers)])
+}
+
+/// The last box of the alert path. Its border is broken if there is no receiver, or if one is failing.
+fn receivers_box(receivers: &[Receiver]) -> ChainBox {
+    let failing_count = receivers.iter().filter(|receiver| !receiver.error.is_empty()).count();
+    let problem = match receivers {
+        [] => "none".to_owned(),
+        _ if failing_count > 0 => format!("{failing_count} of {} failing", receivers.len()),
+        [only] => return ChainBox::new("receivers", plain(&only.name)),
+        _ => return ChainBox::new("receivers", plain(format::count(receivers.len(), "receiver"))),
     };
-    let receivers = match monitoring.receivers.as_slice() {
-        [] => broken("none".to_owned()),
-        _ if failing > 0 => broken(format!("{failing} of {all} failing")),
-        [only] => Station::new("receivers", plain(&only.name)),
-        _ => Station::new("receivers", plain(format::count(all, "receiver"))),
-    };
-    let leader = Station::new("leader", plain(format!("waits {}", duration::short(monitoring.delay_ms))));
-    chain(canvas, area, [Station::new("checks", findings), leader, receivers])
+    let text = warning(format!("{} {problem}", symbol::WARNING));
+    ChainBox::new("receivers", text).with_border(Border::Broken(Tone::Warning))
 }
 
 /// The findings that cause alerts: the failures and warnings that are not muted.
-fn sent_findings(monitoring: &Monitoring, now_ms: i64) -> impl Iterator<Item = &Finding> {
+fn alerting_findings(monitoring: &Monitoring, now_ms: i64) -> impl Iterator<Item = &Finding> {
     monitoring.findings.iter().filter(move |finding| {
         matches!(finding.severity(), Severity::Failure | Severity::Warning)
             && mute_of(monitoring, &finding.name, now_ms).is_none()
     })
 }
 
-/// Draws the newest messages to all receivers. Returns the area below.
-fn messages(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) -> Rect {
-    let mut all = Vec::new();
+/// A message that a receiver has accepted.
+struct SentMessage<'a> {
+    at_ms: i64,
+    receiver: &'a str,
+    text: &'a str,
+}
+
+/// Draws the newest messages to all receivers, in at most half of the area. Returns the area below.
+fn draw_sent_messages(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) -> Rect {
+    let mut messages = Vec::new();
     for receiver in &monitoring.receivers {
-        all.extend(model.activity.deliveries(&receiver.name).map(|(at_ms, text)| (at_ms, &receiver.name, text)));
+        for (at_ms, text) in model.activity.deliveries(&receiver.name) {
+            messages.push(SentMessage { at_ms, receiver: &receiver.name, text });
+        }
     }
-    if all.is_empty() || area.height < 2 {
+    if messages.is_empty() || area.height <= TITLE_HEIGHT {
         return area;
     }
-    all.sort_by_key(|(at_ms, ..)| Reverse(*at_ms));
+    messages.sort_by_key(|message| Reverse(message.at_ms));
+
     let mut rows = Vec::new();
-    for (at_ms, receiver, text) in all.into_iter().take((area.height / 2).into()) {
+    for SentMessage { at_ms, receiver, text } in messages.into_iter().take((area.height / 2).into()) {
         rows.push(vec![dim(time::clock_or_day(model.now_ms, at_ms)), plain(receiver), plain(text)]);
     }
     let inner = canvas.section(area, "Messages sent", dim("those that this console has seen"), false);
     table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
-    below(inner, to_u16(rows.len()) + 1)
+    below(inner, to_u16(rows.len()) + BLANK_LINE)
 }
 
-/// Returns the area below.
-fn current_findings(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
+/// Draws the findings that need attention now. Returns the area below.
+fn draw_current_findings(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let findings = lists::table(model, ListId::Attention);
     list::draw_static(canvas, area, "What needs attention now", Text::default(), &findings)
 }
 
-/// Returns the area below.
-fn receiver_kinds(canvas: &mut Canvas<'_>, area: Rect) -> Rect {
+/// Explains the kinds of receivers, if all of them fit. Returns the area below.
+fn draw_receiver_kinds(canvas: &mut Canvas<'_>, area: Rect) -> Rect {
     let rows = RECEIVER_KINDS.map(|(kind, effect)| vec![plain(kind), dim(effect)]);
-    if usize::from(area.height) <= rows.len() {
+    if area.height < TITLE_HEIGHT + to_u16(rows.len()) {
         return area;
     }
     let inner = canvas.section(area, "Where alerts can go", Text::default(), false);
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
-    below(inner, to_u16(rows.len()) + 1)
+    below(inner, to_u16(rows.len()) + BLANK_LINE)
 }
 
-/// Draws the goals of the checks, as far as they fit.
-fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    if area.height < 3 {
+/// Lists what each check verifies, in as many columns and lines as fit.
+fn draw_check_goals(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    if area.height < MIN_GOALS_HEIGHT {
         return;
     }
     let checks = Check::ALL.iter().filter(|check| check.applies_to(&model.cluster));
     let goals: Vec<Text> = checks.map(|check| line(symbol::NOTHING) + dim(format!(" {}", check.goal()))).collect();
-    let across = usize::from(area.width / GOAL_WIDTH).max(1);
-    let rows: Vec<Vec<Text>> = goals.chunks(across).take(usize::from(area.height - 1)).map(<[Text]>::to_vec).collect();
-    let note = match goals.len() - rows.iter().map(Vec::len).sum::<usize>() {
+    let column_count = usize::from(area.width / GOAL_WIDTH).max(1);
+    let max_rows = usize::from(area.height - TITLE_HEIGHT);
+    let rows: Vec<Vec<Text>> = goals.chunks(column_count).take(max_rows).map(<[Text]>::to_vec).collect();
+
+    let note = match goals.len().saturating_sub(max_rows * column_count) {
         0 => Text::default(),
-        hidden => dim(format!("{hidden} more in Health")),
+        hidden_count => dim(format!("{hidden_count} more in Health")),
     };
     let inner = canvas.section(area, "What should be true, and is checked", note, false);
-    table::draw(canvas, inner, &vec![Column::untitled(); across], &rows);
+    table::draw(canvas, inner, &vec![Column::untitled(); column_count], &rows);
 }
 
-fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
+/// Draws a time line for each receiver, and below them time lines for the most important findings.
+fn draw_deliveries(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
     let legend = good(symbol::GOOD) + dim(" delivered   ") + warning(symbol::FULL.to_string()) + dim(" open finding");
     let inner = canvas.section(area, "Deliveries", legend, false);
-    let period = period(model, monitoring);
+    let max_rows = usize::from(inner.height.saturating_sub(axis::HEIGHT));
+
     let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();
     receivers.sort_by_key(|receiver| Natural(&receiver.name));
-    let mut findings: Vec<&Finding> = sent_findings(monitoring, model.now_ms).collect();
+    let mut findings: Vec<&Finding> = alerting_findings(monitoring, model.now_ms).collect();
     findings.sort_by_key(|finding| (finding.severity() != Severity::Failure, Reverse(finding.since_ms)));
-    let room = usize::from(inner.height.saturating_sub(1));
-    let for_findings = room.saturating_sub(receivers.len()).min(FINDINGS_MAX);
-    let shown = if findings.len() > for_findings { for_findings.saturating_sub(1) } else { for_findings };
-    let others = findings.split_off(shown.min(findings.len()));
+    let rows_for_findings = max_rows.saturating_sub(receivers.len()).min(MAX_FINDINGS);
+    let hidden_findings = findings.split_off(rows_that_fit(findings.len(), rows_for_findings));
 
-    let names = receivers.iter().map(|it| it.name.len()).chain(findings.iter().map(|it| it.name.len()));
-    let width = usize::from(inner.width).saturating_sub(names.max().unwrap_or(0) + NOTE_WIDTH + 8).max(10);
-    let new_track = || Track::new(period.clone(), width);
-    let mut rows: Vec<Vec<Text>> = receivers.iter().map(|it| receiver_strip(model, it, new_track())).collect();
-    rows.extend(findings.iter().map(|finding| finding_strip(model, finding, new_track())));
-    if !others.is_empty() {
-        rows.push(vec![dim(format::count(others.len(), "more finding"))]);
+    let receiver_names = receivers.iter().map(|receiver| &receiver.name);
+    let finding_names = findings.iter().map(|finding| &finding.name);
+    let name_width = receiver_names.chain(finding_names).map(String::len).max().unwrap_or(0);
+    let other_columns_width = name_width + NOTE_WIDTH + TIME_LINE_SPACING;
+    let track_width = usize::from(inner.width).saturating_sub(other_columns_width).max(MIN_TIME_LINE_WIDTH);
+
+    let period = deliveries_period(model, monitoring);
+    let mut rows = Vec::new();
+    for receiver in receivers {
+        rows.push(receiver_cells(model, receiver, Track::new(period.clone(), track_width)));
     }
-    rows.truncate(room);
+    for finding in findings {
+        rows.push(finding_cells(model, finding, Track::new(period.clone(), track_width)));
+    }
+    if !hidden_findings.is_empty() {
+        rows.push(vec![dim(format::count(hidden_findings.len(), "more finding"))]);
+    }
+    rows.truncate(max_rows);
+
     let columns = [Column::untitled(), Column::untitled().time_line(), Column::untitled().optional(1)];
-    let layout = table::draw_with(canvas, inner, &columns, &rows, table::Options::default());
-    if let Some(place) = layout.time_line {
-        axis::draw(canvas, place, inner.y + to_u16(rows.len()), &period);
+    let column_layout = table::draw_with(canvas, inner, &columns, &rows, table::Options::default());
+    if let Some(time_line_columns) = column_layout.time_line {
+        axis::draw(canvas, time_line_columns, inner.y + to_u16(rows.len()), &period);
     }
 }
 
-/// At least the last hour, and far enough back for the first event of every receiver.
-fn period(model: &Model, monitoring: &Monitoring) -> Range<i64> {
+/// The period of the time lines: the recent period, extended back to the first delivery or failure of any receiver.
+fn deliveries_period(model: &Model, monitoring: &Monitoring) -> Range<i64> {
     let recent = recent_period(model);
     let mut start_ms = recent.start;
     for receiver in &monitoring.receivers {
@@ -185,29 +216,35 @@ fn period(model: &Model, monitoring: &Monitoring) -> Range<i64> {
     start_ms..recent.end
 }
 
-fn receiver_strip(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<Text> {
+/// The name of a receiver, its deliveries and failures drawn on the empty `track`, and a note about waiting messages.
+fn receiver_cells(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<Text> {
+    let is_failing = !receiver.error.is_empty();
     track.fill(i64::MIN..i64::MAX, symbol::RULE, Tone::Line);
-    if !receiver.error.is_empty() {
+    if is_failing {
         track.fill(receiver.failing_since_ms..model.now_ms, symbol::BROKEN_RULE, Tone::Warning);
         track.mark(receiver.failing_since_ms, symbol::BAD, Tone::Bad);
     }
-    let mut delivered = 0_usize;
+    let mut has_deliveries = false;
     for (at_ms, _) in model.activity.deliveries(&receiver.name) {
         track.mark(at_ms, symbol::GOOD, Tone::Good);
-        delivered += 1;
+        has_deliveries = true;
     }
-    let note = match receiver.waiting as usize {
-        0 if !receiver.error.is_empty() => warning(format!("{} failing", symbol::WARNING)),
-        0 if delivered == 0 => dim("nothing yet"),
-        0 => good("none waiting"),
-        count => {
-            dots(&[Dots { count, symbol: symbol::WAITING, tone: Tone::Warning }], WAITING_DOTS) + warning(" waiting")
-        }
+
+    let note = if receiver.waiting > 0 {
+        let waiting = Dots { count: receiver.waiting as usize, symbol: symbol::WAITING, tone: Tone::Warning };
+        dots(&[waiting], MAX_WAITING_DOTS) + warning(" waiting")
+    } else if is_failing {
+        warning(format!("{} failing", symbol::WARNING))
+    } else if has_deliveries {
+        good("none waiting")
+    } else {
+        dim("nothing yet")
     };
     vec![plain(&receiver.name), track.text(), note]
 }
 
-fn finding_strip(model: &Model, finding: &Finding, mut track: Track) -> Vec<Text> {
+/// The name of a finding, a bar for its duration drawn on the empty `track`, and that duration in words.
+fn finding_cells(model: &Model, finding: &Finding, mut track: Track) -> Vec<Text> {
     let tone = if finding.severity() == Severity::Failure { Tone::Bad } else { Tone::Warning };
     track.span(finding.since_ms, None, tone);
     vec![styled(&finding.name, tone), track.text(), dim(format!("for {}", time::age(model.now_ms, finding.since_ms)))]

@@ -1,4 +1,4 @@
-//! Draws the times along a time line that ends now.
+//! Draws the axis of a time line that ends now.
 
 use std::ops::Range;
 
@@ -7,50 +7,56 @@ use wardroom_view::time::{self, DAY};
 
 use crate::model::ListId;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{COLUMN_GAP, TITLE_HEIGHT};
 use crate::widgets::{Text, dim, to_u16};
 
-/// The least distance between two labels.
-const STEP: usize = 16;
+pub const HEIGHT: u16 = 1;
+/// The number of columns from the start of one label to the start of the next.
+const LABEL_PITCH: usize = 16;
 const NOW: &str = "now";
-/// Below this length, minutes would not tell the labels apart.
-const SECONDS_BELOW_MS: i64 = 15 * 60_000;
+/// The labels of a shorter period include seconds, because minutes would not tell them apart.
+const MIN_PERIOD_WITHOUT_SECONDS_MS: i64 = 15 * 60_000;
+/// The labels of a period of at least this length show only the day.
+const MIN_PERIOD_WITHOUT_TIMES_MS: i64 = 10 * DAY;
 
-/// Draws the axis into these columns of a line.
-pub fn draw(canvas: &mut Canvas<'_>, place: Range<u16>, y: u16, period: &Range<i64>) {
-    canvas.text((place.start, y), to_u16(place.len()), labels(period, place.len()));
+/// Draws the axis into these columns of line `y`.
+pub fn draw(canvas: &mut Canvas<'_>, columns: Range<u16>, y: u16, period: &Range<i64>) {
+    canvas.text((columns.start, y), to_u16(columns.len()), labels(period, columns.len()));
 }
 
-/// Draws the axis on a line, at the time line of a list that this frame has drawn.
-pub fn of_list(canvas: &mut Canvas<'_>, y: u16, id: ListId, period: &Range<i64>) {
-    if let Some(place) = canvas.geometry.viewports.get(&id).and_then(|viewport| viewport.columns.time_line.clone()) {
-        draw(canvas, place, y, period);
+/// Draws the axis on line `y`, aligned with the time line column of a list. The list must already be drawn.
+pub fn draw_for_list(canvas: &mut Canvas<'_>, y: u16, id: ListId, period: &Range<i64>) {
+    if let Some(columns) = canvas.geometry.viewports.get(&id).and_then(|viewport| viewport.columns.time_line.clone()) {
+        draw(canvas, columns, y, period);
     }
 }
 
-/// Draws the axis in place of the heading of the time line. `area` is that of the list with its title.
-pub fn over_heading(canvas: &mut Canvas<'_>, area: Rect, id: ListId, period: &Range<i64>) {
-    of_list(canvas, area.y + 1, id, period);
+/// Draws the axis in place of the heading of a list's time line column. `list_area` includes the list's title.
+pub fn draw_over_heading(canvas: &mut Canvas<'_>, list_area: Rect, id: ListId, period: &Range<i64>) {
+    draw_for_list(canvas, list_area.y + TITLE_HEIGHT, id, period);
 }
 
-/// Each label begins at the cell of its time.
+/// The text of an axis that is `width` columns wide, and ends with `now`. Each label begins in the column of its time.
+/// A label is skipped if it repeats the previous one, or if it would come too close to `now`.
 pub fn labels(period: &Range<i64>, width: usize) -> Text {
     let length_ms = period.end.saturating_sub(period.start);
-    let label = match length_ms {
-        ..SECONDS_BELOW_MS => time::clock,
-        SECONDS_BELOW_MS..DAY => time::minute,
-        _ if length_ms < 10 * DAY => time::day_and_minute,
+    let format_time = match length_ms {
+        ..MIN_PERIOD_WITHOUT_SECONDS_MS => time::clock,
+        MIN_PERIOD_WITHOUT_SECONDS_MS..DAY => time::minute,
+        DAY..MIN_PERIOD_WITHOUT_TIMES_MS => time::day_and_minute,
         _ => time::day,
     };
-    let end = width.saturating_sub(NOW.len());
+
+    let now_column = width.saturating_sub(NOW.len());
     let mut text = Text::default();
-    let mut previous = String::new();
-    for cell in (0..end).step_by(STEP) {
-        let offset_ms = i128::from(length_ms) * cell as i128 / (width as i128 - 1);
-        let words = label(period.start.saturating_add(i64::try_from(offset_ms).unwrap_or(0)));
-        if words != previous && cell + words.len() + 2 <= end {
-            text = text.padded(cell) + dim(&words);
+    let mut previous_label = String::new();
+    for column in (0..now_column).step_by(LABEL_PITCH) {
+        let offset_ms = i128::from(length_ms) * column as i128 / (width as i128 - 1);
+        let label = format_time(period.start.saturating_add(i64::try_from(offset_ms).unwrap_or(0)));
+        if label != previous_label && column + label.len() + usize::from(COLUMN_GAP) <= now_column {
+            text = text.padded(column) + dim(&label);
         }
-        previous = words;
+        previous_label = label;
     }
-    text.padded(end) + dim(NOW)
+    text.padded(now_column) + dim(NOW)
 }

@@ -1,4 +1,4 @@
-//! Draws the backups, and a time line of what they cover: what has happened after the newest one would be lost.
+//! Draws the backups, and a time line of what they cover. Changes after the newest backup would be lost.
 
 use std::ops::Range;
 
@@ -7,58 +7,66 @@ use wardroom_api::v1::AuditRecord;
 use wardroom_view::{format, history, time};
 
 use super::axis;
-use super::diagram::{Station, chain};
+use super::diagram::{ChainBox, draw_chain};
 use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::{audit, backups};
 use crate::rows::selection;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{BLANK_LINE, TITLE_HEIGHT, first_lines, free_space, wrap_width};
 use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
 use crate::widgets::{Border, Column, Text, accent, below, dim, good, key, plain, spark, table, to_u16, warning};
 
-/// The lines of the time line with its title, and an empty one above.
-const CHART_HEIGHT: u16 = 6;
-/// Without a backup, every change is in none. Some examples are enough.
-const FIRST_CHANGES: u16 = 8;
+/// The height of the chart: its title, the changes, the backups, the axis and the legend.
+const CHART_HEIGHT: u16 = 5;
+/// From this height on, even a long list leaves space for the chart.
+const MIN_HEIGHT_TO_RESERVE_CHART: u16 = 14;
+/// Without a backup, no change is backed up, so a few examples are enough.
+const MAX_CHANGES_WITHOUT_BACKUP: u16 = 8;
+/// The width of the labels at the left of the chart.
 const LABEL_WIDTH: usize = 10;
-/// How the actions end that change what a backup contains.
-const CHANGING: [&str; 7] = [".create", ".add", ".update", ".rotate", ".revoke", ".rm", ".remove"];
-/// The lines that the facts about the selected backup need.
+/// The suffixes of the audit actions that change what a backup contains.
+const CHANGE_SUFFIXES: [&str; 7] = [".create", ".add", ".update", ".rotate", ".revoke", ".rm", ".remove"];
+/// The lines that are reserved for the details of the selected backup, as long as the changes keep their minimum.
 const DETAILS_HEIGHT: u16 = 7;
+const MIN_CHANGES_HEIGHT: u16 = 4;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let for_chart = if area.height >= 2 * CHART_HEIGHT + 2 { CHART_HEIGHT } else { 0 };
-    list::draw_alone(canvas, Rect { height: area.height - for_chart, ..area }, model);
-    let rest = below(canvas.unused(area), 1);
-    if model.cluster.monitoring.is_none() || rest.height < CHART_HEIGHT - 1 {
+    let reserved_height = if area.height >= MIN_HEIGHT_TO_RESERVE_CHART { BLANK_LINE + CHART_HEIGHT } else { 0 };
+    list::draw_alone(canvas, first_lines(area, area.height - reserved_height), model);
+    let free_area = free_space(canvas, area);
+    if model.cluster.monitoring.is_none() || free_area.height < CHART_HEIGHT {
         return;
     }
     let Some(newest_ms) = backups::all(model).map(|backup| backup.at_ms).max() else {
-        return without_backup(canvas, rest, model);
+        draw_without_backup(canvas, free_area, model);
+        return;
     };
-    let mut rest = time_line(canvas, rest, model, newest_ms);
-    if model.selected(ListId::Backups).is_some() && rest.height >= DETAILS_HEIGHT + 4 {
-        rest.height -= DETAILS_HEIGHT;
+
+    let mut changes_area = draw_chart(canvas, free_area, model, newest_ms);
+    if model.selected(ListId::Backups).is_some() && changes_area.height >= MIN_CHANGES_HEIGHT + DETAILS_HEIGHT {
+        changes_area.height -= DETAILS_HEIGHT;
     }
-    uncovered_changes(canvas, rest, model, newest_ms);
+    draw_changes_since(canvas, changes_area, model, newest_ms);
 }
 
-/// Draws where the way to a restored cluster breaks, and the steps that complete it.
-fn without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+/// For a cluster without a backup, shows that nothing could be restored, and lists the steps that protect it.
+fn draw_without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let view = &model.cluster;
-    let contents = [
-        format::count(view.secret_count().saturating_sub(model.secrets.config_count()), "secret"),
-        format::count(view.services.len(), "service"),
+    let contents = vec![
+        plain(format::count(view.secret_count().saturating_sub(model.secrets.config_count()), "secret")),
+        plain(format::count(view.services.len(), "service")),
     ];
-    let missing = Border::Broken(Tone::Warning);
-    let stations = [
-        Station::listing("this cluster", contents.map(plain).into()),
-        Station::listing("backup file", vec![warning(format!("{} none", symbol::WARNING)), dim("no changes saved")])
-            .bordered(missing),
-        Station::listing("after a loss", vec![warning("nothing to restore")]).bordered(missing),
+    let no_backup = vec![warning(format!("{} none", symbol::WARNING)), dim("no changes saved")];
+    let broken_border = Border::Broken(Tone::Warning);
+    let boxes = [
+        ChainBox::with_lines("this cluster", contents),
+        ChainBox::with_lines("backup file", no_backup).with_border(broken_border),
+        ChainBox::new("after a loss", warning("nothing to restore")).with_border(broken_border),
     ];
-    let rest = below(chain(canvas, area, stations), 1);
+    let steps_area = below(draw_chain(canvas, area, boxes), BLANK_LINE);
+
     let steps = [
         (key("n"), "create", "saves the cluster in an encrypted file"),
         (key("v"), "verify", "decrypts the file and shows what it contains"),
@@ -66,33 +74,40 @@ fn without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         (dim("$"), "restore", "wardroom backup restore FILE, on a machine without a cluster"),
     ];
     let rows = steps.map(|(key, step, effect)| vec![key + plain(format!(" {step}")), dim(effect)]);
-    let inner = canvas.section(rest, "How to protect the cluster", Text::default(), false);
+    let inner = canvas.section(steps_area, "How to protect the cluster", Text::default(), false);
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
-    let rest = below(inner, to_u16(rows.len()) + 1);
-    uncovered_changes(canvas, Rect { height: rest.height.min(FIRST_CHANGES + 1), ..rest }, model, 0);
+
+    let changes_area = below(inner, to_u16(rows.len()) + BLANK_LINE);
+    draw_changes_since(canvas, first_lines(changes_area, TITLE_HEIGHT + MAX_CHANGES_WITHOUT_BACKUP), model, 0);
 }
 
-/// The changes among the audit records, newest first.
+/// The audit records of successful changes to what a backup contains, newest first.
 fn changes(model: &Model) -> impl Iterator<Item = &AuditRecord> {
-    let records = model.records().rev();
-    records.filter(|record| record.outcome == "ok" && CHANGING.iter().any(|end| record.action.ends_with(end)))
+    let successful_records = model.records().rev().filter(|record| record.outcome == "ok");
+    successful_records.filter(|record| CHANGE_SUFFIXES.iter().any(|suffix| record.action.ends_with(suffix)))
 }
 
-/// From a little before the oldest backup until now.
-fn period(model: &Model) -> Range<i64> {
-    let created_at_ms = model.cluster.cluster.as_ref().map_or(model.now_ms, |cluster| cluster.created_at_ms);
+/// The period of the chart: from a little before the oldest backup until now. The lead time never reaches back before
+/// the creation of the cluster.
+fn chart_period(model: &Model) -> Range<i64> {
+    let created_at_ms = match &model.cluster.cluster {
+        Some(cluster) => cluster.created_at_ms,
+        None => model.now_ms,
+    };
     let oldest_ms = backups::all(model).map(|backup| backup.at_ms).min().unwrap_or(created_at_ms);
-    let margin_ms = (model.now_ms.saturating_sub(oldest_ms) / 8).max(time::DAY);
-    let start = oldest_ms.saturating_sub(margin_ms).max(created_at_ms).min(oldest_ms);
-    start..model.now_ms.max(start + 1)
+    let lead_ms = (model.now_ms.saturating_sub(oldest_ms) / 8).max(time::DAY);
+    let start_ms = oldest_ms.saturating_sub(lead_ms).max(created_at_ms).min(oldest_ms);
+    start_ms..model.now_ms.max(start_ms + 1)
 }
 
-/// Returns the area below.
-fn time_line(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64) -> Rect {
+/// Draws the changes and the backups on a common time line. `newest_ms` is the time of the newest backup. Returns the
+/// area below.
+fn draw_chart(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64) -> Rect {
     let note = dim(format!("the newest is from {}", time::relative(model.now_ms, newest_ms.min(model.now_ms))));
     let inner = canvas.section(area, "What the backups cover", note, false);
-    let period = period(model);
-    let width = usize::from(inner.width.saturating_sub(2)).saturating_sub(LABEL_WIDTH);
+
+    let period = chart_period(model);
+    let width = wrap_width(inner).saturating_sub(LABEL_WIDTH);
     let mut track = Track::new(period.clone(), width);
     track.fill(period.clone(), symbol::UNCOMMITTED.chars().next().unwrap_or(' '), Tone::Warning);
     track.fill(period.start..newest_ms, symbol::FULL, Tone::Good);
@@ -102,6 +117,7 @@ fn time_line(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64)
     if let Some(selected) = selection::of(model).backup {
         track.mark(selected.at_ms, symbol::DOWN, Tone::Accent);
     }
+
     let mut legend = warning(symbol::UNCOMMITTED) + dim(" not backed up");
     legend = legend + good(format!("   {}", symbol::GOOD)) + dim(" verified");
     legend = legend + good(format!("   {}", symbol::WAITING)) + dim(" not verified");
@@ -112,15 +128,19 @@ fn time_line(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64)
         ("", axis::labels(&period, width)),
         ("", legend),
     ];
+    let used_height = to_u16(rows.len()) + BLANK_LINE;
     canvas.lines(inner, rows.map(|(label, text)| dim(label).padded(LABEL_WIDTH) + text));
-    below(inner, 5)
+    below(inner, used_height)
 }
 
-/// The number of changes at each cell of the track. The time before the oldest record that is at hand stays empty.
+/// A bar for the number of changes in each column of the track. The time before the oldest loaded record stays empty.
 fn change_bars(model: &Model, track: &Track, period: &Range<i64>, width: usize) -> Text {
-    let oldest_ms = model.records().next().map_or(model.now_ms, |record| record.at_ms);
+    let loaded_from_ms = match model.records().next() {
+        Some(oldest_record) => oldest_record.at_ms,
+        None => model.now_ms,
+    };
     let mut counts = vec![None; width];
-    counts[track.place(oldest_ms)..].fill(Some(0));
+    counts[track.place(loaded_from_ms)..].fill(Some(0));
     for record in changes(model).filter(|record| record.at_ms >= period.start) {
         if let Some(count) = counts.get_mut(track.place(record.at_ms)) {
             *count = Some(count.unwrap_or(0) + 1);
@@ -129,13 +149,14 @@ fn change_bars(model: &Model, track: &Track, period: &Range<i64>, width: usize) 
     spark(&counts, Tone::Accent)
 }
 
-fn uncovered_changes(canvas: &mut Canvas<'_>, area: Rect, model: &Model, since_ms: i64) {
-    let row = |record: &AuditRecord| {
-        let when = dim(time::clock_or_day(model.now_ms, record.at_ms));
-        vec![when, plain(history::who(&model.cluster, &record.actor)), audit::sentence(model, record)]
-    };
-    let uncovered = changes(model).take_while(|record| record.at_ms > since_ms);
-    let rows: Vec<Vec<Text>> = uncovered.take(area.height.saturating_sub(1).into()).map(row).collect();
+/// Lists the newest changes after `since_ms`, which no backup contains. Draws nothing if there are none.
+fn draw_changes_since(canvas: &mut Canvas<'_>, area: Rect, model: &Model, since_ms: i64) {
+    let max_rows = usize::from(area.height.saturating_sub(TITLE_HEIGHT));
+    let mut rows = Vec::new();
+    for record in changes(model).take_while(|record| record.at_ms > since_ms).take(max_rows) {
+        let time = dim(time::clock_or_day(model.now_ms, record.at_ms));
+        rows.push(vec![time, plain(history::who(&model.cluster, &record.actor)), audit::sentence(model, record)]);
+    }
     if !rows.is_empty() {
         let inner = canvas.section(area, "Recent changes that are not backed up", Text::default(), false);
         table::draw(canvas, inner, &[Column::untitled(), Column::untitled().optional(1), Column::untitled()], &rows);

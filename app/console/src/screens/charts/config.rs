@@ -7,15 +7,17 @@ use wardroom_api::v1::Secret;
 use crate::model::Model;
 use crate::model::screen_cache::Difference;
 use crate::rows::lists::secrets::secret::config_lines;
+use crate::screens::parts::layout::{BLANK_LINE, MARGIN, TITLE_HEIGHT, content_width, first_lines};
 use crate::screens::{Canvas, secret};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Text, bad, below, dim, good, line, plain, to_u16};
 
-/// The unchanged lines above the first change, if the text is too long to begin at its top.
-const CONTEXT: usize = 2;
-/// The lines that a long text leaves to the readers.
+/// The number of unchanged lines above the first change, if the text is too long to be shown from its top.
+const CONTEXT_LINES: usize = 2;
+/// The lines that a long text leaves for the readers.
 const READERS_HEIGHT: u16 = 7;
 
+/// Draws the preview of the selected config, or explains what a config is if none is selected.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&Secret>) {
     let Some(config) = config else {
         let text = "A config is a non-sensitive file for a service. It has versions like a secret, and you can read \
@@ -23,54 +25,68 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&
         canvas.paragraph(area, text, Tone::Dim);
         return;
     };
-    let text = model.config_text.as_ref();
-    let whole = area;
-    let area = Rect { height: area.height - READERS_HEIGHT.min(area.height / 2), ..area };
-    let used = if let Some(difference) = text.and_then(|text| text.difference.as_ref()) {
+
+    let text_area = first_lines(area, area.height - READERS_HEIGHT.min(area.height / 2));
+    let text_height = if let Some(difference) = model.config_text.as_ref().and_then(|text| text.difference.as_ref()) {
         let title = format!("Changes from v{} to v{}", difference.since_version, config.current);
-        let inner = canvas.section(area, title, counts(difference), false);
+        let inner = canvas.section(text_area, title, changed_line_counts(difference), false);
         draw_difference(canvas, inner, difference)
     } else {
-        let inner = canvas.section(area, format!("Text of v{}", config.current), dim("d shows the full text"), false);
-        let mut lines = config_lines(model, inner.height.into());
-        if text.is_some_and(|text| matches!(text.data, Some(Ok(_)))) {
-            lines = (1..).zip(lines).map(|(number, text)| gutter(Some(number)) + text).collect();
-        }
-        let used = to_u16(lines.len());
-        canvas.lines(inner, lines);
-        used
+        let title = format!("Text of v{}", config.current);
+        let inner = canvas.section(text_area, title, dim("d shows the full text"), false);
+        draw_text(canvas, inner, model)
     };
-    secret::draw_readers(canvas, below(whole, used + 2), model, config);
+    secret::draw_readers_and_history(canvas, below(area, TITLE_HEIGHT + text_height + BLANK_LINE), model, config);
 }
 
-fn counts(difference: &Difference) -> Text {
-    let count = |wanted| difference.lines.iter().filter(|(tag, _)| *tag == wanted).count();
-    good(format!("+{} ", count(ChangeTag::Insert))) + bad(format!("-{}", count(ChangeTag::Delete)))
+/// Draws the start of the config's text, or a message if the text is not loaded. Returns the number of lines drawn.
+fn draw_text(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16 {
+    let mut lines = config_lines(model, area.height.into());
+    let is_loaded = model.config_text.as_ref().is_some_and(|text| matches!(text.data, Some(Ok(_))));
+    if is_loaded {
+        lines = (1..).zip(lines).map(|(line_number, text)| gutter(Some(line_number)) + text).collect();
+    }
+    let used_height = to_u16(lines.len());
+    canvas.lines(area, lines);
+    used_height
 }
 
-fn gutter(number: Option<usize>) -> Text {
-    let number = number.map(|number| number.to_string()).unwrap_or_default();
+/// The numbers of inserted and deleted lines: `+3 -1`.
+fn changed_line_counts(difference: &Difference) -> Text {
+    let inserted = difference.lines.iter().filter(|(tag, _)| *tag == ChangeTag::Insert).count();
+    let deleted = difference.lines.iter().filter(|(tag, _)| *tag == ChangeTag::Delete).count();
+    good(format!("+{inserted} ")) + bad(format!("-{deleted}"))
+}
+
+/// The number of a line, and the vertical rule that separates it from the text.
+fn gutter(line_number: Option<usize>) -> Text {
+    let number = line_number.map(|number| number.to_string()).unwrap_or_default();
     dim(format!("{number:>3} ")) + line(format!("{} ", symbol::VERTICAL))
 }
 
-/// Returns the number of lines that were drawn.
+/// Draws the lines of both versions, scrolled to the first change. Returns the number of lines drawn.
 fn draw_difference(canvas: &mut Canvas<'_>, area: Rect, difference: &Difference) -> u16 {
     let lines = &difference.lines;
     let first_change = lines.iter().position(|(tag, _)| *tag != ChangeTag::Equal).unwrap_or(0);
-    let skipped = first_change.saturating_sub(CONTEXT).min(lines.len().saturating_sub(area.height.into()));
-    let mut number = skipped;
-    for (row, (tag, text)) in area.rows().zip(&lines[skipped..]) {
+    let max_skipped = lines.len().saturating_sub(area.height.into());
+    let skipped_count = first_change.saturating_sub(CONTEXT_LINES).min(max_skipped);
+
+    // The numbers are those of the new version, so deleted lines have none.
+    let mut line_number = skipped_count;
+    for (row, (tag, text)) in area.rows().zip(&lines[skipped_count..]) {
+        if *tag != ChangeTag::Delete {
+            line_number += 1;
+        }
         let text = text.replace('\t', "    ");
-        number += usize::from(*tag != ChangeTag::Delete);
         let (text, tint) = match tag {
-            ChangeTag::Equal => (gutter(Some(number)) + plain(format!("  {text}")), None),
-            ChangeTag::Insert => (gutter(Some(number)) + good(format!("+ {text}")), Some(Tint::Good)),
+            ChangeTag::Equal => (gutter(Some(line_number)) + plain(format!("  {text}")), None),
+            ChangeTag::Insert => (gutter(Some(line_number)) + good(format!("+ {text}")), Some(Tint::Good)),
             ChangeTag::Delete => (gutter(None) + bad(format!("- {text}")), Some(Tint::Bad)),
         };
         canvas.lines(row, [text]);
         if let Some(tint) = tint {
-            canvas.tint(Rect { x: row.x + 1, width: row.width.saturating_sub(2), ..row }, tint);
+            canvas.tint(Rect { x: row.x + MARGIN, width: content_width(row), ..row }, tint);
         }
     }
-    to_u16(lines.len() - skipped).min(area.height)
+    to_u16(lines.len() - skipped_count).min(area.height)
 }

@@ -1,53 +1,58 @@
-//! Draws two kinds of small diagrams: a chain of boxes, and one thing that fans out into several.
+//! Draws two kinds of small diagrams: a chain of boxes that arrows connect, and a root that fans out into branches.
 
 use ratatui::layout::Rect;
 use wardroom_view::format;
 
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{BORDER, MARGIN, content_width};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Border, Column, SafeText, Text, below, dim, line, strong, table, to_u16};
 
-/// The top and the bottom line of a box.
-const BORDER: u16 = 2;
-const BOX_WIDTH: std::ops::RangeInclusive<u16> = 20..=48;
+const MIN_BOX_WIDTH: u16 = 20;
+const MAX_BOX_WIDTH: u16 = 48;
 const ARROW_WIDTH: u16 = 4;
+/// The width of the lines that lead from the root of a fan to one of its rows.
+const BRANCH_WIDTH: u16 = 3;
 
 /// One box of a chain.
-pub struct Station {
+pub struct ChainBox {
     title: Text,
     lines: Vec<Text>,
     border: Border,
 }
 
-impl Station {
+impl ChainBox {
     pub fn new(title: impl Into<SafeText>, text: Text) -> Self {
-        Self::listing(title, vec![text])
+        Self::with_lines(title, vec![text])
     }
 
-    /// A box with several lines, each with an arrow of its own.
-    pub fn listing(title: impl Into<SafeText>, lines: Vec<Text>) -> Self {
+    /// A box with several lines. A separate arrow points to each of them.
+    pub fn with_lines(title: impl Into<SafeText>, lines: Vec<Text>) -> Self {
         Self { title: strong(title), lines, border: Border::Solid(Tone::Line) }
     }
 
-    pub fn bordered(self, border: Border) -> Self {
+    pub fn with_border(self, border: Border) -> Self {
         Self { border, ..self }
     }
 }
 
-/// Draws boxes from left to right, with an arrow into each from the one before, if there is room. Returns the area
+/// Draws the boxes from left to right, with arrows between them. Draws nothing if they do not fit. Returns the area
 /// below.
-pub fn chain<const N: usize>(canvas: &mut Canvas<'_>, area: Rect, stations: [Station; N]) -> Rect {
+pub fn draw_chain<const N: usize>(canvas: &mut Canvas<'_>, area: Rect, boxes: [ChainBox; N]) -> Rect {
     let count = to_u16(N).max(1);
-    let width = (area.width.saturating_sub(2 + ARROW_WIDTH * (count - 1)) / count).min(*BOX_WIDTH.end());
-    let height = to_u16(stations.iter().map(|station| station.lines.len()).max().unwrap_or(0)) + BORDER;
-    if area.height < height || width < *BOX_WIDTH.start() {
+    let width_for_boxes = content_width(area).saturating_sub(ARROW_WIDTH * (count - 1));
+    let width = (width_for_boxes / count).min(MAX_BOX_WIDTH);
+    let max_line_count = boxes.iter().map(|chain_box| chain_box.lines.len()).max().unwrap_or(0);
+    let height = to_u16(max_line_count) + 2 * BORDER;
+    if area.height < height || width < MIN_BOX_WIDTH {
         return area;
     }
-    let mut x = area.x + 1;
-    for (at, Station { title, lines, border }) in stations.into_iter().enumerate() {
-        if at > 0 {
-            for y in (area.y + 1..).take(lines.len()) {
-                canvas.text((x, y), ARROW_WIDTH, arrow(usize::from(ARROW_WIDTH)));
+
+    let mut x = area.x + MARGIN;
+    for (index, ChainBox { title, lines, border }) in boxes.into_iter().enumerate() {
+        if index > 0 {
+            for y in (area.y + BORDER..).take(lines.len()) {
+                canvas.text((x, y), ARROW_WIDTH, arrow());
             }
             x += ARROW_WIDTH;
         }
@@ -58,44 +63,54 @@ pub fn chain<const N: usize>(canvas: &mut Canvas<'_>, area: Rect, stations: [Sta
     below(area, height)
 }
 
-fn arrow(width: usize) -> Text {
-    line(symbol::RULE.to_string().repeat(width.saturating_sub(1)) + symbol::RIGHT)
+fn arrow() -> Text {
+    line(symbol::RULE.to_string().repeat(usize::from(ARROW_WIDTH - 1)) + symbol::RIGHT)
 }
 
-/// Draws `root`, and a branch to each row of cells. `count` is the number of all rows; those that do not fit, or that
-/// `rows` leaves out, are counted on the last branch. Returns the area below.
-pub fn fan(
+/// Draws `root`, and a branch from it to each row of cells. If fewer than `total` rows are drawn, the last branch
+/// counts the others. Returns the area below.
+pub fn draw_fan(
     canvas: &mut Canvas<'_>,
     area: Rect,
     root: Text,
-    count: usize,
+    total: usize,
     rows: impl Iterator<Item = Vec<Text>>,
 ) -> Rect {
-    let lines = usize::from(area.height);
-    let mut rows: Vec<Vec<Text>> = rows.take(lines).collect();
+    let height = usize::from(area.height);
+    let mut rows: Vec<Vec<Text>> = rows.take(height).collect();
     if rows.is_empty() {
         return area;
     }
-    let cells = rows.iter().map(Vec::len).max().unwrap_or(0);
-    if count > rows.len() && lines > 1 {
-        rows.truncate(lines - 1);
-        rows.push(vec![dim(format!("and {} more", format::number(count - rows.len())))]);
+    let column_count = rows.iter().map(Vec::len).max().unwrap_or(0);
+    if total > rows.len() && height > 1 {
+        rows.truncate(height - 1);
+        rows.push(vec![dim(format!("and {} more", format::number(total - rows.len())))]);
     }
-    let x = canvas.text((area.x + 1, area.y), area.width / 3, root) + 1;
-    let (down, across) = (symbol::BRANCH_DOWN, symbol::RULE);
-    for (at, y) in (area.y..).take(rows.len()).enumerate() {
-        let branch = match (at, at + 1 == rows.len()) {
-            (0, true) => format!("{across}{across}{across}"),
-            (0, false) => format!("{across}{down}{across}"),
-            (_, false) => format!(" {}", symbol::BRANCH),
-            (_, true) => format!(" {}", symbol::LAST_BRANCH),
-        };
-        canvas.text((x, y), 4, line(branch));
+
+    let root_end = canvas.text((area.x + MARGIN, area.y), area.width / 3, root);
+    let branch_x = root_end + 1;
+    for (index, y) in (area.y..).take(rows.len()).enumerate() {
+        canvas.text((branch_x, y), BRANCH_WIDTH + MARGIN, line(fan_branch(index, rows.len())));
     }
-    // The last cells are the least important ones.
+
+    // The first two columns are always drawn. If space is short, the others are dropped from the right.
     let columns: Vec<Column> =
-        (0..u8::MAX).take(cells).map(|at| Column::untitled().optional(at.saturating_sub(1))).collect();
-    let right = Rect { x: x + 3, width: area.right().saturating_sub(x + 3), ..area };
-    table::draw(canvas, right, &columns, &rows);
+        (0..u8::MAX).take(column_count).map(|index| Column::untitled().optional(index.saturating_sub(1))).collect();
+    let table_x = branch_x + BRANCH_WIDTH;
+    table::draw(canvas, Rect { x: table_x, width: area.right().saturating_sub(table_x), ..area }, &columns, &rows);
     below(area, to_u16(rows.len()))
+}
+
+/// The lines that lead to the row with this index, in a fan that has `row_count` rows.
+fn fan_branch(index: usize, row_count: usize) -> String {
+    let rule = symbol::RULE;
+    if row_count == 1 {
+        format!("{rule}{rule}{rule}")
+    } else if index == 0 {
+        format!("{rule}{}{rule}", symbol::BRANCH_DOWN)
+    } else if index + 1 < row_count {
+        format!(" {}", symbol::BRANCH)
+    } else {
+        format!(" {}", symbol::LAST_BRANCH)
+    }
 }

@@ -1,5 +1,5 @@
-//! Draws the charts around the lists: time lines, and diagrams of the selected row. `axis` and `diagram` are
-//! what they share; each of the other files belongs to one list.
+//! Draws the charts around the lists: time lines, and diagrams of the selected row. `axis` and `diagram` are shared
+//! building blocks. Each of the other files belongs to one list.
 
 pub mod alerts;
 pub mod axis;
@@ -20,10 +20,7 @@ use crate::model::{ListId, Model, ScreenId};
 use crate::rows::lists::secrets::prefixes;
 use crate::rows::{Selection, selection};
 
-/// With fewer lines, a title would stand over almost nothing.
-const PREVIEW_HEIGHT_MIN: u16 = 4;
-
-/// Whether the charts of a screen use all columns, so that its selected row is drawn below them.
+/// Whether the charts of a screen use its whole width, so that the preview of the selected row goes below them.
 pub fn takes_whole_width(screen: &ScreenId) -> bool {
     matches!(
         screen,
@@ -38,52 +35,55 @@ pub fn takes_whole_width(screen: &ScreenId) -> bool {
     )
 }
 
-/// Draws the selected row as a diagram, if its list has one, and else as its facts.
+/// Draws the preview of the selected row: a diagram if its list has one, and otherwise the row's details.
 pub fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let row = selection::of(model);
     if let Some(fold) = prefixes::selected(model) {
-        return secrets::draw_fold(canvas, area, model, row.key, fold);
+        secrets::draw_fold(canvas, area, model, row.key, fold);
+        return;
     }
-    match (model.focused(), row.task) {
-        (ListId::Secrets, ..) => {
-            let rest = secrets::draw_time_lines(canvas, area, model);
-            preview::draw(canvas, rest, model);
+    match model.focused() {
+        ListId::Secrets => {
+            let preview_area = secrets::draw_time_lines_at_bottom(canvas, area, model);
+            preview::draw(canvas, preview_area, model);
         }
-        (ListId::Configs, ..) => config::draw(canvas, area, model, row.secret),
-        (ListId::Sources, ..) => source::draw(canvas, area, model, row.source.as_ref()),
-        // Their screens have drawn all about them.
-        (ListId::Variables | ListId::Versions, ..) => {}
-        (ListId::Rotations, ..) => {
+        ListId::Configs => config::draw(canvas, area, model, row.secret),
+        ListId::Sources => source::draw(canvas, area, model, row.source.as_ref()),
+        // The screens of these lists already show everything about the selected row.
+        ListId::Variables | ListId::Versions => {}
+        ListId::Rotations => {
             if let Some(rotation) = model.cluster.rotations.get(row.key) {
                 rotation::draw_preview(canvas, area, model, rotation);
             }
         }
-        (
-            ListId::Tasks
-            | ListId::NodeTasks
-            | ListId::ServiceTasks
-            | ListId::RotationTasks
-            | ListId::Readers
-            | ListId::Why,
-            Some(task),
-        ) => draw_task(canvas, area, model, &row, task),
+        ListId::Tasks
+        | ListId::NodeTasks
+        | ListId::ServiceTasks
+        | ListId::RotationTasks
+        | ListId::Readers
+        | ListId::Why => match row.task {
+            Some(task) => draw_task(canvas, area, model, &row, task),
+            None => preview::draw(canvas, area, model),
+        },
         _ => preview::draw(canvas, area, model),
     }
 }
 
-/// Draws the task, and below it what its screen does not show yet.
+/// Draws the selected task, and below it the related information that the current screen does not show by itself.
 fn draw_task(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selection<'_>, task: &Task) {
-    let rest = tasks::draw_preview(canvas, area, model, task);
-    if rest.height < PREVIEW_HEIGHT_MIN {
+    let free_area = tasks::draw_preview(canvas, area, model, task);
+    if free_area.height < preview::MIN_HEIGHT {
         return;
     }
     match (model.focused(), row.secret, row.service) {
-        (ListId::Tasks, ..) => tasks::draw_recent(canvas, rest, model, &task.service_id),
+        (ListId::Tasks, ..) => tasks::draw_recent(canvas, free_area, model, &task.service_id),
         (ListId::RotationTasks, Some(secret), _) => {
-            secret::newest_versions(canvas, rest, model, secret);
+            secret::draw_newest_versions(canvas, free_area, model, secret);
         }
-        (ListId::Why, Some(secret), _) => secret::draw_preview(canvas, rest, model, secret),
-        (ListId::NodeTasks | ListId::Readers, _, Some(service)) => service::draw_preview(canvas, rest, model, service),
+        (ListId::Why, Some(secret), _) => secret::draw_preview(canvas, free_area, model, secret),
+        (ListId::NodeTasks | ListId::Readers, _, Some(service)) => {
+            service::draw_preview(canvas, free_area, model, service);
+        }
         _ => {}
     }
 }

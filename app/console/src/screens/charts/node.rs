@@ -1,9 +1,10 @@
-//! Draws the list of nodes, and the selected node in full: what it has, what its loss means, and its latest records.
+//! Draws the list of nodes and a preview of the selected node: what it has, what its loss would mean, and its latest
+//! audit records.
 
 use std::collections::BTreeSet;
 
 use ratatui::layout::{Rect, Size};
-use wardroom_api::v1::{AuditRecord, FileRecord, Node, Role, Service, Task};
+use wardroom_api::v1::{FileRecord, Node, Role, Service, Task};
 use wardroom_spec::config_name::shown;
 use wardroom_view::history::index;
 use wardroom_view::managers::{Quorum, learns};
@@ -18,7 +19,10 @@ use crate::rows::lists::cluster::{nodes, raft, uptime};
 use crate::rows::lists::monitoring::audit;
 use crate::rows::lists::services::tasks::{recent_period, status};
 use crate::rows::selection;
-use crate::screens::parts::layout::columns;
+use crate::screens::parts::layout::{
+    BLANK_LINE, BORDER, BOX_INSET, MARGIN, content_width, first_lines, free_space, rows_that_fit, split_columns,
+    table_height, wrap_width,
+};
 use crate::screens::parts::list;
 use crate::screens::{Canvas, tasks};
 use crate::theme::{Tone, symbol};
@@ -26,131 +30,163 @@ use crate::widgets::{
     Border, Column, Text, bad, below, dim, good, names, plain, strong, styled, table, to_u16, warning,
 };
 
-/// The lines that the selected node needs, with the empty one above it.
-const SELECTED_MIN: u16 = 7;
-/// From this height on, the selected node is drawn however long the list is.
-const SHARED_FROM: u16 = 24;
-/// Up to this number, services are named.
-const SERVICES_NAMED: usize = 2;
-/// The lines of the charts below the box, and the size from which they are drawn.
-const CHARTS: u16 = 4;
-const CHARTS_FROM: Size = Size { width: 90, height: 20 };
+const MIN_PREVIEW_HEIGHT: u16 = 6;
+/// From this height on, even a long list leaves space for the preview. On a lower screen, the list needs every line.
+const MIN_HEIGHT_TO_RESERVE_PREVIEW: u16 = 24;
+/// If more services than this have to be mentioned, they are counted instead of named.
+const MAX_NAMED_SERVICES: usize = 2;
+/// The maximum number of symbols for the files of a task that has only one row.
+const MAX_FILE_DOTS: usize = 6;
+/// The height of the activity chart below a worker's box, including the blank line above it.
+const ACTIVITY_HEIGHT: u16 = 4;
+const MIN_SIZE_FOR_ACTIVITY: Size = Size { width: 90, height: 20 };
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let wanted = list::height_within(model, ListId::Nodes, area);
-    // On a low screen, a long list needs every line.
-    let has_room = area.height >= SHARED_FROM || wanted + SELECTED_MIN <= area.height;
-    let reserved = if has_room { (area.height * 2 / 5).max(SELECTED_MIN) } else { 0 };
-    let above = Rect { height: wanted.min(area.height - reserved), ..area };
-    list::draw(canvas, above, model, ListId::Nodes, "", uptime::legend(model));
-    axis::over_heading(canvas, above, ListId::Nodes, &recent_period(model));
-    let rest = below(area, above.height + 1);
-    let Some(node) = selection::of(model).node.filter(|_| rest.height >= SELECTED_MIN - 1) else { return };
-    let [left, right] = columns(rest, rest.width / 2);
+    let preferred_list_height = list::height_within(model, ListId::Nodes, area);
+    let min_reserved_height = BLANK_LINE + MIN_PREVIEW_HEIGHT;
+    let has_preview =
+        area.height >= MIN_HEIGHT_TO_RESERVE_PREVIEW || preferred_list_height + min_reserved_height <= area.height;
+    let reserved_height = if has_preview { (area.height * 2 / 5).max(min_reserved_height) } else { 0 };
+    let list_area = first_lines(area, preferred_list_height.min(area.height - reserved_height));
+    list::draw(canvas, list_area, model, ListId::Nodes, "", uptime::legend(model));
+    axis::draw_over_heading(canvas, list_area, ListId::Nodes, &recent_period(model));
+
+    let preview_area = below(area, list_area.height + BLANK_LINE);
+    if preview_area.height >= MIN_PREVIEW_HEIGHT
+        && let Some(node) = selection::of(model).node
+    {
+        draw_preview(canvas, preview_area, model, node);
+    }
+}
+
+fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
+    let [left, right] = split_columns(area, area.width / 2);
     if node.runs_tasks {
         draw_worker(canvas, left, model, node);
     } else {
         draw_manager(canvas, left, model, node);
     }
     let inner = canvas.section(right, "If it is lost", Text::default(), false);
-    let width = usize::from(inner.width.saturating_sub(2));
-    canvas.lines(inner, consequences(model, node).iter().flat_map(|text| wrapped(text, width)));
-    draw_latest(canvas, below(canvas.unused(right), 1), model, node);
+    canvas.lines(inner, consequences_of_loss(model, node).iter().flat_map(|text| wrapped(text, wrap_width(inner))));
+    draw_latest_records(canvas, free_space(canvas, right), model, node);
 }
 
-/// Draws the box of a node with its address and version on the last line. Returns the room above that line.
+/// Draws the box of a node. For a node that runs tasks, the last line has its address, version and labels. Returns the
+/// free area inside the box.
 fn draw_box(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) -> Rect {
-    let is_unreachable = members::is_node_unreachable(&model.cluster, node);
-    let (border, remark) = if is_unreachable {
+    let (border, remark) = if members::is_node_unreachable(&model.cluster, node) {
         (Border::Broken(Tone::Line), dim("as last reported"))
     } else {
         (Border::Solid(Tone::Line), Text::default())
     };
-    let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
-    let inner = canvas.boxed(area, border, strong(&node.hostname), remark);
+    let box_area = Rect { x: area.x + MARGIN, width: content_width(area), ..area };
+    let inner = canvas.boxed(box_area, border, strong(&node.hostname), remark);
     if !node.runs_tasks {
         return inner;
     }
+
     let program = Capabilities::of(&model.cluster).server_name;
-    let mut facts = vec![node.address.clone(), format!("{program} {}", node.version)];
+    let mut properties = vec![node.address.clone(), format!("{program} {}", node.version)];
     if !node.labels.is_empty() {
-        facts.push(format::labels(&node.labels));
+        properties.push(format::labels(&node.labels));
     }
-    let room = inner.height.saturating_sub(1);
-    canvas.lines(below(inner, room), [dim(facts.join("   ").trim_start())]);
-    Rect { height: room, ..inner }
+    let free_area = first_lines(inner, inner.height.saturating_sub(1));
+    canvas.lines(below(inner, free_area.height), [dim(properties.join("   ").trim_start())]);
+    free_area
 }
 
+/// Draws a box with the details of a manager, and below it the table of all managers if that fits completely.
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
-    let width = usize::from(area.width.saturating_sub(6));
-    let lines = raft::manager_details(model, &selection::of(model)).map(|it| it.lines(width)).unwrap_or_default();
-    let height = to_u16(lines.len()).saturating_add(2).min(area.height);
-    let inner = draw_box(canvas, Rect { height, ..area }, model, node);
+    let text_width = usize::from(content_width(area).saturating_sub(2 * BOX_INSET));
+    let details = raft::manager_details(model, &selection::of(model));
+    let lines = details.map(|details| details.lines(text_width)).unwrap_or_default();
+    let box_area = first_lines(area, to_u16(lines.len()).saturating_add(2 * BORDER));
+    let inner = draw_box(canvas, box_area, model, node);
     canvas.lines(inner, lines);
-    let rest = below(area, height + 1);
-    let table = raft::managers_table(model);
-    if usize::from(rest.height) >= table.rows().len() + 2 {
-        list::draw_static(canvas, rest, "All managers", Text::default(), &table);
+
+    let free_area = below(area, box_area.height + BLANK_LINE);
+    let managers = raft::managers_table(model);
+    if free_area.height >= table_height(managers.rows().len()) {
+        list::draw_static(canvas, free_area, "All managers", Text::default(), &managers);
     }
 }
 
+/// Draws a box with the files that a worker must still erase and with its tasks. A large area also has its activity.
 fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
-    let height = if area.height >= CHARTS_FROM.height && area.width >= CHARTS_FROM.width {
-        area.height - CHARTS
-    } else {
-        area.height
-    };
-    let inner = draw_box(canvas, Rect { height, ..area }, model, node);
-    tasks::activity(canvas, below(area, height + 1), model, &node.id);
-    let mut active: Vec<&Task> = model.activity.active_tasks(&model.cluster, &node.id).collect();
-    let mut rows = files_left_behind(model, node, (inner.height / if active.is_empty() { 1 } else { 2 }).into());
-    if active.is_empty() && rows.is_empty() {
-        return canvas.lines(inner, [dim("no tasks")]);
+    let has_activity = area.height >= MIN_SIZE_FOR_ACTIVITY.height && area.width >= MIN_SIZE_FOR_ACTIVITY.width;
+    let box_height = if has_activity { area.height - ACTIVITY_HEIGHT } else { area.height };
+    let inner = draw_box(canvas, first_lines(area, box_height), model, node);
+    tasks::draw_activity(canvas, below(area, box_height + BLANK_LINE), model, &node.id);
+
+    let active_tasks: Vec<&Task> = model.activity.active_tasks(&model.cluster, &node.id).collect();
+    let max_erasure_rows = if active_tasks.is_empty() { inner.height } else { inner.height / 2 };
+    let mut rows = pending_erasure_rows(model, node, max_erasure_rows.into());
+    if active_tasks.is_empty() && rows.is_empty() {
+        canvas.lines(inner, [dim("no tasks")]);
+        return;
     }
-    active.sort_by_cached_key(|task| (status(model, task).tone == Tone::Good, Natural(&task.name)));
-    let room = usize::from(inner.height).saturating_sub(rows.len());
-    let has_file_lines = active.iter().map(|task| 1 + task.files.len()).sum::<usize>() <= room;
-    let listed = if active.len() > room { room.saturating_sub(1) } else { active.len() };
-    for task in &active[..listed] {
+    rows.extend(task_rows(model, active_tasks, below(inner, to_u16(rows.len()))));
+    table::draw(canvas, inner, &[Column::untitled(), Column::untitled(), Column::untitled().optional(1)], &rows);
+}
+
+/// The rows for as many tasks as fit into the area, starting with those that have a problem. If everything fits, each
+/// file gets a row below its task.
+fn task_rows(model: &Model, mut tasks: Vec<&Task>, area: Rect) -> Vec<Vec<Text>> {
+    tasks.sort_by_cached_key(|task| (status(model, task).tone == Tone::Good, Natural(&task.name)));
+    let height = usize::from(area.height);
+    let has_file_rows = tasks.iter().map(|task| 1 + task.files.len()).sum::<usize>() <= height;
+    let max_name_width = usize::from(area.width) * 3 / 5;
+    let (visible_tasks, hidden_tasks) = tasks.split_at(rows_that_fit(tasks.len(), height));
+
+    let mut rows = Vec::new();
+    for task in visible_tasks {
+        let name = task_name(model, task, max_name_width);
         let mut files = files::of_task(&model.cluster, task);
         files.retain(File::is_in_memory);
-        let name = task_name(model, task, usize::from(inner.width) * 3 / 5);
-        if has_file_lines {
+        if has_file_rows {
             rows.push(vec![name]);
             rows.extend(files.iter().map(file_cells));
         } else {
             let targets: Vec<&str> = files.iter().map(|file| file.file_record.target.as_str()).collect();
-            rows.push(vec![name, files::state_symbols(&files, 6), dim(targets.join(", "))]);
+            rows.push(vec![name, files::state_symbols(&files, MAX_FILE_DOTS), dim(targets.join(", "))]);
         }
     }
-    if listed < active.len() {
-        rows.push(vec![dim(format::count(active.len() - listed, "more task"))]);
-    }
-    table::draw(canvas, inner, &[Column::untitled(), Column::untitled(), Column::untitled().optional(1)], &rows);
-}
-
-/// At most `room` rows for the files of ended tasks whose erasure the node has not confirmed.
-fn files_left_behind(model: &Model, node: &Node, room: usize) -> Vec<Vec<Text>> {
-    let view = &model.cluster;
-    if model.states.files_of_node(&node.id).erasure_pending == 0 {
-        return Vec::new();
-    }
-    let has_ended = |file_record: &&FileRecord| !view.tasks.get(&file_record.task_id).is_some_and(format::is_active);
-    let erasure_pending = secrets::file_records_on(view, &node.id)
-        .filter(|file_record| file_record.erasure_pending && secrets::is_in_memory(file_record));
-    let left: Vec<&FileRecord> = erasure_pending.filter(has_ended).collect();
-    let listed = if left.len() > room { room.saturating_sub(1) } else { left.len() };
-    let files = left[..listed].iter().map(|file_record| File { file_record, state: FileState::MustBeErased });
-    let mut rows: Vec<Vec<Text>> = files.map(|file| file_cells(&file)).collect();
-    if listed < left.len() {
-        rows.push(vec![bad(format!("  {} to be erased", format::count(left.len() - listed, "more file")))]);
+    if !hidden_tasks.is_empty() {
+        rows.push(vec![dim(format::count(hidden_tasks.len(), "more task"))]);
     }
     rows
 }
 
+/// Rows for the files of ended tasks whose erasure the node has not confirmed. If there are more than `max_rows`, the
+/// last row counts the others.
+fn pending_erasure_rows(model: &Model, node: &Node, max_rows: usize) -> Vec<Vec<Text>> {
+    let view = &model.cluster;
+    if model.states.files_of_node(&node.id).erasure_pending == 0 {
+        return Vec::new();
+    }
+    let pending: Vec<&FileRecord> = secrets::file_records_on(view, &node.id)
+        .filter(|record| record.erasure_pending && secrets::is_in_memory(record))
+        .filter(|record| !view.tasks.get(&record.task_id).is_some_and(format::is_active))
+        .collect();
+    let (visible_records, hidden_records) = pending.split_at(rows_that_fit(pending.len(), max_rows));
+
+    let mut rows = Vec::new();
+    for file_record in visible_records {
+        rows.push(file_cells(&File { file_record, state: FileState::MustBeErased }));
+    }
+    if !hidden_records.is_empty() {
+        rows.push(vec![bad(format!("  {} to be erased", format::count(hidden_records.len(), "more file")))]);
+    }
+    rows
+}
+
+/// The name of a task in at most `width` columns, in the colour of its state if that is not good.
 fn task_name(model: &Model, task: &Task, width: usize) -> Text {
-    // The task of a global service has the id of its node in its name, which the box shows already.
-    let name = task.name.strip_suffix(task.node_id.as_str()).map_or(task.name.as_str(), |it| it.trim_end_matches('.'));
+    // The name of a global service's task ends with the id of its node, which the box already names.
+    let name = match task.name.strip_suffix(task.node_id.as_str()) {
+        Some(service_name) => service_name.trim_end_matches('.'),
+        None => &task.name,
+    };
     let name = names::shortened(name, width);
     match status(model, task).tone {
         Tone::Good => plain(name),
@@ -168,7 +204,8 @@ fn file_cells(file: &File<'_>) -> Vec<Text> {
     vec![name, dim(format!("v{}", file.file_record.version)), remark]
 }
 
-fn consequences(model: &Model, node: &Node) -> Vec<Text> {
+/// Says what the loss of a node would mean for the quorum, for the secrets in its memory, and for its services.
+fn consequences_of_loss(model: &Model, node: &Node) -> Vec<Text> {
     let mut lines = Vec::new();
     if node.role() == Role::Manager {
         lines.push(quorum_without(model, node));
@@ -177,62 +214,75 @@ fn consequences(model: &Model, node: &Node) -> Vec<Text> {
     if !node.runs_tasks {
         return lines;
     }
+
     let files = model.states.files_of_node(&node.id);
-    let verb = if members::is_node_unreachable(&model.cluster, node) { "may have" } else { "has" };
-    lines.push(match files.sum() {
-        0 => good(symbol::GOOD) + plain(" it has no secrets in memory"),
-        count => {
-            warning(symbol::WARNING)
-                + plain(format!(" it {verb} {}: rotate those secrets", format::count(count, "file")))
-        }
-    });
+    if files.sum() == 0 {
+        lines.push(good(symbol::GOOD) + plain(" it has no secrets in memory"));
+    } else {
+        let verb = if members::is_node_unreachable(&model.cluster, node) { "may have" } else { "has" };
+        let file_count = format::count(files.sum(), "file");
+        lines.push(warning(symbol::WARNING) + plain(format!(" it {verb} {file_count}: rotate those secrets")));
+    }
     if files.erasure_pending > 0 {
         lines.push(bad(format!("{} {} still to be erased", symbol::BAD, format::count(files.erasure_pending, "file"))));
     }
-    let (elsewhere, only_here) = nodes::services_by_redundancy(model, node);
+
+    let (also_elsewhere, only_here) = nodes::services_by_redundancy(model, node);
     if !only_here.is_empty() {
-        lines.push(warning(symbol::WARNING) + plain(format!(" no other node runs {}", listed(&only_here))));
+        lines.push(warning(symbol::WARNING) + plain(format!(" no other node runs {}", name_or_count(&only_here))));
     }
-    if !elsewhere.is_empty() {
-        lines.push(good(symbol::GOOD) + plain(format!(" other nodes run {}", listed(&elsewhere))));
+    if !also_elsewhere.is_empty() {
+        lines.push(good(symbol::GOOD) + plain(format!(" other nodes run {}", name_or_count(&also_elsewhere))));
     }
     lines
 }
 
-fn listed(services: &[&Service]) -> String {
-    if services.len() > SERVICES_NAMED {
+fn name_or_count(services: &[&Service]) -> String {
+    if services.len() > MAX_NAMED_SERVICES {
         return format!("{} of its services", format::number(services.len()));
     }
     services.iter().map(|service| format::service_name(service)).collect::<Vec<_>>().join(" and ")
 }
 
+/// Says whether the other managers would still have a quorum without this one.
 fn quorum_without(model: &Model, node: &Node) -> Text {
     let view = &model.cluster;
     let Quorum { members, answering, stalled, .. } = Quorum::of(view);
+    let is_reachable = view.managers.contains_key(&node.id) && !view.lost_managers.contains_key(&node.id);
     let is_stalled = view.leader().is_some_and(|leader| leader.stalled.contains(&node.id));
-    let answers = view.managers.contains_key(&node.id) && !view.lost_managers.contains_key(&node.id);
-    let counts = answers && !is_stalled && !learns(view, node);
-    let left = (answering - stalled).saturating_sub(counts.into());
-    if left * 2 > members {
-        good(symbol::GOOD) + plain(format!(" {left} of {members} managers keep the quorum"))
+
+    let mut working_voters = answering - stalled;
+    if is_reachable && !is_stalled && !learns(view, node) {
+        working_voters = working_voters.saturating_sub(1);
+    }
+    if working_voters * 2 > members {
+        good(symbol::GOOD) + plain(format!(" {working_voters} of {members} managers keep the quorum"))
     } else {
         bad(symbol::BAD) + plain(" no quorum: nothing can change")
     }
 }
 
-/// The records by and about the node. A manager stores all changes, so it gets those.
-fn draw_latest(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
+/// Draws the newest audit records by or about a worker. For a manager, which stores every change in its log, draws the
+/// newest changes of the whole cluster.
+fn draw_latest_records(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
     if !node.runs_tasks {
-        let is_news = |record: &AuditRecord| !index::is_routine(record) && !audit::is_automatic_rotation(record);
-        return tasks::draw_latest(canvas, area, model, "Latest in its log", is_news);
+        tasks::draw_latest_records(canvas, area, model, "Latest in its log", |record| {
+            !index::is_routine(record) && !audit::is_automatic_rotation(record)
+        });
+        return;
     }
-    // One rotation has three receipts for each file, which would push out everything else.
-    let mut files = BTreeSet::new();
-    tasks::draw_latest(canvas, area, model, "Latest", |record| {
+
+    // Only the newest receipt of each file is listed. A rotation causes three, which would push out everything else.
+    let mut listed_files = BTreeSet::new();
+    tasks::draw_latest_records(canvas, area, model, "Latest", |record| {
         let is_about_node = record.object == node.hostname && record.action.starts_with("node.");
-        if !is_about_node && !record.actor.ends_with(&node.id) {
+        let is_by_node = record.actor.ends_with(&node.id);
+        if !is_about_node && !is_by_node {
             return false;
         }
-        record.receipt().is_none_or(|receipt| files.insert((receipt.secret, receipt.task)))
+        match record.receipt() {
+            Some(receipt) => listed_files.insert((receipt.secret, receipt.task)),
+            None => true,
+        }
     });
 }

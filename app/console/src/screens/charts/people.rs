@@ -1,4 +1,4 @@
-//! Draws the list of people, and on a wide screen the selected one beside the services and secrets within reach.
+//! Draws the list of people and a preview of the selected person. A wide screen also shows what that person can access.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::AuditRecord;
@@ -8,37 +8,59 @@ use crate::model::size::WIDEST;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::{people, teams};
 use crate::rows::selection;
-use crate::screens::parts::layout::columns;
+use crate::screens::parts::layout::{BLANK_LINE, first_lines, free_space, split_columns};
 use crate::screens::parts::{details, list};
-use crate::screens::{Canvas, tasks};
+use crate::screens::{Canvas, preview, tasks};
 use crate::widgets::{Text, below, dim};
 
-/// The lines that the selected row needs, with the empty one above it.
-const SELECTED_MIN: u16 = 5;
+/// On a higher screen, the list takes at most three fifths of the lines, and leaves the others to the preview.
+const MAX_HEIGHT_FOR_FULL_LIST: u16 = 20;
+/// The height of the line below the list, which names the admins who have no role of their own.
+const ADMINS_LINE_HEIGHT: u16 = 1;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let most = if area.height > 4 * SELECTED_MIN { area.height * 3 / 5 } else { area.height.saturating_sub(1) };
-    let above = Rect { height: list::height_within(model, ListId::People, area).min(most), ..area };
+    let max_list_height = if area.height > MAX_HEIGHT_FOR_FULL_LIST {
+        area.height * 3 / 5
+    } else {
+        area.height.saturating_sub(ADMINS_LINE_HEIGHT)
+    };
+    let list_area = first_lines(area, list::height_within(model, ListId::People, area).min(max_list_height));
     let has_rows = model.list(ListId::People).is_some_and(|list| !list.keys.is_empty());
     let note = if has_rows { dim("the secrets that each can read") } else { Text::default() };
-    list::draw(canvas, above, model, ListId::People, "", note);
-    let rest = canvas.unused(area);
-    canvas.lines(rest, [people::unnamed_admins(model)]);
-    let rest = below(rest, 2);
-    let Some(facts) = selection::details(model).filter(|_| rest.height >= SELECTED_MIN - 1) else { return };
-    let is_wide = model.size.width >= WIDEST;
-    let [left, right] = columns(rest, if is_wide { rest.width * 9 / 20 } else { rest.width });
-    let is_by_people = |record: &AuditRecord| record.actor != "system" && !index::is_routine(record);
-    let rest = details::draw(canvas, left, &facts);
-    tasks::draw_latest(canvas, rest, model, "Latest by everyone", is_by_people);
-    if !is_wide {
+    list::draw(canvas, list_area, model, ListId::People, "", note);
+
+    let free_area = canvas.unused(area);
+    canvas.lines(free_area, [people::unnamed_admins(model)]);
+    let preview_area = below(free_area, ADMINS_LINE_HEIGHT + BLANK_LINE);
+    if preview_area.height < preview::MIN_HEIGHT {
         return;
     }
-    let mut rest = right;
-    if let Some(reach) = teams::Reach::of(model, &selection::of(model)) {
-        let inner = canvas.section(right, "Services and secrets within reach", Text::default(), false);
-        canvas.lines(inner, teams::tree(model, reach, usize::from(inner.height.saturating_sub(2))));
-        rest = below(canvas.unused(right), 1);
+    let Some(row_details) = selection::details(model) else { return };
+
+    let is_wide = model.size.width >= WIDEST;
+    let details_width = if is_wide { preview_area.width * 9 / 20 } else { preview_area.width };
+    let [left, right] = split_columns(preview_area, details_width);
+    let records_area = details::draw(canvas, left, &row_details);
+    tasks::draw_latest_records(canvas, records_area, model, "Latest by everyone", is_change_by_person);
+    if is_wide {
+        draw_access_and_refusals(canvas, right, model);
     }
-    tasks::draw_latest(canvas, rest, model, "Latest refusals", AuditRecord::is_refusal);
+}
+
+fn is_change_by_person(record: &AuditRecord) -> bool {
+    record.actor != "system" && !index::is_routine(record)
+}
+
+/// Draws the services and secrets that the selected row can access, and below them the latest refused calls.
+fn draw_access_and_refusals(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    /// The lines that the tree leaves free below itself.
+    const RESERVED_HEIGHT: u16 = 2;
+
+    let mut refusals_area = area;
+    if let Some(access) = teams::Reach::of(model, &selection::of(model)) {
+        let inner = canvas.section(area, "Services and secrets within reach", Text::default(), false);
+        canvas.lines(inner, teams::tree(model, access, inner.height.saturating_sub(RESERVED_HEIGHT).into()));
+        refusals_area = free_space(canvas, area);
+    }
+    tasks::draw_latest_records(canvas, refusals_area, model, "Latest refusals", AuditRecord::is_refusal);
 }

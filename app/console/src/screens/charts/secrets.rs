@@ -1,5 +1,5 @@
-//! Draws the list of secrets, with a bracket around the rows that share a prefix, the selected fold, and a time
-//! line of all secrets.
+//! Draws the list of secrets with brackets around the rows that share a prefix, the preview of a folded prefix, and
+//! the versions of several secrets on a common time line.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Secret;
@@ -13,127 +13,154 @@ use crate::rows::lists::secrets::secret::{name_in, own_team, shared_prefix, stat
 use crate::rows::lists::secrets::versions::lifetime;
 use crate::rows::{lists, selection};
 use crate::screens::Canvas;
-use crate::screens::parts::layout::flow;
+use crate::screens::parts::layout::{
+    BLANK_LINE, COLUMN_GAP, HEADINGS_HEIGHT, MARGIN, TABLE_HEADER_HEIGHT, TITLE_HEIGHT, blank_line_if, draw_flowing,
+    first_lines,
+};
 use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
 use crate::widgets::{Text, below, dim, key, line, strong, styled, table, to_u16};
 
-/// The lines of the title and the headings.
-const HEAD: u16 = 2;
-/// The lines that the time lines leave to the selected secret.
+/// The lines that the time lines must leave for the preview of the selected secret.
 const PREVIEW_HEIGHT: u16 = 22;
+/// From this height of a fold's preview on, not counting its title, a blank line follows the states of its secrets.
+const MIN_HEIGHT_FOR_STATES_GAP: u16 = 9;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(list) = model.list(ListId::Secrets) else { return };
-    let note = match own_team(model) {
-        Some(team) => strong("bold") + dim(format!(": team {} owns it", team.name)),
-        None if list.prefixes.is_empty() => Text::default(),
-        None => match selection::secret(model).and_then(|secret| prefixes::around(model, &secret.name)) {
-            // The row of the fold may be far above.
-            Some((_, fold)) => key("left") + dim(format!(" closes {}*", fold.text)),
-            None => dim(format::count(list.total, "secret")),
-        },
-    };
-    list::draw(canvas, area, model, ListId::Secrets, "", note);
+    list::draw(canvas, area, model, ListId::Secrets, "", title_note(model, list));
+
+    let rows_area = below(area, TABLE_HEADER_HEIGHT);
     if model.cluster.secret_count() == 0 {
         let text = "A secret is stored encrypted on the managers. When you grant a secret to a service, the service \
             gets it as an in-memory file.";
-        canvas.paragraph(below(area, HEAD), text, Tone::Dim);
+        canvas.paragraph(rows_area, text, Tone::Dim);
     } else if list.sort.is_none() && list.prefixes.is_empty() {
-        brackets(canvas, below(area, HEAD), model, list);
+        draw_prefix_brackets(canvas, rows_area, model, list);
     }
 }
 
-/// Draws the states of the fold's secrets, and the first of them.
-pub fn draw_fold(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &str, fold: &Prefix) {
+fn title_note(model: &Model, list: &List) -> Text {
+    if let Some(team) = own_team(model) {
+        return strong("bold") + dim(format!(": team {} owns it", team.name));
+    }
+    if list.prefixes.is_empty() {
+        return Text::default();
+    }
+    match selection::secret(model).and_then(|secret| prefixes::around(model, &secret.name)) {
+        // The title names the fold around the selected secret, because the row of that fold may be out of view.
+        Some((_, fold)) => key("left") + dim(format!(" closes {}*", fold.text)),
+        None => dim(format::count(list.total, "secret")),
+    }
+}
+
+/// Draws the preview of a folded prefix: how many of its secrets are in each state, and the first of those secrets.
+pub fn draw_fold(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row_key: &str, fold: &Prefix) {
     let inner = canvas.section(area, format!("{}*", fold.text), dim(prefixes::count(model, fold)), false);
-    let used = flow(canvas, inner, prefixes::states(model, fold));
-    let rest = below(inner, used + u16::from(inner.height > 8));
-    if rest.height < 3 {
+    let states_height = draw_flowing(canvas, inner, prefixes::states(model, fold));
+    let table_area = below(inner, states_height + blank_line_if(inner.height >= MIN_HEIGHT_FOR_STATES_GAP));
+    let max_rows = usize::from(table_area.height.saturating_sub(HEADINGS_HEIGHT));
+    if max_rows < 2 {
         return;
     }
+
     let secrets = lists::table(model, ListId::Secrets);
-    let room = usize::from(rest.height - 1);
-    let shown = if fold.count > room { room - 1 } else { room };
+    let max_secrets = if fold.count > max_rows { max_rows - 1 } else { max_rows };
     let mut rows = Vec::new();
-    for secret in prefixes::members(model, row).take(shown).filter_map(|id| model.cluster.secrets.get(id)) {
+    for secret in prefixes::members(model, row_key).take(max_secrets).filter_map(|id| model.cluster.secrets.get(id)) {
         let mut cells = secrets.cells(&secret.id);
         cells[0] = name_in(model, secret, Some(fold));
         rows.push(cells);
     }
-    if fold.count > shown {
-        rows.push(vec![dim(format!("and {} more", format::number(fold.count - shown)))]);
+    if fold.count > max_secrets {
+        rows.push(vec![dim(format!("and {} more", format::number(fold.count - max_secrets)))]);
     }
-    table::draw(canvas, rest, &secrets.columns, &rows);
+    table::draw(canvas, table_area, &secrets.columns, &rows);
 }
 
-/// Draws the versions of all rows on one time line, at the bottom of a screen that has room for it. Returns the area
-/// above.
-pub fn draw_time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
+/// The height of the time lines for this many secrets, including their title and their axis.
+fn time_lines_height(secret_count: usize) -> u16 {
+    to_u16(secret_count).saturating_add(TITLE_HEIGHT + axis::HEIGHT)
+}
+
+/// Draws the time lines of all listed secrets at the bottom of the area, if they leave enough space for the preview.
+/// Returns the area above them.
+pub fn draw_time_lines_at_bottom(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let Some(list) = model.list(ListId::Secrets) else { return area };
-    let height = to_u16(list.keys.len()).saturating_add(2);
+    let height = time_lines_height(list.keys.len());
     if list.keys.len() < 2 || !list.prefixes.is_empty() || area.height < height.saturating_add(PREVIEW_HEIGHT) {
         return area;
     }
     let secrets: Vec<&Secret> = list.keys.iter().filter_map(|id| model.cluster.secrets.get(id)).collect();
-    time_lines(canvas, below(area, area.height - height), model, &secrets);
-    Rect { height: area.height - height - 1, ..area }
+    draw_time_lines(canvas, below(area, area.height - height), model, &secrets);
+    first_lines(area, area.height - height - BLANK_LINE)
 }
 
-/// Draws the versions of each secret on a line. The current one has the colour of the secret's state. Returns the area
-/// below.
-pub fn time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &[&Secret]) -> Rect {
-    let height = to_u16(secrets.len()).saturating_add(2);
-    let period = secrets.iter().map(|secret| lifetime(model, secret)).min_by_key(|period| period.start);
-    let Some(period) = period else { return area };
+/// Draws a time line with the versions of each secret, if all of them fit. Returns the area below.
+pub fn draw_time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &[&Secret]) -> Rect {
+    let longest_lifetime = secrets.iter().map(|secret| lifetime(model, secret)).min_by_key(|period| period.start);
+    let Some(period) = longest_lifetime else { return area };
+    let height = time_lines_height(secrets.len());
     if height > area.height {
         return area;
     }
     let legend = line(format!("{0}{0}{1}", symbol::FULL, symbol::END)) + dim(" an earlier value");
-    let inner = canvas.section(Rect { height, ..area }, "Values over time", legend, false);
-    let names_width = to_u16(secrets.iter().map(|secret| secret.name.len()).max().unwrap_or(0)).min(inner.width / 3);
-    let place = inner.x + names_width + 3..inner.right().saturating_sub(1);
+    let inner = canvas.section(first_lines(area, height), "Values over time", legend, false);
+
+    let longest_name = secrets.iter().map(|secret| secret.name.len()).max().unwrap_or(0);
+    let name_width = to_u16(longest_name).min(inner.width / 3);
+    let track_columns = inner.x + MARGIN + name_width + COLUMN_GAP..inner.right().saturating_sub(MARGIN);
     for (row, secret) in inner.rows().zip(secrets) {
-        let mut track = Track::new(period.clone(), place.len());
-        // The end of a version shares its cell with the beginning of the next one.
-        for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
-            track.span(version.created_at_ms, Some(version.state_since_ms), Tone::Line);
-        }
-        if let Some(current) = secret.current_version() {
-            track.span(current.created_at_ms, None, status_of(model.states.state(secret, model.now_ms)).tone);
-        }
         let is_selected = model.selected(ListId::Secrets) == Some(&secret.id);
-        canvas.text(
-            (row.x + 1, row.y),
-            names_width,
-            if is_selected { strong(&secret.name) } else { dim(&secret.name) },
-        );
-        canvas.text((place.start, row.y), to_u16(place.len()), track.text());
+        let name = if is_selected { strong(&secret.name) } else { dim(&secret.name) };
+        canvas.text((row.x + MARGIN, row.y), name_width, name);
+        let track = versions_track(model, secret, Track::new(period.clone(), track_columns.len()));
+        canvas.text((track_columns.start, row.y), to_u16(track_columns.len()), track);
     }
-    axis::draw(canvas, place, inner.bottom() - 1, &period);
-    below(area, height + 1)
+    axis::draw(canvas, track_columns, inner.bottom() - axis::HEIGHT, &period);
+    below(area, height + BLANK_LINE)
 }
 
-fn brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
-    let prefix = |row: usize| shared_prefix(model, &model.cluster.secrets.get(list.keys.get(row)?)?.name);
-    let Some(selected) = list.position() else { return };
-    let [top, .., bottom] = symbol::CORNERS;
+/// Draws a bar for each version on the empty `track`. The current version has the colour of the secret's state.
+fn versions_track(model: &Model, secret: &Secret, mut track: Track) -> Text {
+    // The end of a version shares its cell with the start of the next one. Older versions are drawn later, so that
+    // their ends stay visible.
+    for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
+        track.span(version.created_at_ms, Some(version.state_since_ms), Tone::Line);
+    }
+    if let Some(current) = secret.current_version() {
+        track.span(current.created_at_ms, None, status_of(model.states.state(secret, model.now_ms)).tone);
+    }
+    track.text()
+}
+
+/// Draws a bracket in the left margin of each run of rows whose names share a prefix.
+fn draw_prefix_brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
+    let Some(selected_row) = list.position() else { return };
+    let [top_corner, .., bottom_corner] = symbol::CORNERS;
     let height = usize::from(area.height);
-    // The selected row is always shown, so all others are near it.
-    for row in selected.saturating_sub(height)..selected + height {
+    // The selected row is always visible, so all visible rows are within one page of it.
+    for row in selected_row.saturating_sub(height)..selected_row + height {
         let Some(line) = canvas.geometry.viewport(ListId::Secrets, list).line_of(row) else { continue };
-        let Some(own) = prefix(row) else { continue };
-        let continues = row > 0 && prefix(row - 1) == Some(own);
-        let glyph = match (continues, prefix(row + 1) == Some(own)) {
-            (false, true) => top,
+        let Some(prefix) = prefix_of_row(model, list, row) else { continue };
+        let joins_previous = row > 0 && prefix_of_row(model, list, row - 1) == Some(prefix);
+        let joins_next = prefix_of_row(model, list, row + 1) == Some(prefix);
+        let glyph = match (joins_previous, joins_next) {
+            (false, true) => top_corner,
             (true, true) => symbol::VERTICAL,
-            (true, false) => bottom,
+            (true, false) => bottom_corner,
             (false, false) => continue,
         };
-        // The mark of a row has the same place.
+        // A marked row has its check mark in the same cell.
         if !list.marked.contains(&list.keys[row]) {
             canvas.text((area.x, area.y + to_u16(line)), 1, styled(glyph, Tone::FirstTask));
         }
     }
+}
+
+/// The prefix that the secret in this row shares with another secret, if there is one.
+fn prefix_of_row<'a>(model: &'a Model, list: &List, row: usize) -> Option<&'a str> {
+    let secret = model.cluster.secrets.get(list.keys.get(row)?)?;
+    shared_prefix(model, &secret.name)
 }

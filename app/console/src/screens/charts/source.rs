@@ -1,4 +1,4 @@
-//! Draws the way of each value from the selected source, through its secret, to the tasks.
+//! Draws the preview of the selected source: the path of each value from the source through its secret to the tasks.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Secret;
@@ -6,24 +6,26 @@ use wardroom_view::due::{self, Renewal};
 use wardroom_view::sources::Source;
 use wardroom_view::{format, secrets, time};
 
-use super::diagram::{Station, chain};
-use super::secrets::time_lines;
+use super::diagram::{ChainBox, draw_chain};
+use super::secrets::draw_time_lines;
 use crate::model::Model;
 use crate::model::size::WIDE;
 use crate::rows::details::Details;
 use crate::rows::lists::secrets::secret::file_dots;
 use crate::rows::lists::secrets::sources::{cause, facts, first_followers, followers, next_sync, path};
 use crate::rows::lists::secrets::versions::history_table;
+use crate::screens::parts::layout::{BLANK_LINE, BORDER, table_height};
 use crate::screens::parts::{details, list};
 use crate::screens::{Canvas, map};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Track, hint};
-use crate::widgets::{Border, Column, Text, accent, below, dim, good, plain, table, to_u16, warning};
+use crate::widgets::{Border, Column, Text, accent, below, dim, good, plain, table, warning};
 
-const FILE_DOTS: usize = 8;
-/// With fewer lines below the diagram, the history gets them all.
-const FACTS_FROM: u16 = 9;
+const MAX_FILE_DOTS: usize = 8;
+/// With fewer lines below the diagram, the source's details are left out in favour of the time lines and the history.
+const MIN_HEIGHT_FOR_DETAILS: u16 = 9;
 
+/// Draws the preview of the selected source, or explains what a source is if none is selected.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&Source<'_>>) {
     let Some(source) = source else {
         let text = "A source is a store outside the cluster. A synced secret is updated whenever its value \
@@ -31,43 +33,45 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
         canvas.paragraph(area, text, Tone::Dim);
         return;
     };
-    let shown = first_followers(model, source);
-    let cause = cause(source, &shown);
-    let next = next_sync(model, source);
-    let note = if next.width() == 0 { next } else { dim("next sync ") + next };
-    let mut rest = canvas.section(area, "From the source to the tasks", note, false);
-    if !cause.is_empty() {
-        rest = canvas.paragraph(rest, cause, Tone::Warning);
+    let synced_secrets = first_followers(model, source);
+    let mut note = next_sync(model, source);
+    if note.width() > 0 {
+        note = dim("next sync ") + note;
     }
-    if shown.is_empty() {
-        return canvas.lines(rest, [hint("no secret uses this source yet: press i to import secrets")]);
+    let mut free_area = canvas.section(area, "From the source to the tasks", note, false);
+    let problem = cause(source, &synced_secrets);
+    if !problem.is_empty() {
+        free_area = canvas.paragraph(free_area, problem, Tone::Warning);
     }
-    rest = flow(canvas, rest, model, source, &shown);
-    rest = below(rest, 1);
-    if rest.height >= FACTS_FROM {
-        rest = details::draw(
-            canvas,
-            rest,
-            &Details::new(format!("Source {}", source.name()), facts(model, source, &shown)),
-        );
+    if synced_secrets.is_empty() {
+        canvas.lines(free_area, [hint("no secret uses this source yet: press i to import secrets")]);
+        return;
     }
-    rest = if shown.iter().any(|secret| secrets::ends_at_ms(secret).is_some()) {
-        validity(canvas, rest, model, &shown)
+
+    free_area = below(draw_value_paths(canvas, free_area, model, source, &synced_secrets), BLANK_LINE);
+    if free_area.height >= MIN_HEIGHT_FOR_DETAILS {
+        let source_details = Details::new(format!("Source {}", source.name()), facts(model, source, &synced_secrets));
+        free_area = details::draw(canvas, free_area, &source_details);
+    }
+    if synced_secrets.iter().any(|secret| secrets::ends_at_ms(secret).is_some()) {
+        free_area = draw_validity(canvas, free_area, model, &synced_secrets);
     } else {
-        time_lines(canvas, rest, model, &shown)
-    };
-    let title = if shown.len() < followers(model, source).len() { "History of these secrets" } else { "History" };
-    list::draw_filling(canvas, rest, title, Text::default(), &history_table(model, &shown));
-    if let [only] = shown.as_slice() {
-        map::draw_in_spare_room(canvas, area, model, only);
+        free_area = draw_time_lines(canvas, free_area, model, &synced_secrets);
+    }
+
+    let has_more_secrets = synced_secrets.len() < followers(model, source).len();
+    let title = if has_more_secrets { "History of these secrets" } else { "History" };
+    list::draw_static_filling(canvas, free_area, title, Text::default(), &history_table(model, &synced_secrets));
+    if let [only_secret] = synced_secrets.as_slice() {
+        map::draw_in_free_space(canvas, area, model, only_secret);
     }
 }
 
-/// Draws the life of each value that expires. Returns the area below.
-fn validity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &[&Secret]) -> Rect {
-    let width = usize::from(area.width / 3);
-    let rows: Vec<Vec<Text>> = shown.iter().filter_map(|secret| validity_cells(model, secret, width)).collect();
-    let height = to_u16(rows.len()).saturating_add(2);
+/// Draws the lifetime of each value that expires, if all of them fit. Returns the area below.
+fn draw_validity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &[&Secret]) -> Rect {
+    let track_width = usize::from(area.width / 3);
+    let rows: Vec<Vec<Text>> = secrets.iter().filter_map(|secret| validity_cells(model, secret, track_width)).collect();
+    let height = table_height(rows.len());
     if height > area.height {
         return area;
     }
@@ -81,70 +85,89 @@ fn validity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &[&Secret
         Column::new("EXPIRES"),
     ];
     table::draw(canvas, inner, &columns, &rows);
-    below(area, height + 1)
+    below(area, height + BLANK_LINE)
 }
 
-fn validity_cells(model: &Model, secret: &Secret, width: usize) -> Option<Vec<Text>> {
-    let life = secrets::created_at_ms(secret)..secrets::ends_at_ms(secret)?;
-    let tone = if model.now_ms >= life.end {
+/// The row for the current value of a secret, with a bar for the elapsed part of its lifetime. `None` if the value does
+/// not expire.
+fn validity_cells(model: &Model, secret: &Secret, track_width: usize) -> Option<Vec<Text>> {
+    let lifetime = secrets::created_at_ms(secret)..secrets::ends_at_ms(secret)?;
+    let tone = if model.now_ms >= lifetime.end {
         Tone::Bad
     } else if secret.schedule_error.is_empty() {
         Tone::Good
     } else {
         Tone::Warning
     };
-    let mut track = Track::new(life.clone(), width);
-    track.fill(life.clone(), symbol::EMPTY, Tone::Line);
-    track.fill(life.start..model.now_ms, symbol::FULL, tone);
+    let mut track = Track::new(lifetime.clone(), track_width);
+    track.fill(lifetime.clone(), symbol::EMPTY, Tone::Line);
+    track.fill(lifetime.start..model.now_ms, symbol::FULL, tone);
     track.fill(model.now_ms..model.now_ms, symbol::NOW, tone);
+
     let mut renewal = dim("not scheduled");
-    if let Some((at_ms, Renewal::Automatic { .. })) = due::of_secret(secret) {
-        track.mark(at_ms, symbol::RENEWED, Tone::Accent);
-        renewal = plain(time::relative(model.now_ms, at_ms));
+    if let Some((renews_at_ms, Renewal::Automatic { .. })) = due::of_secret(secret) {
+        track.mark(renews_at_ms, symbol::RENEWED, Tone::Accent);
+        renewal = plain(time::relative(model.now_ms, renews_at_ms));
     }
     Some(vec![
         plain(format!("{} v{}", secret.name, secret.current)),
-        dim(time::clock_or_day(model.now_ms, life.start)),
+        dim(time::clock_or_day(model.now_ms, lifetime.start)),
         track.text(),
         renewal,
-        plain(time::relative(model.now_ms, life.end)),
+        plain(time::relative(model.now_ms, lifetime.end)),
     ])
 }
 
-/// Draws a box for the source, the managers and the tasks. Each secret is one line through all three. Returns the area
-/// below.
-fn flow(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: &Source<'_>, shown: &[&Secret]) -> Rect {
-    let shown = &shown[..shown.len().min(area.height.saturating_sub(2).into())];
-    if shown.is_empty() {
+/// Draws three boxes: the source, the managers and the tasks. Each secret that fits is one line through all three.
+/// Returns the area below.
+fn draw_value_paths(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    model: &Model,
+    source: &Source<'_>,
+    secrets: &[&Secret],
+) -> Rect {
+    let visible_count = secrets.len().min(area.height.saturating_sub(2 * BORDER).into());
+    if visible_count == 0 {
         return area;
     }
-    let count = followers(model, source).len();
-    let kept =
-        if shown.len() < count { format!("{} of {}", shown.len(), format::number(count)) } else { String::new() };
+    let secrets = &secrets[..visible_count];
+    let paths = secrets.iter().map(|secret| plain(path(secret))).collect();
+    let versions = secrets.iter().map(|secret| stored_version(model, secret)).collect();
+    let readers = secrets.iter().map(|secret| reading_services(model, secret)).collect();
+
+    let total = followers(model, source).len();
+    let managers_title = if visible_count < total {
+        format!("managers {visible_count} of {}", format::number(total))
+    } else {
+        "managers".to_owned()
+    };
     let border = if source.error().is_some() { Border::Broken(Tone::Warning) } else { Border::Solid(Tone::Accent) };
-    let lines = |text: &dyn Fn(&Secret) -> Text| shown.iter().map(|secret| text(secret)).collect();
-    let stations = [
-        Station::listing(format!("source {}", source.name()), lines(&|secret| plain(path(secret)))).bordered(border),
-        Station::listing(format!("managers {kept}").trim_end(), lines(&|secret| version(model, secret))),
-        Station::listing("tasks", lines(&|secret| readers(model, secret))),
+    let boxes = [
+        ChainBox::with_lines(format!("source {}", source.name()), paths).with_border(border),
+        ChainBox::with_lines(managers_title, versions),
+        ChainBox::with_lines("tasks", readers),
     ];
-    chain(canvas, area, stations)
+    draw_chain(canvas, area, boxes)
 }
 
-fn version(model: &Model, secret: &Secret) -> Text {
+/// The name and the current version of a secret, with its time on a wide screen, or a warning if its sync has failed.
+fn stored_version(model: &Model, secret: &Secret) -> Text {
     let name = format!("{} v{}", secret.name, secret.current);
-    if secret.schedule_error.is_empty() && model.size.width < WIDE {
-        plain(name)
-    } else if secret.schedule_error.is_empty() {
+    if !secret.schedule_error.is_empty() {
+        warning(format!("{} {name} keeps its last value", symbol::WARNING))
+    } else if model.size.width >= WIDE {
         plain(name) + dim(format!("  {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret))))
     } else {
-        warning(format!("{} {name} keeps its last value", symbol::WARNING))
+        plain(name)
     }
 }
 
-fn readers(model: &Model, secret: &Secret) -> Text {
-    match model.states.readers(&secret.id) {
-        readers if readers.is_empty() => dim("no service"),
-        readers => file_dots(model.states.files(&secret.id), FILE_DOTS) + plain(format!(" {readers}")),
+/// Dots for the files of a secret, followed by the names of the services that read it.
+fn reading_services(model: &Model, secret: &Secret) -> Text {
+    let service_names = model.states.readers(&secret.id);
+    if service_names.is_empty() {
+        return dim("no service");
     }
+    file_dots(model.states.files(&secret.id), MAX_FILE_DOTS) + plain(format!(" {service_names}"))
 }

@@ -1,4 +1,5 @@
-//! Draws the environments: a symbol for each variable in each of them, and the selected one in full.
+//! Draws the Environments screen: a grid with a row for each variable and a column for each environment, and a preview
+//! of the selected cell. The first environment is the reference, with which the others are compared.
 
 use std::ops::Range;
 
@@ -6,7 +7,7 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::Secret;
 use wardroom_view::{copies, format, history, time};
 
-use super::diagram::fan;
+use super::diagram::draw_fan;
 use crate::model::screen_cache::{Environments, Presence};
 use crate::model::size::{WIDEST, left_width};
 use crate::model::{List, ListId, Model};
@@ -14,24 +15,28 @@ use crate::rows::lists::secrets::variables::{self, Comparison, USED_BY, symbol};
 use crate::rows::lists::secrets::versions::history_table;
 use crate::rows::lists::services::grants::people;
 use crate::rows::{Selection, lists, selection};
-use crate::screens::parts::layout::{columns, flow};
+use crate::screens::parts::layout::{
+    BLANK_LINE, COLUMN_GAP, HEADINGS_HEIGHT, MARGIN, blank_line_if, draw_flowing, draw_selected_cell, first_lines,
+    split_columns,
+};
 use crate::screens::parts::{list, tabs};
 use crate::screens::{Canvas, map};
-use crate::theme::{Tint, Tone, symbol};
+use crate::theme::{Tone, symbol};
 use crate::widgets::table::Heading;
-use crate::widgets::{SafeText, Text, bad, below, dim, good, heading, key, plain, strong, styled, to_u16, warning};
+use crate::widgets::{SafeText, Text, bad, below, dim, good, heading, plain, strong, styled, to_u16, warning};
 
-/// The number of symbols for the longest value.
-const MASK_WIDTH: u32 = 16;
-/// The legend and the facts about the selected cell, each with an empty line above it.
-const BELOW_GRID: u16 = 7;
+/// The width of the mask for the longest value. The masks of other values are shorter in proportion.
+const MAX_MASK_WIDTH: u32 = 16;
+/// The minimum height of the legend and the preview below the grid, each with a blank line above it.
+const MIN_HEIGHT_BELOW_GRID: u16 = 7;
 /// A lower screen has only the grid.
-const FACTS_FROM: u16 = 13;
-const GAP: u16 = 2;
-/// The least width of a column, with its gap. It has room for a symbol in brackets.
-const COLUMN_MIN: u16 = 6;
-/// The room for `12 more ▶`.
-const MORE: u16 = 10;
+const MIN_HEIGHT_FOR_PREVIEW: u16 = 13;
+/// The minimum width of an environment's column, which is enough for a symbol in brackets.
+const MIN_COLUMN_WIDTH: u16 = 4;
+/// The width that a hint such as `12 more ▶` needs.
+const SCROLL_HINT_WIDTH: u16 = 10;
+/// The lines above the explanation on a screen without environments: the title, a message and a blank line.
+const EMPTY_LIST_HEIGHT: u16 = 3;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let environments = &model.screen_cache.environments;
@@ -41,53 +46,68 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         if environments.names.is_empty() {
             let text = "An environment is a set of secrets such as prod.DATABASE_URL. This list compares environments, \
                         and shows which variables are missing.";
-            canvas.paragraph(below(area, 3), text, Tone::Dim);
+            canvas.paragraph(below(area, EMPTY_LIST_HEIGHT), text, Tone::Dim);
         }
         return;
     }
-    let inner = tabs::section(canvas, area, model, summary(model, list), true);
-    if inner.width >= WIDEST && environments.variables.len() > usize::from(inner.height / 2) {
-        let [left, right] = columns(inner, left_width(inner.width));
-        let height = to_u16(list.keys.len() + 1).min(left.height.saturating_sub(2));
-        grid(canvas, Rect { height, ..left }, model, list);
-        flow(canvas, below(left, height + 1), legend());
-        return draw_selected(canvas, below(right, 1), model, &selection::of(model));
-    }
-    let has_facts = inner.height >= FACTS_FROM;
-    let room = if has_facts { inner.height - BELOW_GRID.max(inner.height / 3) } else { inner.height };
-    let height = to_u16(list.keys.len() + 1).min(room);
-    let inner = below(inner, u16::from(has_facts && height < room));
-    grid(canvas, Rect { height, ..inner }, model, list);
-    if has_facts {
-        let rest = below(inner, height + 1);
-        let used = flow(canvas, rest, legend());
-        draw_selected(canvas, below(rest, used + 1), model, &selection::of(model));
+
+    let inner = tabs::draw_section(canvas, area, model, summary(model, list), true);
+    let full_grid_height = to_u16(list.keys.len()).saturating_add(HEADINGS_HEIGHT);
+    let has_many_variables = environments.variables.len() > usize::from(inner.height / 2);
+    if inner.width >= WIDEST && has_many_variables {
+        // The preview goes beside the grid, and the legend gets one line below it.
+        let [left, right] = split_columns(inner, left_width(inner.width));
+        let grid_height = full_grid_height.min(left.height.saturating_sub(BLANK_LINE + 1));
+        draw_grid(canvas, first_lines(left, grid_height), model, list);
+        draw_flowing(canvas, below(left, grid_height + BLANK_LINE), legend());
+        draw_preview(canvas, below(right, HEADINGS_HEIGHT), model);
+    } else if inner.height >= MIN_HEIGHT_FOR_PREVIEW {
+        let max_grid_height = inner.height - MIN_HEIGHT_BELOW_GRID.max(inner.height / 3);
+        let grid_height = full_grid_height.min(max_grid_height);
+        let inner = below(inner, blank_line_if(grid_height < max_grid_height));
+        draw_grid(canvas, first_lines(inner, grid_height), model, list);
+        let free_area = below(inner, grid_height + BLANK_LINE);
+        let legend_height = draw_flowing(canvas, free_area, legend());
+        draw_preview(canvas, below(free_area, legend_height + BLANK_LINE), model);
+    } else {
+        draw_grid(canvas, first_lines(inner, full_grid_height), model, list);
     }
 }
 
+/// The note in the title: the list's settings if it has any, and otherwise how the environments differ.
 fn summary(model: &Model, list: &List) -> Text {
-    let environments = &model.screen_cache.environments;
-    let condition = list::condition(list, &lists::table(model, ListId::Variables).columns);
+    let list_settings = list::settings_note(list, &lists::table(model, ListId::Variables).columns);
     if model.problems_only {
-        return warning("only problems: ! shows all  ") + condition;
+        list::problems_only_note() + list_settings
+    } else if list_settings.width() > 0 {
+        list_settings
+    } else if model.cluster.left_out.all > 0 {
+        dim("loading secrets")
+    } else {
+        differences_note(&model.screen_cache.environments)
     }
-    if condition.width() > 0 {
-        return condition;
-    }
-    if model.cluster.left_out.all > 0 {
-        return dim("loading secrets");
-    }
-    let reference = environments.reference();
-    let others = environments.variables.values().filter(|in_each| !in_each.contains_key(reference)).count();
+}
+
+/// Counts the missing variables and the shared values. If there are none, counts the variables that the reference
+/// environment does not have.
+fn differences_note(environments: &Environments) -> Text {
     let missing = bad(format!("{} missing", format::number(environments.missing)));
     let shared = warning(format::count(environments.shared.len(), "shared value"));
     match (environments.missing, environments.shared.len()) {
-        (0, 0) if others > 0 => dim(format!("{} not in {reference}", format::count(others, "variable"))),
-        (0, 0) if environments.names.len() == 1 => Text::default(),
-        (0, 0) => good(format!("{} nothing is missing", symbol::GOOD)),
-        (_, 0) => missing,
-        (0, _) => shared,
-        _ => missing + dim(", ") + shared,
+        (0, 0) => {}
+        (_, 0) => return missing,
+        (0, _) => return shared,
+        _ => return missing + dim(", ") + shared,
+    }
+
+    let reference = environments.reference();
+    let extra_count = environments.variables.values().filter(|secret_ids| !secret_ids.contains_key(reference)).count();
+    if extra_count > 0 {
+        dim(format!("{} not in {reference}", format::count(extra_count, "variable")))
+    } else if environments.names.len() == 1 {
+        Text::default()
+    } else {
+        good(format!("{} nothing is missing", symbol::GOOD))
     }
 }
 
@@ -100,178 +120,226 @@ fn legend() -> [Text; 4] {
     ]
 }
 
-fn grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
+/// The index of a column's environment. The list's column 0 has the names of the variables.
+fn environment_index(column: &Heading) -> usize {
+    column.column - 1
+}
+
+/// Draws the names of the variables, a column of symbols for each environment that fits, and then the services that
+/// use each variable if there is space left.
+fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     let environments = &model.screen_cache.environments;
-    let selected = variables::selected_column(model);
-    let widest = environments.variables.keys().map(String::len).max().unwrap_or(0).max("VARIABLE".len());
-    let names_width = to_u16(widest).min(area.width / 2);
-    let left = area.x + 1 + names_width + GAP;
-    let right = area.right().saturating_sub(1);
-    let hidden = model.hidden_columns.get(&ListId::Variables).map_or(&[][..], Vec::as_slice);
-    let is_wanted = |at: &usize| *at == selected || !hidden.contains(&environments.names[*at]);
-    let wanted: Vec<usize> = (0..environments.names.len()).filter(is_wanted).collect();
-    let columns = place_columns(environments, &wanted, list, selected, left..right);
-    let end = columns.last().map_or(left, |last| last.x.end + GAP);
-    let has_readers = columns.len() == wanted.len() && end + MORE < right && !hidden.iter().any(|it| it == USED_BY);
+    let selected_environment = variables::selected_column(model);
+    let longest_name = environments.variables.keys().map(String::len).max().unwrap_or(0).max("VARIABLE".len());
+    let name_width = to_u16(longest_name).min(area.width / 2);
+    let left = area.x + MARGIN + name_width + COLUMN_GAP;
+    let right = area.right().saturating_sub(MARGIN);
 
-    canvas.text((area.x + 1, area.y), names_width, heading("VARIABLE"));
-    for column in &columns {
-        let at = column.column - 1;
-        let name = &environments.names[at];
-        let title = if at == 0 || at == selected { strong(name) } else { heading(name) };
-        let spare = to_u16(column.x.len().saturating_sub(title.width()));
-        canvas.text((column.x.start + spare / 2, area.y), to_u16(column.x.len()), title);
-    }
+    // The selected environment is shown even if the user has hidden its column.
+    let hidden_titles = model.hidden_columns.get(&ListId::Variables).map(Vec::as_slice).unwrap_or_default();
+    let enabled_environments: Vec<usize> = (0..environments.names.len())
+        .filter(|index| *index == selected_environment || !hidden_titles.contains(&environments.names[*index]))
+        .collect();
+    let columns = scroll_columns(environments, &enabled_environments, list, selected_environment, left..right);
+    let columns_end = match columns.last() {
+        Some(last_column) => last_column.x.end + COLUMN_GAP,
+        None => left,
+    };
+    let readers_x = columns_end + COLUMN_GAP;
+    let has_readers = columns.len() == enabled_environments.len()
+        && columns_end + SCROLL_HINT_WIDTH < right
+        && !hidden_titles.iter().any(|title| title == USED_BY);
+
+    canvas.text((area.x + MARGIN, area.y), name_width, heading("VARIABLE"));
+    draw_environment_headings(canvas, area.y, environments, &columns, selected_environment);
     if has_readers {
-        canvas.text((end + GAP, area.y), right - end - GAP, heading(USED_BY));
+        canvas.text((readers_x, area.y), right - readers_x, heading(USED_BY));
     } else {
-        canvas.right((end, area.y), right.saturating_sub(end), more(&wanted, &columns));
+        let hint = scroll_hint(&enabled_environments, &columns);
+        canvas.right((columns_end, area.y), right.saturating_sub(columns_end), hint);
     }
 
-    let body = below(area, 1);
+    let body = below(area, HEADINGS_HEIGHT);
     let viewport = canvas.geometry.viewport(ListId::Variables, list);
-    let first = viewport.scroll_to(list.position(), list.keys.len(), body.height.into());
-    viewport.set_lines(body, (first..list.keys.len()).take(body.height.into()));
-    for (row, variable) in body.rows().zip(&list.keys[first..]) {
+    let first_row = viewport.scroll_to(list.position(), list.keys.len(), body.height.into());
+    viewport.set_lines(body, (first_row..list.keys.len()).take(body.height.into()));
+    for (row, variable) in body.rows().zip(&list.keys[first_row..]) {
         let is_selected = list.selected.as_ref() == Some(variable);
-        let name = SafeText::new(variable).cut_middle(names_width.into());
-        canvas.text((row.x + 1, row.y), names_width, if is_selected { strong(name) } else { plain(name) });
+        let name = SafeText::new(variable).cut_middle(name_width.into());
+        canvas.text((row.x + MARGIN, row.y), name_width, if is_selected { strong(name) } else { plain(name) });
         if has_readers {
-            canvas.text((end + GAP, row.y), right - end - GAP, variables::readers(model, variable));
+            canvas.text((readers_x, row.y), right - readers_x, variables::readers(model, variable));
         }
         if is_selected {
             canvas.select(row);
         }
         for column in &columns {
-            let symbol = symbol(environments.presence(variable, &environments.names[column.column - 1]));
-            let x = column.x.start + to_u16(column.x.len().saturating_sub(1)) / 2;
-            if is_selected && column.column - 1 == selected {
-                canvas.text((x - 1, row.y), 3, key("[") + symbol + key("]"));
-                canvas.tint(Rect::new(x - 1, row.y, 3, 1), Tint::Accent);
+            let index = environment_index(column);
+            let symbol = symbol(environments.presence(variable, &environments.names[index]));
+            let centre_x = column.x.start + to_u16(column.x.len().saturating_sub(1)) / 2;
+            if is_selected && index == selected_environment {
+                draw_selected_cell(canvas, (centre_x, row.y), symbol, Tone::Key);
             } else {
-                canvas.text((x, row.y), 1, symbol);
+                canvas.text((centre_x, row.y), 1, symbol);
             }
         }
     }
     canvas.geometry.viewport(ListId::Variables, list).columns.headings = columns;
 }
 
-/// Places the first environment, and as many others as fit. These scroll as little as the selection needs.
-fn place_columns(
+/// Centres the name of each environment above its column. The reference and the selected environment are bold.
+fn draw_environment_headings(
+    canvas: &mut Canvas<'_>,
+    y: u16,
     environments: &Environments,
-    wanted: &[usize],
+    columns: &[Heading],
+    selected_environment: usize,
+) {
+    for column in columns {
+        let index = environment_index(column);
+        let name = &environments.names[index];
+        let title = if index == 0 || index == selected_environment { strong(name) } else { heading(name) };
+        let indent = to_u16(column.x.len().saturating_sub(title.width())) / 2;
+        canvas.text((column.x.start + indent, y), to_u16(column.x.len()), title);
+    }
+}
+
+/// Chooses the columns to draw within `bounds`: the reference, and as many of the other enabled environments as fit.
+/// Compared with the previous frame, those others scroll as little as is needed to show the selected environment.
+fn scroll_columns(
+    environments: &Environments,
+    enabled: &[usize],
     list: &List,
     selected: usize,
-    room: Range<u16>,
+    bounds: Range<u16>,
 ) -> Vec<Heading> {
-    let all = columns_within(environments, wanted.iter().copied(), room.clone());
-    if all.len() == wanted.len() {
-        return all;
+    let all_columns = place_columns(environments, enabled.iter().copied(), bounds.clone());
+    if all_columns.len() == enabled.len() {
+        return all_columns;
     }
-    let room = room.start..room.end.saturating_sub(MORE);
-    let before = list.viewport.columns.headings.get(1).map_or(1, |second| second.column - 1);
-    for first in before.min(selected).max(1)..=selected.max(1) {
-        let shown = wanted.iter().copied().filter(|at| *at == 0 || *at >= first);
-        let columns = columns_within(environments, shown, room.clone());
-        if columns.iter().any(|column| column.column - 1 == selected) {
+
+    let bounds = bounds.start..bounds.end.saturating_sub(SCROLL_HINT_WIDTH);
+    let previous_first = match list.viewport.columns.headings.get(1) {
+        Some(first_scrolling_column) => environment_index(first_scrolling_column),
+        None => 1,
+    };
+    for first in previous_first.min(selected).max(1)..=selected.max(1) {
+        let indexes = enabled.iter().copied().filter(|index| *index == 0 || *index >= first);
+        let columns = place_columns(environments, indexes, bounds.clone());
+        if columns.iter().any(|column| environment_index(column) == selected) {
             return columns;
         }
     }
-    columns_within(environments, [selected].into_iter(), room)
+    // The selected environment does not fit next to the reference, so it is shown alone.
+    place_columns(environments, [selected].into_iter(), bounds)
 }
 
-fn columns_within(environments: &Environments, shown: impl Iterator<Item = usize>, room: Range<u16>) -> Vec<Heading> {
+/// Places the columns of these environments from left to right, until one does not fit within `bounds`.
+fn place_columns(
+    environments: &Environments,
+    indexes: impl Iterator<Item = usize>,
+    bounds: Range<u16>,
+) -> Vec<Heading> {
     let mut columns = Vec::new();
-    let mut x = room.start;
-    for at in shown {
-        let width = to_u16(environments.names[at].len()).max(COLUMN_MIN - GAP).min(to_u16(room.len()));
-        if x + width > room.end {
+    let mut x = bounds.start;
+    for index in indexes {
+        let width = to_u16(environments.names[index].len()).max(MIN_COLUMN_WIDTH).min(to_u16(bounds.len()));
+        if x + width > bounds.end {
             break;
         }
-        columns.push(Heading { x: x..x + width, column: at + 1 });
-        x += width + GAP;
+        columns.push(Heading { x: x..x + width, column: index + 1 });
+        x += width + COLUMN_GAP;
     }
     columns
 }
 
-/// Counts the environments that are scrolled out of view, and points to them.
-fn more(wanted: &[usize], columns: &[Heading]) -> Text {
-    let last = columns.last().map_or(0, |last| last.column - 1);
-    let after = wanted.iter().filter(|at| **at > last).count();
-    match (wanted.len().saturating_sub(columns.len() + after), after) {
+/// Counts the enabled environments that are scrolled out of view, with an arrow for each side.
+fn scroll_hint(enabled: &[usize], columns: &[Heading]) -> Text {
+    let last_visible = columns.last().map(environment_index).unwrap_or_default();
+    let hidden_right = enabled.iter().filter(|index| **index > last_visible).count();
+    let hidden_left = enabled.len().saturating_sub(columns.len() + hidden_right);
+    match (hidden_left, hidden_right) {
         (0, 0) => Text::default(),
-        (0, after) => dim(format!("{after} more {}", symbol::RIGHT)),
-        (before, 0) => dim(format!("{} {before} more", symbol::LEFT)),
-        (before, after) => dim(format!("{} {before}  {after} {}", symbol::LEFT, symbol::RIGHT)),
+        (0, _) => dim(format!("{hidden_right} more {}", symbol::RIGHT)),
+        (_, 0) => dim(format!("{} {hidden_left} more", symbol::LEFT)),
+        _ => dim(format!("{} {hidden_left}  {hidden_right} {}", symbol::LEFT, symbol::RIGHT)),
     }
 }
 
-fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selection<'_>) {
+/// Draws the selected cell: its state and who can read it, then the variable in all environments, and its history.
+fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let row = selection::of(model);
     let environments = &model.screen_cache.environments;
     let environment = &environments.names[variables::selected_column(model)];
-    let title = format!("{environment}.{}", row.key);
-    let inner = canvas.section(area, title, row.secret.map(|it| value_facts(model, it)).unwrap_or_default(), false);
-    let mut lines = vec![verdict(model, row, environment)];
-    lines.extend(row.secret.into_iter().flat_map(|secret| access_lines(model, secret)));
+    let note = row.secret.map(|secret| value_summary(model, secret)).unwrap_or_default();
+    let inner = canvas.section(area, format!("{environment}.{}", row.key), note, false);
+
+    let mut lines = vec![comparison_sentence(model, &row, environment)];
+    if let Some(secret) = row.secret {
+        lines.extend(access_lines(model, secret));
+    }
     lines.retain(|line| line.width() > 0);
-    let rest = below(inner, to_u16(lines.len()) + 1);
+    let free_area = below(inner, to_u16(lines.len()) + BLANK_LINE);
     canvas.lines(inner, lines);
-    if usize::from(rest.height) <= environments.names.len() {
+    if usize::from(free_area.height) <= environments.names.len() {
         return;
     }
+
     let secrets: Vec<Option<&Secret>> =
-        environments.names.iter().map(|it| variables::secret_in(model, row.key, it)).collect();
-    let rest = in_each_environment(canvas, rest, model, row.key, &secrets);
-    let history = history_table(model, &secrets.into_iter().flatten().collect::<Vec<_>>());
-    list::draw_filling(canvas, below(rest, 1), "History", Text::default(), &history);
+        environments.names.iter().map(|environment| variables::secret_in(model, row.key, environment)).collect();
+    let free_area = draw_all_environments(canvas, free_area, model, row.key, &secrets);
+    let existing_secrets: Vec<&Secret> = secrets.into_iter().flatten().collect();
+    let history = history_table(model, &existing_secrets);
+    list::draw_static_filling(canvas, below(free_area, BLANK_LINE), "History", Text::default(), &history);
     if let Some(secret) = row.secret {
-        map::draw_in_spare_room(canvas, area, model, secret);
+        map::draw_in_free_space(canvas, area, model, secret);
     }
 }
 
-/// `v1, 32 bytes, 8 months old`
-fn value_facts(model: &Model, secret: &Secret) -> Text {
+/// Returns a text such as `v1, 32 bytes, 8 months old`. Empty if the secret has no value.
+fn value_summary(model: &Model, secret: &Secret) -> Text {
     let Some(version) = secret.current_version() else { return Text::default() };
-    // Docker does not report the size.
+    // A Docker Swarm does not report the size.
     let size = if version.size == 0 { String::new() } else { format!("{}, ", format::size(version.size.into())) };
     let age = time::long(model.now_ms.saturating_sub(version.created_at_ms).max(0));
     dim(format!("v{}, {size}{age} old", version.number))
 }
 
-fn verdict(model: &Model, row: &Selection<'_>, environment: &str) -> Text {
+/// Says whether the selected variable is missing or revoked in this environment, or has the same value elsewhere.
+fn comparison_sentence(model: &Model, row: &Selection<'_>, environment: &str) -> Text {
     let environments = &model.screen_cache.environments;
-    let reference = environments.reference();
     let Some(secret) = row.secret else {
-        return match environments.presence(row.key, environment) {
-            Presence::Missing => {
-                bad(symbol::BAD) + plain(format!(" {reference} has this variable, {environment} does not."))
-            }
-            _ => dim(format!("{environment} does not have this variable.")),
-        };
+        if environments.presence(row.key, environment) == Presence::Missing {
+            let reference = environments.reference();
+            return bad(symbol::BAD) + plain(format!(" {reference} has this variable, {environment} does not."));
+        }
+        return dim(format!("{environment} does not have this variable."));
     };
     if secret.current == 0 {
         return bad(symbol::BAD) + plain(" Its value is revoked.");
     }
     match Comparison::of(model, row.key, secret) {
-        Comparison::Equal(others) => {
-            let others = copies::list(&others.iter().map(|other| other.name.clone()).collect::<Vec<_>>());
-            warning(symbol::WARNING) + plain(format!(" Whoever can read it also knows {others}."))
+        Comparison::Equal(equal_secrets) => {
+            let names: Vec<String> = equal_secrets.iter().map(|secret| secret.name.clone()).collect();
+            warning(symbol::WARNING) + plain(format!(" Whoever can read it also knows {}.", copies::list(&names)))
         }
         Comparison::Different => dim("No other environment has a value of this length."),
         Comparison::Unknown => Text::default(),
     }
 }
 
+/// One line for the services that use the secret, and one for the people who can currently read it.
 fn access_lines(model: &Model, secret: &Secret) -> Vec<Text> {
-    let services = model.states.readers(&secret.id);
-    let services = if services.is_empty() { dim("no service") } else { plain(services) };
-    let people: Vec<String> =
-        people::of(model, secret).into_iter().filter(|it| it.kind != people::Kind::Former).map(|it| it.name).collect();
-    vec![dim("used by  ") + services, dim("read by  ") + plain(people.join(", "))]
+    let service_names = model.states.readers(&secret.id);
+    let services = if service_names.is_empty() { dim("no service") } else { plain(service_names) };
+    let people = people::of(model, secret).into_iter().filter(|person| person.kind != people::Kind::Former);
+    let people_names: Vec<String> = people.map(|person| person.name).collect();
+    vec![dim("used by  ") + services, dim("read by  ") + plain(people_names.join(", "))]
 }
 
-/// Draws a branch for each environment. Returns the area below.
-fn in_each_environment(
+/// Draws a branch for the variable's value in each environment. `secrets` has one entry for each environment. Returns
+/// the area below.
+fn draw_all_environments(
     canvas: &mut Canvas<'_>,
     area: Rect,
     model: &Model,
@@ -279,25 +347,29 @@ fn in_each_environment(
     secrets: &[Option<&Secret>],
 ) -> Rect {
     let names = &model.screen_cache.environments.names;
-    let longest = secrets.iter().flatten().filter_map(|secret| Some(secret.current_version()?.size)).max().unwrap_or(0);
-    let branches =
-        names.iter().zip(secrets).map(|(name, it)| [vec![plain(name)], value_cells(model, *it, longest)].concat());
+    let current_versions = secrets.iter().flatten().filter_map(|secret| secret.current_version());
+    let max_size = current_versions.map(|version| version.size).max().unwrap_or(0);
+    let branches = names.iter().zip(secrets).map(|(name, secret)| environment_cells(model, name, *secret, max_size));
     let inner = canvas.section(area, "In each environment", Text::default(), false);
-    fan(canvas, inner, strong(variable), names.len(), branches)
+    draw_fan(canvas, inner, strong(variable), names.len(), branches)
 }
 
-/// A mask in proportion to the length of the value, and who has set it.
-fn value_cells(model: &Model, secret: Option<&Secret>, longest: u32) -> Vec<Text> {
-    let Some(secret) = secret else { return vec![dim("not set")] };
-    let Some(version) = secret.current_version() else { return vec![warning(format!("{} revoked", symbol::WARNING))] };
-    let value = match version.size {
-        // Docker does not report the size.
-        0 => dim("length unknown"),
-        size => {
-            let mask = symbol::HIDDEN.repeat(size.saturating_mul(MASK_WIDTH).div_ceil(longest) as usize);
-            styled(mask, Tone::FirstTask).padded(MASK_WIDTH as usize) + plain(format!(" {}", format::size(size.into())))
-        }
+/// The name of an environment, a mask whose width is in proportion to the size of its value, and who set that value.
+fn environment_cells(model: &Model, environment: &str, secret: Option<&Secret>, max_size: u32) -> Vec<Text> {
+    let name = plain(environment);
+    let Some(secret) = secret else { return vec![name, dim("not set")] };
+    let Some(version) = secret.current_version() else {
+        return vec![name, warning(format!("{} revoked", symbol::WARNING))];
     };
-    let when = time::clock_or_day(model.now_ms, version.created_at_ms);
-    vec![value, dim(format!("set {when}{}", history::by(&model.cluster, &version.created_by)))]
+
+    // A Docker Swarm does not report the size.
+    let value = if version.size == 0 {
+        dim("length unknown")
+    } else {
+        let mask_width = version.size.saturating_mul(MAX_MASK_WIDTH).div_ceil(max_size);
+        let mask = styled(symbol::HIDDEN.repeat(mask_width as usize), Tone::FirstTask).padded(MAX_MASK_WIDTH as usize);
+        mask + plain(format!(" {}", format::size(version.size.into())))
+    };
+    let set_at = time::clock_or_day(model.now_ms, version.created_at_ms);
+    vec![name, value, dim(format!("set {set_at}{}", history::by(&model.cluster, &version.created_by)))]
 }

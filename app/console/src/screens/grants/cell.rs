@@ -10,14 +10,15 @@ use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
 use crate::theme::symbol;
 use crate::widgets::{Text, accent, bad, dim, good, line, plain, warning};
 
-/// In the order of the legend. A group of secrets shows the last one that applies to any of them.
+/// The variants are in the order of the legend. The cell of a group of secrets shows the last variant that applies to
+/// any of its secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CellState {
     Read,
     /// No task runs, or the workers cannot see whether the file is read.
     Granted,
     Unread,
-    /// Some task does not have the version that the grant means.
+    /// At least one task does not have the granted version yet.
     Pending,
     Revoked,
     ToAdd,
@@ -26,27 +27,32 @@ pub enum CellState {
 }
 
 impl CellState {
-    pub fn of(model: &Model, service: &Service, tasks: &[&Task], secret: &Secret) -> Self {
-        let view = &model.cluster;
+    /// The state of a secret for a service, whose active tasks are `tasks`. An edit that the user has marked takes
+    /// precedence over the state in the cluster.
+    pub fn new(model: &Model, service: &Service, tasks: &[&Task], secret: &Secret) -> Self {
         match model.staged.get(&Pair::new(&service.id, &secret.id)) {
             Some(Edit::Add(_)) => return Self::ToAdd,
             Some(Edit::Remove) => return Self::ToRemove,
             None => {}
         }
-        let files = files(service, secret);
-        let is_delivered = |grant: &&Grant| grants::is_settled(view, tasks, grant, grants::version(secret, grant));
-        if files.is_empty() {
-            Self::NotGranted
-        } else if files.iter().any(|grant| is_revoked(secret, grants::version(secret, grant))) {
-            Self::Revoked
-        } else if !tasks.is_empty() && !files.iter().all(is_delivered) {
-            Self::Pending
-        } else {
-            match Reads::of(view, tasks, &secret.id) {
-                Reads::Last(_) => Self::Read,
-                Reads::None => Self::Unread,
-                Reads::Unknown => Self::Granted,
-            }
+
+        let view = &model.cluster;
+        let secret_grants = grants_of_secret(service, secret);
+        if secret_grants.is_empty() {
+            return Self::NotGranted;
+        }
+        if secret_grants.iter().any(|grant| is_revoked(secret, grants::version(secret, grant))) {
+            return Self::Revoked;
+        }
+        let is_delivered = tasks.is_empty()
+            || secret_grants.iter().all(|grant| grants::is_settled(view, tasks, grant, grants::version(secret, grant)));
+        if !is_delivered {
+            return Self::Pending;
+        }
+        match Reads::of(view, tasks, &secret.id) {
+            Reads::Last(_) => Self::Read,
+            Reads::None => Self::Unread,
+            Reads::Unknown => Self::Granted,
         }
     }
 
@@ -63,7 +69,7 @@ impl CellState {
         }
     }
 
-    fn word(self) -> &'static str {
+    fn label(self) -> &'static str {
         match self {
             Self::Read => "read",
             Self::Unread => "not read",
@@ -77,7 +83,7 @@ impl CellState {
     }
 
     pub fn short_legend(self) -> Text {
-        self.symbol() + dim(format!(" {}", self.word()))
+        self.symbol() + dim(format!(" {}", self.label()))
     }
 
     pub fn legend(self) -> Text {
@@ -94,7 +100,8 @@ pub fn active_tasks<'a>(view: &'a ClusterView, service_id: &str) -> Vec<&'a Task
     view.tasks.of(service_id).filter(|task| format::is_active(task)).collect()
 }
 
-/// The grants of one secret to a service. Each is a file.
-pub fn files<'a>(service: &'a Service, secret: &Secret) -> Vec<&'a Grant> {
-    service.spec.iter().flat_map(|spec| &spec.grants).filter(|grant| grant.secret_id == secret.id).collect()
+/// The service's grants of one secret. There is one grant for each file that contains the secret.
+pub fn grants_of_secret<'a>(service: &'a Service, secret: &Secret) -> Vec<&'a Grant> {
+    let Some(spec) = &service.spec else { return Vec::new() };
+    spec.grants.iter().filter(|grant| grant.secret_id == secret.id).collect()
 }

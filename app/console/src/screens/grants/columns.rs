@@ -1,5 +1,7 @@
-//! Lays out the services across the matrix, and draws their names. A few services all have a name above their column.
-//! Many get two cells each below the name of their stack, and only those of the selected row are named.
+//! Lays out the services as the columns of the matrix, and draws their names.
+//!
+//! If there are few services, each column has a name above it. Otherwise the columns are narrow and grouped below the
+//! name of their stack, and only the services that have the selected secret are named.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -8,18 +10,26 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::Service;
 use wardroom_view::format;
 
-use super::labels::{self, CORNER, Label, Name};
+use super::labels::{self, CORNER_WIDTH, Label, Name};
 use crate::model::{List, ListId, Model};
 use crate::rows::lists::services::stacks;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{COLUMN_GAP, MARGIN};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{SafeText, Text, dim, line, strong, styled, to_u16};
 
-/// The cells from one service to the next. A wider pitch needs fewer lines for the names.
+/// The distances between columns that are tried, in this order, to give every column a name. With a larger distance,
+/// the names need fewer lines.
 const NAMED_PITCHES: [u16; 4] = [4, 6, 8, 12];
+const MAX_NAMED_LEVELS: u16 = 8;
+/// The distance between columns that are grouped by stack.
 const STACKED_PITCH: usize = 2;
-/// The cells on the right for the services that are scrolled out of view.
-const GUTTER: u16 = 12;
+/// The additional distance between two stacks.
+const STACK_GAP: usize = 1;
+/// The width that is kept free on the right to count the services that are scrolled out of view.
+const GUTTER_WIDTH: u16 = 12;
+/// How far the highlight of the selected row extends from the position of the last column.
+const LAST_COLUMN_WIDTH: u16 = 3;
 
 pub struct Column<'a> {
     pub service: &'a Service,
@@ -27,47 +37,64 @@ pub struct Column<'a> {
 }
 
 pub struct Columns<'a> {
-    /// The services in view.
-    pub shown: Vec<Column<'a>>,
-    /// The numbers of services that are out of view on the left and on the right.
-    hidden: [usize; 2],
+    pub visible: Vec<Column<'a>>,
+    /// The number of services that are scrolled out of view on the left.
+    hidden_left: usize,
+    /// The number of services that are scrolled out of view on the right.
+    hidden_right: usize,
+    /// The index of the selected service in `visible`.
     selected: Option<usize>,
-    /// The lines for the names.
+    /// The number of lines for the names.
     levels: u16,
-    /// Empty if the stacks are the headings.
+    /// A label for every column. Empty if the columns are grouped by stack.
     all_labels: Vec<Label>,
     area: Rect,
 }
 
 impl<'a> Columns<'a> {
-    /// `left` is where the first column begins. Scrolls to the selected service.
+    /// Lays out the services of `list`, with the first column at `left`, and scrolls to the selected service.
     pub fn new(canvas: &mut Canvas<'_>, area: Rect, left: u16, model: &'a Model, list: &List) -> Self {
         let services: Vec<&Service> = list.keys.iter().filter_map(|id| model.cluster.services.get(id)).collect();
         let selected = services.iter().position(|service| list.selected.as_ref() == Some(&service.id));
         canvas.geometry.viewport(ListId::Matrix, list).set_lines(Rect::default(), 0..services.len());
-        let named = NAMED_PITCHES.into_iter().find_map(|pitch| Self::named(area, left, pitch, &services, selected));
-        named.unwrap_or_else(|| Self::stacked(canvas, area, left, list, &services, selected))
+        for pitch in NAMED_PITCHES {
+            if let Some(columns) = Self::with_all_names(area, left, pitch, &services, selected) {
+                return columns;
+            }
+        }
+        Self::grouped_by_stack(canvas, area, left, list, &services, selected)
     }
 
-    fn named(area: Rect, left: u16, pitch: u16, services: &[&'a Service], selected: Option<usize>) -> Option<Self> {
+    /// Places the columns `pitch` cells apart, each with its name. `None` if the columns or the names do not fit.
+    fn with_all_names(
+        area: Rect,
+        left: u16,
+        pitch: u16,
+        services: &[&'a Service],
+        selected: Option<usize>,
+    ) -> Option<Self> {
         if to_u16(services.len()).saturating_mul(pitch) > area.right().saturating_sub(left) {
             return None;
         }
-        let shown: Vec<_> = (0..).zip(services).map(|(at, service)| Column { service, x: left + at * pitch }).collect();
-        let names = shown.iter().enumerate().map(|(column, Column { service, x })| Name {
-            column,
-            x: *x,
-            width: to_u16(SafeText::new(format::service_name(service)).width()),
-        });
-        let all_labels = labels::place_all(names.collect(), &room(area), (area.height / 3).clamp(1, 8))?;
+        let mut visible = Vec::new();
+        let mut names = Vec::new();
+        for (column, service) in services.iter().enumerate() {
+            let x = left + to_u16(column) * pitch;
+            visible.push(Column { service, x });
+            names.push(Name { column, x, width: to_u16(SafeText::new(format::service_name(service)).width()) });
+        }
+
+        let max_levels = (area.height / 3).clamp(1, MAX_NAMED_LEVELS);
+        let all_labels = labels::place_all(names, &label_bounds(area), max_levels)?;
         if all_labels.iter().any(|label| label.is_left_of_stem) {
             return None;
         }
         let levels = all_labels.iter().map(|label| label.level + 1).max().unwrap_or(1);
-        Some(Self { shown, hidden: [0, 0], selected, levels, all_labels, area })
+        Some(Self { visible, hidden_left: 0, hidden_right: 0, selected, levels, all_labels, area })
     }
 
-    fn stacked(
+    /// Places narrow columns with a gap after each stack, and scrolls them sideways if they do not all fit.
+    fn grouped_by_stack(
         canvas: &mut Canvas<'_>,
         area: Rect,
         left: u16,
@@ -75,149 +102,189 @@ impl<'a> Columns<'a> {
         services: &[&'a Service],
         selected: Option<usize>,
     ) -> Self {
+        // Compute the offset of each column as if the screen were wide enough for all of them.
         let mut offsets = Vec::new();
-        let mut width = 0;
+        let mut total_width = 0;
         let mut selected_stack = 0..0;
         for stack in services.chunk_by(|a, b| stacks::of_service(a) == stacks::of_service(b)) {
-            let cells = width..width + stack.len() * STACKED_PITCH;
-            if selected.is_some_and(|at| at >= offsets.len()) {
-                selected_stack = cells.clone();
+            let stack_cells = total_width..total_width + stack.len() * STACKED_PITCH;
+            if selected.is_some_and(|index| index >= offsets.len()) {
+                selected_stack = stack_cells.clone();
             }
-            width = cells.end + 1;
-            offsets.extend(cells.step_by(STACKED_PITCH));
+            total_width = stack_cells.end + STACK_GAP;
+            offsets.extend(stack_cells.step_by(STACKED_PITCH));
         }
-        let mut room = usize::from(area.right().saturating_sub(left));
-        if width > room {
-            room = room.saturating_sub(GUTTER.into()).max(1);
+        let mut view_width = usize::from(area.right().saturating_sub(left));
+        if total_width > view_width {
+            view_width = view_width.saturating_sub(GUTTER_WIDTH.into()).max(1);
         }
-        // The whole stack of the selected service comes into view, if it fits.
+
+        // Bring the whole stack of the selected service into view if it fits, and in any case the service itself.
         let viewport = canvas.geometry.viewport(ListId::Matrix, list);
-        if selected_stack.len() <= room {
-            viewport.scroll_to(Some(selected_stack.end.saturating_sub(1)), width, room);
-            viewport.scroll_to(Some(selected_stack.start), width, room);
+        if selected_stack.len() <= view_width {
+            viewport.scroll_to(Some(selected_stack.end.saturating_sub(1)), total_width, view_width);
+            viewport.scroll_to(Some(selected_stack.start), total_width, view_width);
         }
-        let start = viewport.scroll_to(selected.map(|at| offsets[at]), width, room);
-        let [first, end] = [start, start + room].map(|cell| offsets.partition_point(|offset| *offset < cell));
+        let view_start = viewport.scroll_to(selected.map(|index| offsets[index]), total_width, view_width);
+        let first = offsets.partition_point(|offset| *offset < view_start);
+        let end = offsets.partition_point(|offset| *offset < view_start + view_width);
         viewport.set_lines(Rect::default(), first..end);
-        let shown = (first..end).map(|at| Column { service: services[at], x: left + to_u16(offsets[at] - start) });
+
+        let visible = (first..end)
+            .map(|index| Column { service: services[index], x: left + to_u16(offsets[index] - view_start) });
         Self {
-            shown: shown.collect(),
-            hidden: [first, services.len() - end],
-            selected: selected.map(|at| at - first),
-            levels: if area.height < 10 { 1 } else { (area.height / 6).clamp(2, 4) },
+            visible: visible.collect(),
+            hidden_left: first,
+            hidden_right: services.len() - end,
+            selected: selected.map(|index| index - first),
+            levels: stacked_levels(area),
             all_labels: Vec::new(),
             area,
         }
     }
 
-    fn is_stacked(&self) -> bool {
-        self.all_labels.len() < self.shown.len()
+    fn is_grouped_by_stack(&self) -> bool {
+        self.all_labels.len() < self.visible.len()
     }
 
-    pub fn is_scrolled(&self) -> bool {
-        self.hidden != [0, 0]
+    fn is_scrolled(&self) -> bool {
+        self.hidden_left > 0 || self.hidden_right > 0
     }
 
     pub fn is_selected(&self, column: usize) -> bool {
         self.selected == Some(column)
     }
 
-    /// The lines above the first row. They stay the same while the selection moves.
+    /// The number of lines above the first row of the matrix. It does not change while the selection moves.
     pub fn height(&self) -> u16 {
-        self.levels + u16::from(self.area.height >= 16 || (self.is_stacked() && self.area.height > 5))
+        const MIN_HEIGHT_FOR_STACK_NAMES: u16 = 6;
+        const MIN_HEIGHT_FOR_LONGER_STEMS: u16 = 16;
+
+        let min_height =
+            if self.is_grouped_by_stack() { MIN_HEIGHT_FOR_STACK_NAMES } else { MIN_HEIGHT_FOR_LONGER_STEMS };
+        if self.area.height >= min_height { self.levels + 1 } else { self.levels }
     }
 
-    /// Where the last column ends.
+    /// The position on the screen at which the rows of the matrix end.
     pub fn cells_end(&self) -> u16 {
-        match self.shown.last() {
-            Some(last) if !self.is_scrolled() => last.x + 3,
+        match self.visible.last() {
+            Some(last) if !self.is_scrolled() => last.x + LAST_COLUMN_WIDTH,
             _ => self.area.right(),
         }
     }
 
-    /// Where the last name ends.
-    pub fn end(&self) -> u16 {
-        if self.is_stacked() {
+    /// The position on the screen at which the names above the columns end, including a free cell.
+    pub fn names_end(&self) -> u16 {
+        if self.is_grouped_by_stack() {
             return self.area.right();
         }
-        self.all_labels.iter().map(|label| label.cells().end + 1).max().unwrap_or(self.area.right())
+        self.all_labels.iter().map(|label| label.cells().end + MARGIN).max().unwrap_or(self.area.right())
     }
 
-    /// `granted` are the columns that have a grant in the selected row.
-    pub fn draw(&self, canvas: &mut Canvas<'_>, granted: &BTreeSet<usize>) {
-        if !self.is_stacked() {
-            return self.draw_labels(canvas, &self.all_labels, self.area.y + self.height());
+    /// Draws the names above the columns. `granted_columns` are those that have a grant in the selected row.
+    pub fn draw(&self, canvas: &mut Canvas<'_>, granted_columns: &BTreeSet<usize>) {
+        if !self.is_grouped_by_stack() {
+            self.draw_labels(canvas, &self.all_labels, self.area.y + self.height());
+            return;
         }
-        let wanted = self.selected.into_iter().chain(granted.iter().copied().filter(|at| !self.is_selected(*at)));
-        let names =
-            wanted.map(|column| Name { column, x: self.shown[column].x, width: to_u16(self.name(column).width()) });
-        let y = self.area.y + self.levels;
-        self.draw_labels(canvas, &labels::place_most(names, &room(self.area), self.levels), y);
+
+        // The selected column comes first, so that its name is not left out for another one.
+        let other_columns = granted_columns.iter().copied().filter(|column| !self.is_selected(*column));
+        let names = self.selected.into_iter().chain(other_columns).map(|column| Name {
+            column,
+            x: self.visible[column].x,
+            width: to_u16(self.service_name(column).width()),
+        });
+        let labels = labels::place_as_many_as_fit(names, &label_bounds(self.area), self.levels);
+        let stacks_y = self.area.y + self.levels;
+        self.draw_labels(canvas, &labels, stacks_y);
         if self.height() > self.levels {
-            self.draw_stacks(canvas, y, granted);
+            self.draw_stack_names(canvas, stacks_y, granted_columns);
+            self.draw_hidden_counts(canvas, stacks_y);
         }
     }
 
-    /// Above the name of its stack, only the selected service repeats that.
-    fn name(&self, column: usize) -> SafeText {
-        let service = self.shown[column].service;
-        if !self.is_stacked() {
+    /// The name above a column. If the columns are grouped by stack, only the selected service keeps its stack prefix.
+    fn service_name(&self, column: usize) -> SafeText {
+        let Column { service, x } = self.visible[column];
+        if !self.is_grouped_by_stack() {
             return SafeText::new(format::service_name(service));
         }
-        let stack = if self.is_selected(column) { None } else { stacks::of_service(service) };
-        let name = stacks::within(stack, format::service_name(service));
-        let x = self.shown[column].x;
-        let Range { start, end } = room(self.area);
-        let widest = (x + 1).saturating_sub(start).max(end.saturating_sub(x));
-        SafeText::new(name).tail(widest.saturating_sub(CORNER).into())
+        let omitted_stack = if self.is_selected(column) { None } else { stacks::of_service(service) };
+        let name = stacks::within(omitted_stack, format::service_name(service));
+
+        let bounds = label_bounds(self.area);
+        let space_on_left = (x + 1).saturating_sub(bounds.start);
+        let space_on_right = bounds.end.saturating_sub(x);
+        SafeText::new(name).tail(space_on_left.max(space_on_right).saturating_sub(CORNER_WIDTH).into())
     }
 
+    /// Draws each label with a stem that leads down to the line above `bottom`.
     fn draw_labels(&self, canvas: &mut Canvas<'_>, labels: &[Label], bottom: u16) {
-        // The highest name is on the first line.
-        let highest = labels.iter().map(|label| label.level).max().unwrap_or(0);
+        let [top_left_corner, top_right_corner, ..] = symbol::CORNERS;
+        // The highest label is drawn on the first line of the area.
+        let highest_level = labels.iter().map(|label| label.level).max().unwrap_or(0);
         for label in labels {
             let Name { column, x, width } = label.name;
-            let (name_tone, tone) =
+            let (name_tone, stem_tone) =
                 if self.is_selected(column) { (Tone::Strong, Tone::Accent) } else { (Tone::Plain, Tone::Line) };
-            let name = styled(self.name(column), name_tone);
-            let [to_right, to_left, ..] = symbol::CORNERS;
+            let name = styled(self.service_name(column), name_tone);
             let text = if label.is_left_of_stem {
-                name + " ".into() + styled(to_left, tone)
+                name + " ".into() + styled(top_right_corner, stem_tone)
             } else {
-                styled(to_right, tone) + " ".into() + name
+                styled(top_left_corner, stem_tone) + " ".into() + name
             };
-            let top = self.area.y + highest - label.level;
-            canvas.text((label.cells().start, top), width + CORNER, text);
-            for y in top + 1..bottom {
-                canvas.text((x, y), 1, styled(symbol::VERTICAL, tone));
+            let label_y = self.area.y + highest_level - label.level;
+            canvas.text((label.cells().start, label_y), width + CORNER_WIDTH, text);
+            for y in label_y + 1..bottom {
+                canvas.text((x, y), 1, styled(symbol::VERTICAL, stem_tone));
             }
         }
     }
 
-    fn draw_stacks(&self, canvas: &mut Canvas<'_>, y: u16, granted: &BTreeSet<usize>) {
-        let mut first = 0;
-        for stack in self.shown.chunk_by(|a, b| stacks::of_service(a.service) == stacks::of_service(b.service)) {
-            let columns = first..first + stack.len();
-            first = columns.end;
+    /// Draws the name of each stack with a rule above its columns. A stack with one of `granted_columns` is bold.
+    fn draw_stack_names(&self, canvas: &mut Canvas<'_>, y: u16, granted_columns: &BTreeSet<usize>) {
+        let mut first_column = 0;
+        for stack in self.visible.chunk_by(|a, b| stacks::of_service(a.service) == stacks::of_service(b.service)) {
+            let columns = first_column..first_column + stack.len();
+            first_column = columns.end;
+            let has_grant = granted_columns.range(columns).next().is_some();
+
             let width = stack.len() * STACKED_PITCH;
             let name = SafeText::new(stacks::of_service(stack[0].service).unwrap_or("no stack")).cut(width);
+            // The rule has a space before it, and ends above the stack's last column.
             let rule = symbol::RULE.to_string().repeat(width.saturating_sub(name.width() + 2));
-            let name = if granted.range(columns).next().is_some() { strong(name) } else { dim(name) };
+            let name = if has_grant { strong(name) } else { dim(name) };
             let rule = if rule.is_empty() { Text::default() } else { line(format!(" {rule}")) };
             canvas.text((stack[0].x, y), to_u16(width), name + rule);
         }
-        let [before, after] = self.hidden;
-        if before > 0 {
-            let width = self.shown.first().map_or(0, |column| column.x.saturating_sub(self.area.x + 2));
-            canvas.right((self.area.x, y), width, dim(format!("{} {} more", symbol::LEFT, format::number(before))));
+    }
+
+    /// Draws on each side how many services are scrolled out of view there.
+    fn draw_hidden_counts(&self, canvas: &mut Canvas<'_>, y: u16) {
+        if self.hidden_left > 0
+            && let Some(first_column) = self.visible.first()
+        {
+            let width = first_column.x.saturating_sub(self.area.x + COLUMN_GAP);
+            let text = dim(format!("{} {} more", symbol::LEFT, format::number(self.hidden_left)));
+            canvas.right((self.area.x, y), width, text);
         }
-        if after > 0 {
-            let more = dim(format!("{} more {}", format::number(after), symbol::RIGHT));
-            canvas.right((self.area.x, y), self.area.width.saturating_sub(1), more);
+        if self.hidden_right > 0 {
+            let text = dim(format!("{} more {}", format::number(self.hidden_right), symbol::RIGHT));
+            canvas.right((self.area.x, y), self.area.width.saturating_sub(MARGIN), text);
         }
     }
 }
 
-fn room(area: Rect) -> Range<u16> {
-    area.x + 1..area.right().saturating_sub(1)
+/// The number of lines for names above columns that are grouped by stack: about a sixth of the area's height.
+fn stacked_levels(area: Rect) -> u16 {
+    const MIN_HEIGHT_FOR_TWO_LEVELS: u16 = 10;
+    const MAX_LEVELS: u16 = 4;
+
+    if area.height < MIN_HEIGHT_FOR_TWO_LEVELS { 1 } else { (area.height / 6).clamp(2, MAX_LEVELS) }
+}
+
+/// The horizontal range within which all labels must stay.
+fn label_bounds(area: Rect) -> Range<u16> {
+    area.x + MARGIN..area.right().saturating_sub(MARGIN)
 }

@@ -1,40 +1,46 @@
-//! Places the names of services above their columns, so that no name crosses another name or the stem of one.
+//! Places the names of services above their columns. A vertical line, called the stem, connects each name to its
+//! column. No name may cross another name or a stem.
 
 use std::ops::Range;
 
-/// The corner and the space before a name.
-pub const CORNER: u16 = 2;
+/// The width of the corner at the top of a stem, plus the space between that corner and the name.
+pub const CORNER_WIDTH: u16 = 2;
 
-/// A name that wants a place.
+/// A name that is to be placed above a column.
 #[derive(Clone, Copy, Debug)]
 pub struct Name {
-    /// The index of its column, and where that is on the screen.
+    /// The index of its column.
     pub column: usize,
+    /// The position of its column on the screen.
     pub x: u16,
     pub width: u16,
 }
 
+/// A name with the position that was chosen for it.
 #[derive(Clone, Copy, Debug)]
 pub struct Label {
     pub name: Name,
-    /// 0 is the line next to the matrix.
+    /// The line of the label, counted upwards. Level 0 is next to the matrix.
     pub level: u16,
     pub is_left_of_stem: bool,
 }
 
 impl Label {
-    /// The cells of the name and its corner.
+    /// The horizontal range that the name and its corner occupy.
     pub fn cells(self) -> Range<u16> {
-        let Name { x, width, .. } = self.name;
-        if self.is_left_of_stem { (x + 1).saturating_sub(width + CORNER)..x + 1 } else { x..x + width + CORNER }
+        let stem_x = self.name.x;
+        let width = self.name.width + CORNER_WIDTH;
+        if self.is_left_of_stem { (stem_x + 1).saturating_sub(width)..stem_x + 1 } else { stem_x..stem_x + width }
     }
 
-    fn fits(self, room: &Range<u16>) -> bool {
+    fn fits(self, bounds: &Range<u16>) -> bool {
         let cells = self.cells();
-        cells.len() == usize::from(self.name.width + CORNER) && room.start <= cells.start && cells.end <= room.end
+        let is_cut_at_screen_edge = cells.len() != usize::from(self.name.width + CORNER_WIDTH);
+        !is_cut_at_screen_edge && bounds.start <= cells.start && cells.end <= bounds.end
     }
 
-    /// A name keeps a free cell at both sides.
+    /// Whether two labels overlap or have no free cell between them. On the line of the lower label, only the stem of
+    /// a higher label is in the way.
     fn touches(self, other: Self) -> bool {
         let [lower, upper] = if self.level <= other.level { [self, other] } else { [other, self] };
         let obstacle = if lower.level == upper.level { upper.cells() } else { upper.name.x..upper.name.x + 1 };
@@ -42,30 +48,32 @@ impl Label {
     }
 }
 
-/// Returns `None` unless all names fit on so many lines.
-pub fn place_all(mut names: Vec<Name>, room: &Range<u16>, levels: u16) -> Option<Vec<Label>> {
+/// Places all names within `bounds`, on at most `levels` lines. Returns `None` if a name does not fit.
+pub fn place_all(mut names: Vec<Name>, bounds: &Range<u16>, levels: u16) -> Option<Vec<Label>> {
     names.sort_by_key(|name| name.x);
-    let mut placed: Vec<Label> = Vec::new();
+    let mut labels: Vec<Label> = Vec::new();
     for name in names.into_iter().rev() {
-        // The names that come later are further left. They pass over a low name, and under a high one that points left.
-        let right = (0..levels).map(|level| Label { name, level, is_left_of_stem: false });
-        let left = (0..levels).rev().map(|level| Label { name, level, is_left_of_stem: true });
-        let mut choices = right.chain(left).filter(|label| label.fits(room));
-        placed.push(choices.find(|label| placed.iter().all(|other| !label.touches(*other)))?);
+        // Names are placed from right to left. A name that points right goes as low as possible, so that later names
+        // can pass above it. One that points left goes as high as possible, so that later names fit below it.
+        let pointing_right = (0..levels).map(|level| Label { name, level, is_left_of_stem: false });
+        let pointing_left = (0..levels).rev().map(|level| Label { name, level, is_left_of_stem: true });
+        let mut candidates = pointing_right.chain(pointing_left).filter(|label| label.fits(bounds));
+        let label = candidates.find(|label| labels.iter().all(|other| !label.touches(*other)))?;
+        labels.push(label);
     }
-    Some(placed)
+    Some(labels)
 }
 
-/// Leaves out the names for which earlier ones leave no room.
-pub fn place_most(names: impl Iterator<Item = Name>, room: &Range<u16>, levels: u16) -> Vec<Label> {
-    let mut placed: Vec<Label> = Vec::new();
+/// Like [`place_all`], but skips each name that does not fit together with the names that were accepted before it.
+pub fn place_as_many_as_fit(names: impl Iterator<Item = Name>, bounds: &Range<u16>, levels: u16) -> Vec<Label> {
+    let mut labels: Vec<Label> = Vec::new();
     for name in names {
-        let wanted = placed.iter().map(|label| label.name).chain([name]).collect();
-        if let Some(labels) = place_all(wanted, room, levels) {
-            placed = labels;
+        let candidate_names = labels.iter().map(|label| label.name).chain([name]).collect();
+        if let Some(new_labels) = place_all(candidate_names, bounds, levels) {
+            labels = new_labels;
         }
     }
-    placed
+    labels
 }
 
 #[cfg(test)]
@@ -74,7 +82,7 @@ mod tests {
 
     fn placed(xs: &[u16], levels: u16) -> Vec<(u16, u16, bool)> {
         let names = xs.iter().map(|x| Name { column: 0, x: *x, width: 8 });
-        let labels = place_most(names, &(0..40), levels).into_iter().rev();
+        let labels = place_as_many_as_fit(names, &(0..40), levels).into_iter().rev();
         labels.map(|label| (label.name.x, label.level, label.is_left_of_stem)).collect()
     }
 

@@ -1,4 +1,4 @@
-//! Draws the matrix: secrets down, services across.
+//! Draws the matrix of grants, which has a row for each secret and a column for each service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,211 +11,276 @@ use super::columns::Columns;
 use crate::model::{FOLD, List, ListId, Model, group_name};
 use crate::rows::lists::services::grants::{is_complete, secrets_of_row};
 use crate::screens::Canvas;
-use crate::theme::{Tint, Tone, symbol};
-use crate::widgets::{SafeText, Text, accent, dim, names, plain, styled, to_u16};
+use crate::screens::parts::layout::{COLUMN_GAP, MARGIN, content_width, draw_selected_cell};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{SafeText, Text, dim, names, plain, styled, to_u16};
 
-/// The least width of the names of the secrets, and the most on a narrow screen.
-const NAME_MIN: u16 = 12;
-const NAME_MAX_NARROW: u16 = 20;
-/// The free cells before and behind a name.
-const AROUND_NAME: u16 = 4;
+/// The minimum width of the column with the names of the secrets.
+const MIN_NAME_WIDTH: u16 = 12;
+/// The names may be this wide even if that is more than a fifth of the screen.
+const NARROW_SCREEN_NAME_WIDTH: u16 = 20;
+/// The free cells before and after the names, together.
+const NAME_PADDING: u16 = 4;
+/// The width of the arrow before the name of a group, and of the indentation of the group's secrets.
+const GROUP_INDENT: usize = 2;
+/// The height of the last line, which says how many rows are below.
+const FOOTER_HEIGHT: u16 = 1;
 
 /// A secret, or a group of secrets.
 struct Row<'a> {
     key: &'a str,
-    /// By the index of their column. Empty for an open group, whose secrets have their own rows.
+    /// The cells that have a grant or a marked edit, by the index of their column. Empty for an open group, whose
+    /// secrets have their own rows.
     cells: BTreeMap<usize, CellState>,
-    /// The number of its services that are scrolled out of view.
-    hidden: usize,
+    /// How many of the row's services are scrolled out of view.
+    hidden_service_count: usize,
 }
 
-/// The part of the matrix that is shown.
+/// The visible part of the matrix.
 pub struct Matrix<'a> {
     area: Rect,
     model: &'a Model,
-    list: &'a List,
+    /// The list of all rows.
+    secrets: &'a List,
     columns: Columns<'a>,
     name_width: u16,
+    /// The index in `secrets` of the first visible row.
     first_row: usize,
     rows: Vec<Row<'a>>,
 }
 
 impl<'a> Matrix<'a> {
-    /// Scrolls both axes to their selection.
-    pub fn new(canvas: &mut Canvas<'_>, area: Rect, model: &'a Model, services: &List, list: &'a List) -> Self {
-        // The names around the selection decide, so that the columns rarely move.
-        let reach = usize::from(area.height);
-        let near = list.keys.iter().skip(list.position().unwrap_or(0).saturating_sub(reach)).take(2 * reach);
-        let widest = near.map(|key| name(model, list, key, usize::MAX).width()).max().unwrap_or(0);
-        let name_width = to_u16(widest).max(NAME_MIN).min((area.width / 5).max(NAME_MAX_NARROW).min(area.width / 4));
-        let columns = Columns::new(canvas, area, area.x + name_width + AROUND_NAME, model, services);
+    /// Lays out the matrix, scrolled so that the selected service and the selected secret are visible.
+    pub fn new(canvas: &mut Canvas<'_>, area: Rect, model: &'a Model, services: &List, secrets: &'a List) -> Self {
+        let name_width = name_column_width(area, model, secrets);
+        let columns = Columns::new(canvas, area, area.x + name_width + NAME_PADDING, model, services);
 
-        let height = usize::from(area.height.saturating_sub(columns.height() + 1));
-        let viewport = canvas.geometry.viewport(ListId::MatrixSecrets, list);
-        let first_row = viewport.scroll_to(list.position(), list.keys.len(), height);
-        let keys = &list.keys[first_row..list.keys.len().min(first_row + height)];
-        let lines = Rect { y: area.y + columns.height(), height: to_u16(keys.len()), ..area };
-        viewport.set_lines(lines, first_row..first_row + keys.len());
-        let rows = rows(model, list, services, &columns, keys);
-        Self { area, model, list, columns, name_width, first_row, rows }
+        let max_rows = usize::from(area.height.saturating_sub(columns.height() + FOOTER_HEIGHT));
+        let viewport = canvas.geometry.viewport(ListId::MatrixSecrets, secrets);
+        let first_row = viewport.scroll_to(secrets.position(), secrets.keys.len(), max_rows);
+        let visible_rows = first_row..secrets.keys.len().min(first_row + max_rows);
+        let rows_area = Rect { y: area.y + columns.height(), height: to_u16(visible_rows.len()), ..area };
+        viewport.set_lines(rows_area, visible_rows.clone());
+
+        let rows = build_rows(model, secrets, services, &columns, &secrets.keys[visible_rows]);
+        Self { area, model, secrets, columns, name_width, first_row, rows }
     }
 
     pub fn width(&self) -> u16 {
-        self.columns.end() - self.area.x
+        self.columns.names_end() - self.area.x
     }
 
-    /// The last line says how many secrets are below.
+    /// The height of the column names, the rows and the footer.
     pub fn height(&self) -> u16 {
-        (self.columns.height() + to_u16(self.rows.len()) + 1).min(self.area.height)
+        (self.columns.height() + to_u16(self.rows.len()) + FOOTER_HEIGHT).min(self.area.height)
     }
 
-    /// The states of the cells that are shown.
-    pub fn legend(&self) -> Vec<CellState> {
+    /// The states that occur in the visible cells, in the order of the legend.
+    pub fn visible_states(&self) -> Vec<CellState> {
         let states: BTreeSet<CellState> = self.rows.iter().flat_map(|row| row.cells.values().copied()).collect();
         states.into_iter().collect()
     }
 
-    fn last_line(&self) -> (u16, u16) {
-        (self.area.x + 1, (self.area.y + self.height()).saturating_sub(1))
+    fn footer_position(&self) -> (u16, u16) {
+        (self.area.x + MARGIN, (self.area.y + self.height()).saturating_sub(FOOTER_HEIGHT))
     }
 
     fn is_selected(&self, row: &Row<'_>) -> bool {
-        self.list.selected.as_deref() == Some(row.key)
+        self.secrets.selected.as_deref() == Some(row.key)
     }
 
     pub fn draw(&self, canvas: &mut Canvas<'_>) {
         if self.rows.is_empty() {
             return;
         }
-        if self.columns.shown.is_empty() {
-            canvas.text(
-                (self.area.x + self.name_width + AROUND_NAME, self.area.y),
-                self.area.width,
-                dim("no services"),
-            );
+        if self.columns.visible.is_empty() {
+            let x = self.area.x + self.name_width + NAME_PADDING;
+            canvas.text((x, self.area.y), self.area.width, dim("no services"));
         }
-        let selected = self.rows.iter().filter(|row| self.is_selected(row));
-        self.columns.draw(canvas, &selected.flat_map(|row| row.cells.keys().copied()).collect());
+
+        let granted_columns = match self.rows.iter().find(|row| self.is_selected(row)) {
+            Some(row) => row.cells.keys().copied().collect(),
+            None => BTreeSet::new(),
+        };
+        self.columns.draw(canvas, &granted_columns);
         for (y, row) in (self.area.y + self.columns.height()..).zip(&self.rows) {
             self.draw_row(canvas, y, row);
         }
-        canvas.text(self.last_line(), self.area.width.saturating_sub(2), self.rows_below());
+        canvas.text(self.footer_position(), content_width(self.area), self.remaining_rows_note());
     }
 
-    /// For a screen without a panel: as much of the legend as fits on the last line.
+    /// Draws as much of the legend as fits into the footer. This is for screens that are too narrow for the panel.
     pub fn draw_short_legend(&self, canvas: &mut Canvas<'_>) {
-        let room = usize::from(self.area.width).saturating_sub(self.rows_below().width() + 3);
-        let mut items: Vec<Text> = self.legend().into_iter().map(CellState::short_legend).collect();
-        if self.rows.iter().any(|row| row.hidden > 0) {
+        const GAP: &str = "   ";
+
+        let mut items: Vec<Text> = self.visible_states().into_iter().map(CellState::short_legend).collect();
+        if self.rows.iter().any(|row| row.hidden_service_count > 0) {
             items.push(plain("+n") + dim(" out of view"));
         }
+
+        let max_width = usize::from(self.area.width).saturating_sub(self.remaining_rows_note().width() + GAP.len());
         let mut legend = Text::default();
         for item in items {
-            if legend.width() + item.width() + 3 <= room {
-                legend = legend + "   ".into() + item;
+            if legend.width() + GAP.len() + item.width() <= max_width {
+                legend = legend + GAP.into() + item;
             }
         }
-        canvas.right(self.last_line(), self.area.width.saturating_sub(2), legend);
+        canvas.right(self.footer_position(), content_width(self.area), legend);
     }
 
     fn draw_row(&self, canvas: &mut Canvas<'_>, y: u16, row: &Row<'_>) {
         let is_selected = self.is_selected(row);
-        let has_cells = row.key != FOLD && !self.list.open_folds.contains(row.key);
-        let width = if has_cells { self.name_width } else { self.area.width.saturating_sub(2) };
-        canvas.text((self.area.x + 1, y), width, name(self.model, self.list, row.key, width.into()));
+        let has_cells = row.key != FOLD && !self.secrets.open_folds.contains(row.key);
+        let name_width = if has_cells { self.name_width } else { content_width(self.area) };
+        let name = row_name(self.model, self.secrets, row.key, name_width.into());
+        canvas.text((self.area.x + MARGIN, y), name_width, name);
         if is_selected {
             canvas.select(Rect::new(self.area.x, y, self.columns.cells_end() - self.area.x, 1));
         }
         if !has_cells {
             return;
         }
-        for (at, column) in self.columns.shown.iter().enumerate() {
-            let symbol = row.cells.get(&at).unwrap_or(&CellState::NotGranted).symbol();
-            if is_selected && self.columns.is_selected(at) {
-                // The brackets show the cell where there are no tints.
-                canvas.text((column.x - 1, y), 3, accent("[") + symbol + accent("]"));
-                canvas.tint(Rect::new(column.x - 1, y, 3, 1), Tint::Accent);
+
+        for (index, column) in self.columns.visible.iter().enumerate() {
+            let symbol = row.cells.get(&index).unwrap_or(&CellState::NotGranted).symbol();
+            if is_selected && self.columns.is_selected(index) {
+                draw_selected_cell(canvas, (column.x, y), symbol, Tone::Accent);
             } else {
                 canvas.text((column.x, y), 1, symbol);
             }
         }
-        if row.hidden > 0 {
-            let count = format!("+{}", format::number(row.hidden));
+        if row.hidden_service_count > 0 {
+            let count = format!("+{}", format::number(row.hidden_service_count));
             let tone = if is_selected { Tone::Strong } else { Tone::Dim };
-            canvas.right((self.area.x, y), self.area.width.saturating_sub(3), styled(count, tone));
+            canvas.right((self.area.x, y), self.area.width.saturating_sub(COLUMN_GAP + MARGIN), styled(count, tone));
         }
     }
 
-    fn rows_below(&self) -> Text {
-        let rest = &self.list.keys[self.first_row + self.rows.len()..];
-        let index = &self.model.screen_cache.grants;
-        let is_granted = |key: &String| group_name(key).is_some() || index.services.contains_key(key);
-        if !is_complete(self.model, self.list) || rest.first().is_some_and(is_granted) {
-            return if rest.is_empty() { Text::default() } else { dim(format::count(rest.len(), "more row")) };
+    /// Says how many rows are below the visible ones. The granted secrets are listed first, so once all of them have
+    /// been shown, the note counts the remaining secrets that have no grant.
+    fn remaining_rows_note(&self) -> Text {
+        let (keys_so_far, keys_below) = self.secrets.keys.split_at(self.first_row + self.rows.len());
+        let has_granted_row_below = keys_below.first().is_some_and(|key| is_granted(self.model, key));
+        if !is_complete(self.model, self.secrets) || has_granted_row_below {
+            if keys_below.is_empty() {
+                return Text::default();
+            }
+            return dim(format::count(keys_below.len(), "more row"));
         }
-        let listed = &self.list.keys[..self.first_row + self.rows.len()];
-        if self.list.folded.is_some() && !self.list.unfolded && listed.iter().any(|key| key == FOLD) {
+
+        // The row of the closed fold already counts the secrets without a grant.
+        let is_fold_closed = self.secrets.folded.is_some() && !self.secrets.unfolded;
+        if is_fold_closed && keys_so_far.iter().any(|key| key == FOLD) {
             return Text::default();
         }
-        let shown = listed.iter().rev().take_while(|key| *key != FOLD && !is_granted(key)).count();
-        match self.list.total.saturating_sub(index.services.len() + shown) {
-            0 => Text::default(),
-            more if rest.is_empty() => dim(format!("{} more without a grant; / finds them", format::number(more))),
-            more => dim(format!("{} more, not granted to any service", format::number(more))),
+
+        let granted_count = self.model.screen_cache.grants.services.len();
+        let ungranted_so_far = keys_so_far.iter().rev().take_while(|key| *key != FOLD && !is_granted(self.model, key));
+        let remaining_count = self.secrets.total.saturating_sub(granted_count + ungranted_so_far.count());
+        if remaining_count == 0 {
+            Text::default()
+        } else if keys_below.is_empty() {
+            dim(format!("{} more without a grant; / finds them", format::number(remaining_count)))
+        } else {
+            dim(format!("{} more, not granted to any service", format::number(remaining_count)))
         }
     }
 }
 
-fn rows<'a>(model: &Model, list: &List, services: &List, columns: &Columns<'_>, keys: &'a [String]) -> Vec<Row<'a>> {
-    let view = &model.cluster;
-    let listed: BTreeSet<&String> = services.keys.iter().collect();
-    let places: BTreeMap<&String, usize> = columns.shown.iter().map(|column| &column.service.id).zip(0..).collect();
-    let mut tasks: BTreeMap<usize, Vec<&Task>> = BTreeMap::new();
+/// Whether the row with this key is a granted secret, or a group. Groups contain only granted secrets.
+fn is_granted(model: &Model, key: &str) -> bool {
+    group_name(key).is_some() || model.screen_cache.grants.services.contains_key(key)
+}
+
+/// The width of the column with the names of the secrets. It depends on all rows within one page of the selection,
+/// not only on the visible ones, so that the columns rarely move while the user scrolls.
+fn name_column_width(area: Rect, model: &Model, secrets: &List) -> u16 {
+    let page_height = usize::from(area.height);
+    let first_nearby_row = secrets.position().unwrap_or(0).saturating_sub(page_height);
+    let nearby_keys = secrets.keys.iter().skip(first_nearby_row).take(2 * page_height);
+    let widest_name = nearby_keys.map(|key| row_name(model, secrets, key, usize::MAX).width()).max().unwrap_or(0);
+
+    let max_width = (area.width / 5).max(NARROW_SCREEN_NAME_WIDTH).min(area.width / 4);
+    to_u16(widest_name).max(MIN_NAME_WIDTH).min(max_width)
+}
+
+/// Computes the cells of the rows with these keys. Only the services that have a grant or a marked edit are visited,
+/// so the cost does not grow with the number of empty cells.
+fn build_rows<'a>(
+    model: &Model,
+    secrets: &List,
+    services: &List,
+    columns: &Columns<'_>,
+    keys: &'a [String],
+) -> Vec<Row<'a>> {
+    let listed_services: BTreeSet<&String> = services.keys.iter().collect();
+    let column_of_service: BTreeMap<&String, usize> =
+        columns.visible.iter().enumerate().map(|(index, column)| (&column.service.id, index)).collect();
+    let mut tasks_by_column: BTreeMap<usize, Vec<&Task>> = BTreeMap::new();
+
     let mut rows = Vec::new();
     for key in keys {
         let mut cells: BTreeMap<usize, CellState> = BTreeMap::new();
-        let mut hidden = BTreeSet::new();
-        let secrets = if list.open_folds.contains(key) { Vec::new() } else { secrets_of_row(model, key) };
-        for secret in secrets {
-            let granted = model.screen_cache.grants.services.get(&secret.id).into_iter().flatten();
-            let marked = model.staged.keys().filter(|pair| pair.secret_id == secret.id).map(|pair| &pair.service_id);
-            for id in granted.chain(marked).filter(|id| listed.contains(id)) {
-                let Some(&at) = places.get(id) else {
-                    hidden.insert(id);
+        let mut hidden_services = BTreeSet::new();
+        let row_secrets = if secrets.open_folds.contains(key) { Vec::new() } else { secrets_of_row(model, key) };
+        for secret in row_secrets {
+            for service_id in granted_or_marked_services(model, &secret.id).filter(|id| listed_services.contains(id)) {
+                let Some(&column) = column_of_service.get(service_id) else {
+                    hidden_services.insert(service_id);
                     continue;
                 };
-                let tasks = tasks.entry(at).or_insert_with(|| active_tasks(view, id));
-                let state = CellState::of(model, columns.shown[at].service, tasks, secret);
-                let worst = cells.entry(at).or_insert(state);
-                *worst = state.max(*worst);
+                let tasks = tasks_by_column.entry(column).or_insert_with(|| active_tasks(&model.cluster, service_id));
+                let state = CellState::new(model, columns.visible[column].service, tasks, secret);
+                let cell = cells.entry(column).or_insert(state);
+                *cell = state.max(*cell);
             }
         }
-        rows.push(Row { key, cells, hidden: hidden.len() });
+        rows.push(Row { key, cells, hidden_service_count: hidden_services.len() });
     }
     rows
 }
 
-/// The name of a row in at most `width` cells. The secrets of a group do not repeat its prefix.
-fn name(model: &Model, list: &List, key: &str, width: usize) -> Text {
+/// The ids of the services that have a grant of the secret, followed by those that have a marked edit for it.
+fn granted_or_marked_services<'a>(model: &'a Model, secret_id: &'a str) -> impl Iterator<Item = &'a String> {
+    let granted_ids = model.screen_cache.grants.services.get(secret_id).into_iter().flatten();
+    let marked_pairs = model.staged.keys().filter(move |pair| pair.secret_id == secret_id);
+    granted_ids.chain(marked_pairs.map(|pair| &pair.service_id))
+}
+
+/// The name of a row in at most `width` cells. The secrets of a group are indented, and do not repeat its prefix.
+fn row_name(model: &Model, secrets: &List, key: &str, width: usize) -> Text {
     let index = &model.screen_cache.grants;
-    let tone = match key {
-        _ if list.selected.as_deref() == Some(key) => Tone::Strong,
-        _ if group_name(key).is_some() || index.services.contains_key(key) => Tone::Plain,
-        _ => Tone::Dim,
+    let tone = if secrets.selected.as_deref() == Some(key) {
+        Tone::Strong
+    } else if is_granted(model, key) {
+        Tone::Plain
+    } else {
+        Tone::Dim
     };
-    let fold = |is_open| dim(format!("{} ", if is_open { symbol::DOWN } else { symbol::RIGHT }));
-    if let Some(folded) = list.folded.filter(|_| key == FOLD) {
-        return fold(list.unfolded) + styled(format!("{} not granted", format::number(folded.count)), tone);
+
+    if key == FOLD
+        && let Some(folded) = secrets.folded
+    {
+        return fold_arrow(secrets.unfolded) + styled(format!("{} not granted", format::number(folded.count)), tone);
     }
-    if let Some((prefix, secrets)) = group_name(key).and_then(|prefix| index.groups.get_key_value(prefix)) {
-        let count = dim(format!("* {}", format::number(secrets.len())));
-        let prefix = SafeText::new(prefix).cut(width.saturating_sub(count.width() + 2));
-        return fold(list.open_folds.contains(key)) + styled(prefix, tone) + count;
+    if let Some(prefix) = group_name(key)
+        && let Some(members) = index.groups.get(prefix)
+    {
+        let count = dim(format!("* {}", format::number(members.len())));
+        let prefix = SafeText::new(prefix).cut(width.saturating_sub(GROUP_INDENT + count.width()));
+        return fold_arrow(secrets.open_folds.contains(key)) + styled(prefix, tone) + count;
     }
+
     let Some(secret) = model.cluster.secrets.get(key) else { return Text::default() };
-    let prefix = index.prefixes.get(key).filter(|_| !list.folds.is_empty());
-    match prefix.and_then(|prefix| secret.name.strip_prefix(prefix)) {
-        Some(rest) => plain("  ") + styled(names::shortened(rest, width.saturating_sub(2)), tone),
-        None => styled(names::shortened(&secret.name, width), tone),
+    if !secrets.folds.is_empty()
+        && let Some(prefix) = index.prefixes.get(key)
+        && let Some(short_name) = secret.name.strip_prefix(prefix)
+    {
+        return plain("  ") + styled(names::shortened(short_name, width.saturating_sub(GROUP_INDENT)), tone);
     }
+    styled(names::shortened(&secret.name, width), tone)
+}
+
+fn fold_arrow(is_open: bool) -> Text {
+    dim(format!("{} ", if is_open { symbol::DOWN } else { symbol::RIGHT }))
 }

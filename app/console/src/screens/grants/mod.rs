@@ -13,7 +13,10 @@ use wardroom_api::v1::Secret;
 use wardroom_view::format;
 
 use super::Canvas;
-use super::parts::{layout, list, tabs};
+use super::parts::layout::{
+    BLANK_LINE, TITLE_HEIGHT, blank_line_if, first_lines, free_space, rows_that_fit, split_columns,
+};
+use super::parts::{list, tabs};
 use crate::model::size::WIDEST;
 use crate::model::{FOLD, List, ListId, Model, group_name};
 use crate::rows::lists::secrets::versions::history_table;
@@ -23,72 +26,91 @@ use crate::widgets::{Column, Text, below, dim, plain, table, to_u16, warning};
 use matrix::Matrix;
 
 /// The width that the panel needs beside the matrix.
-const PANEL_MIN: u16 = 44;
-/// The lines that the tables below the tree need.
-const RELATED_MIN: u16 = 8;
-/// From this height on, empty lines set off the headings.
-const ROOMY_FROM: u16 = 28;
+const MIN_PANEL_WIDTH: u16 = 44;
+/// The matrix gets five eighths of the screen's height, but at least this many lines.
+const MIN_MATRIX_HEIGHT: u16 = 5;
+/// The height that the tables below the tree need.
+const MIN_RELATED_HEIGHT: u16 = 8;
+/// From this height on, blank lines follow the titles.
+const MIN_SPACIOUS_HEIGHT: u16 = 28;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let (Some(services), Some(secrets)) = (model.list(ListId::Matrix), model.list(ListId::MatrixSecrets)) else {
         return;
     };
-    let inner = tabs::section(canvas, area, model, summary(model, services, secrets), true);
+    let inner = tabs::draw_section(canvas, area, model, summary(model, services, secrets), true);
     if secrets.keys.is_empty() {
-        return canvas.lines(inner, [dim(why_empty(model, services, secrets))]);
+        canvas.lines(inner, [dim(empty_matrix_message(model, services, secrets))]);
+        return;
     }
-    let is_roomy = area.height >= ROOMY_FROM;
-    let inner = below(inner, u16::from(is_roomy));
+    let is_spacious = area.height >= MIN_SPACIOUS_HEIGHT;
+    let inner = below(inner, blank_line_if(is_spacious));
+
     // The height does not depend on the tree, so that the matrix stays in place while the selection moves.
-    let top = Rect { height: (inner.height.saturating_mul(5) / 8).max(inner.height.min(5)), ..inner };
-    let matrix = Matrix::new(canvas, top, model, services, secrets);
+    let matrix_area = first_lines(inner, (inner.height.saturating_mul(5) / 8).max(MIN_MATRIX_HEIGHT));
+    let matrix = Matrix::new(canvas, matrix_area, model, services, secrets);
     matrix.draw(canvas);
 
-    let panel_width = area.width.saturating_sub(matrix.width()).min((area.width / 2).max(PANEL_MIN));
-    let rest = if panel_width >= PANEL_MIN {
-        let height = matrix.height().max(panel::HEIGHT).min(top.height);
-        let [_, side] = layout::columns(Rect { height, ..top }, area.width - panel_width);
-        panel::draw(canvas, side, model, &matrix.legend());
-        below(inner, height + 1)
+    let max_panel_width = (area.width / 2).max(MIN_PANEL_WIDTH);
+    let panel_width = area.width.saturating_sub(matrix.width()).min(max_panel_width);
+    let free_area = if panel_width >= MIN_PANEL_WIDTH {
+        let upper_area = first_lines(matrix_area, matrix.height().max(panel::MIN_HEIGHT));
+        let [_, panel_area] = split_columns(upper_area, area.width - panel_width);
+        panel::draw(canvas, panel_area, model, &matrix.visible_states());
+        below(inner, upper_area.height + BLANK_LINE)
     } else {
         matrix.draw_short_legend(canvas);
-        let rest = below(inner, matrix.height() + u16::from(is_roomy || matrix.height() < top.height));
-        let marks = to_u16(model.staged.len());
-        let height = if marks == 0 { 0 } else { marks.saturating_add(1).min(rest.height / 2) };
-        panel::draw_marks(canvas, Rect { height, ..rest }, model);
-        below(rest, height)
+        let gap = blank_line_if(is_spacious || matrix.height() < matrix_area.height);
+        draw_edits_below_matrix(canvas, below(inner, matrix.height() + gap), model)
     };
-    let key = secrets.selected.as_deref().unwrap_or_default();
+
+    let selected_key = secrets.selected.as_deref().unwrap_or_default();
+    draw_selected_row(canvas, free_area, model, selected_key, is_spacious);
+}
+
+/// Lists the marked edits in at most half of the area, on a screen that has no panel. Returns the area below.
+fn draw_edits_below_matrix(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
+    if model.staged.is_empty() {
+        return area;
+    }
+    let height = to_u16(model.staged.len()).saturating_add(TITLE_HEIGHT).min(area.height / 2);
+    panel::draw_marked_edits(canvas, first_lines(area, height), model);
+    below(area, height)
+}
+
+/// Draws the details of the selected row, which is a secret, a group, or the fold of the secrets without a grant.
+fn draw_selected_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model, key: &str, is_spacious: bool) {
     if let Some(secret) = model.cluster.secrets.get(key) {
-        tree::draw(canvas, rest, model, secret, is_roomy);
-        draw_related(canvas, below(canvas.unused(rest), 1), model, secret);
+        tree::draw(canvas, area, model, secret, is_spacious);
+        draw_related(canvas, free_space(canvas, area), model, secret);
     } else if let Some(prefix) = group_name(key) {
-        draw_group(canvas, rest, model, prefix, &secrets_of_row(model, key));
+        draw_group(canvas, area, model, prefix, &secrets_of_row(model, key));
     } else if key == FOLD {
-        let inner = canvas.section(rest, "Not granted to any service", Text::default(), false);
+        let inner = canvas.section(area, "Not granted to any service", Text::default(), false);
         canvas.lines(inner, [dim("enter lists the first of them, and / finds any of them")]);
     }
 }
 
-/// Draws the services of each secret of a group.
+/// Lists the secrets of a group, each with the services that read it.
 fn draw_group(canvas: &mut Canvas<'_>, area: Rect, model: &Model, prefix: &str, secrets: &[&Secret]) {
     let note = dim(format::count(secrets.len(), "granted secret"));
     let inner = canvas.section(area, format!("Services that read {prefix}*"), note, false);
-    let room = usize::from(inner.height);
-    let shown = if secrets.len() > room { room.saturating_sub(1) } else { secrets.len() };
-    let cells = |secret: &&Secret| {
-        vec![plain(secret.name.strip_prefix(prefix).unwrap_or_default()), dim(model.states.readers(&secret.id))]
-    };
-    let mut rows: Vec<Vec<Text>> = secrets[..shown].iter().map(cells).collect();
-    if shown < secrets.len() {
-        rows.push(vec![dim(format!("{} more", format::number(secrets.len() - shown)))]);
+
+    let visible_count = rows_that_fit(secrets.len(), inner.height.into());
+    let mut rows = Vec::new();
+    for secret in &secrets[..visible_count] {
+        let short_name = secret.name.strip_prefix(prefix).unwrap_or_default();
+        rows.push(vec![plain(short_name), dim(model.states.readers(&secret.id))]);
+    }
+    if visible_count < secrets.len() {
+        rows.push(vec![dim(format!("{} more", format::number(secrets.len() - visible_count)))]);
     }
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
 }
 
 /// Fills the rest of a large screen with the selected service's secrets and the selected secret's history.
 fn draw_related(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model, secret: &Secret) {
-    if area.height < RELATED_MIN || area.width < WIDEST {
+    if area.height < MIN_RELATED_HEIGHT || area.width < WIDEST {
         return;
     }
     if let Some((service, _)) = selected_pair(model) {
@@ -99,38 +121,42 @@ fn draw_related(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model, secret: 
     list::draw_static(canvas, area, &title, Text::default(), &history_table(model, &[secret]));
 }
 
+/// The note in the title: the totals of the whole matrix, or how much of it is shown if it is filtered or sorted.
 fn summary(model: &Model, services: &List, secrets: &List) -> Text {
     if is_complete(model, secrets) {
-        return dim(granted_summary(model));
+        return dim(grant_totals(model));
     }
-    let all = format::count(model.cluster.secret_count(), "secret");
-    let all = if model.secrets.has_configs() { format!("{all} and configs") } else { all };
-    match [services, secrets].map(|list| list.filter.text()).concat().as_str() {
-        "" => dim(format!("{} of {all}", secrets.count())) + list::condition(secrets, &[]),
-        text => warning(format!(
-            "only '{text}': {} of {all}, {} of {}",
-            secrets.count(),
-            services.count(),
-            format::count(services.total, "service")
-        )),
+    let mut total_secrets = format::count(model.cluster.secret_count(), "secret");
+    if model.secrets.has_configs() {
+        total_secrets = format!("{total_secrets} and configs");
     }
+    let filter = [services.filter.text(), secrets.filter.text()].concat();
+    if filter.is_empty() {
+        return dim(format!("{} of {total_secrets}", secrets.count())) + list::settings_note(secrets, &[]);
+    }
+    let total_services = format::count(services.total, "service");
+    warning(format!(
+        "only '{filter}': {} of {total_secrets}, {} of {total_services}",
+        secrets.count(),
+        services.count()
+    ))
 }
 
-/// `9 grants: 6 of 11 secrets and 1 config, 6 services`
-fn granted_summary(model: &Model) -> String {
+/// Returns a text such as `9 grants: 6 of 11 secrets and 1 config, 6 services`.
+fn grant_totals(model: &Model) -> String {
     let view = &model.cluster;
     let index = &model.screen_cache.grants;
-    let granted = format::number(index.services.len() - index.config_count);
-    let all = format::count(view.secret_count().saturating_sub(model.secrets.config_count()), "secret");
+    let granted_secrets = format::number(index.services.len() - index.config_count);
+    let total_secrets = format::count(view.secret_count().saturating_sub(model.secrets.config_count()), "secret");
     let configs = match index.config_count {
         0 => String::new(),
         count => format!(" and {}", format::count(count, "config")),
     };
     let services = format::count(view.services.len(), "service");
-    format!("{}: {granted} of {all}{configs}, {services}", format::count(index.grant_count, "grant"))
+    format!("{}: {granted_secrets} of {total_secrets}{configs}, {services}", format::count(index.grant_count, "grant"))
 }
 
-fn why_empty(model: &Model, services: &List, secrets: &List) -> &'static str {
+fn empty_matrix_message(model: &Model, services: &List, secrets: &List) -> &'static str {
     if model.problems_only {
         "no secret has a problem; press ! to show all"
     } else if !services.filter.is_empty() {

@@ -1,10 +1,10 @@
-//! Draws the panel beside the matrix: the legend, and either the selected cell or what the marks would do.
+//! Draws the panel beside the matrix: the legend, and either the selected cell or the effects of the marked edits.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Secret, Service, Task};
 use wardroom_view::{format, grants, time};
 
-use super::cell::{CellState, active_tasks, files};
+use super::cell::{CellState, active_tasks, grants_of_secret};
 use crate::keymap::{self, Action};
 use crate::model::Model;
 use crate::operations::{Edit, Pair};
@@ -12,54 +12,64 @@ use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
 use crate::rows::lists::services::grants::selected_pair;
 use crate::rows::lists::services::service;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{first_lines, rows_that_fit, wrap_width};
 use crate::theme::symbol;
 use crate::widgets::{Text, bad, below, dim, key, plain, strong, warning};
 
-/// The lines that the panel needs, however small the matrix is.
-pub const HEIGHT: u16 = 9;
+/// The height that the panel needs, however small the matrix is.
+pub const MIN_HEIGHT: u16 = 9;
 const LEGEND_HEIGHT: u16 = 4;
-const LEGEND_COLUMN: usize = 22;
+/// The width of the first of the legend's two columns.
+const LEGEND_COLUMN_WIDTH: usize = 22;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, legend: &[CellState]) {
-    let pair = |pair: &[CellState]| {
-        let second = pair.get(1).map(|state| state.legend()).unwrap_or_default();
-        pair[0].legend().padded(LEGEND_COLUMN) + second
-    };
-    canvas.lines(Rect { height: area.height.min(LEGEND_HEIGHT), ..area }, legend.chunks(2).map(pair));
-    let rest = below(area, LEGEND_HEIGHT);
+    canvas.lines(first_lines(area, LEGEND_HEIGHT), legend.chunks(2).map(legend_line));
+    let body = below(area, LEGEND_HEIGHT);
     if !model.staged.is_empty() {
-        draw_marks(canvas, rest, model);
+        draw_marked_edits(canvas, body, model);
     } else if let Some((service, secret)) = selected_pair(model) {
         let title = format!("{} {} {}", format::service_name(service), symbol::INTO, secret.name);
-        let inner = canvas.section(rest, title, Text::default(), false);
-        canvas.lines(inner, describe(model, service, secret));
+        let inner = canvas.section(body, title, Text::default(), false);
+        canvas.lines(inner, describe_grant(model, service, secret));
     }
 }
 
-/// The key of an action and what it does. Empty if the user may not do that.
-fn hint(model: &Model, action: Action, words: &str) -> Text {
+/// Explains one or two states side by side.
+fn legend_line(states: &[CellState]) -> Text {
+    let second = states.get(1).map(|state| state.legend()).unwrap_or_default();
+    states[0].legend().padded(LEGEND_COLUMN_WIDTH) + second
+}
+
+/// The key of an action, followed by the description. Empty if the action is not available to the user.
+fn key_hint(model: &Model, action: Action, description: &str) -> Text {
     let offers = keymap::offers(model, keymap::Context::List(keymap::movement_list(model)));
-    match offers.iter().find(|offer| offer.binding.action == action).and_then(|offer| offer.keys.first()) {
-        Some(pressed) => key(pressed.name()) + dim(format!(" {words}")),
-        None => Text::default(),
+    if let Some(offer) = offers.iter().find(|offer| offer.binding.action == action)
+        && let Some(first_key) = offer.keys.first()
+    {
+        return key(first_key.name()) + dim(format!(" {description}"));
     }
+    Text::default()
 }
 
-fn describe(model: &Model, service: &Service, secret: &Secret) -> Vec<Text> {
+/// Describes a service's grant of a secret: how many tasks have it, when it was last read, and what a rotation does.
+fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text> {
     let view = &model.cluster;
-    let Some(grant) = files(service, secret).first().copied() else {
-        return vec![dim("not granted"), hint(model, Action::Toggle, "marks the grant to be added")];
+    let Some(grant) = grants_of_secret(service, secret).first().copied() else {
+        return vec![dim("not granted"), key_hint(model, Action::Toggle, "marks the grant to be added")];
     };
     let tasks = active_tasks(view, &service.id);
     let version = grants::version(secret, grant);
-    let verified = grants::verified(view, &tasks, grant, version);
-    let delivery = format!("v{version} is in {verified} of {}", format::count(tasks.len(), "task"));
-    let delivery = match version {
-        _ if is_revoked(secret, version) => bad("the value is revoked"),
-        0 => warning("the secret has no value yet"),
-        _ if tasks.is_empty() => dim("no running task"),
-        _ if verified < tasks.len() => warning(delivery),
-        _ => plain(delivery),
+
+    let delivery = if is_revoked(secret, version) {
+        bad("the value is revoked")
+    } else if version == 0 {
+        warning("the secret has no value yet")
+    } else if tasks.is_empty() {
+        dim("no running task")
+    } else {
+        let verified_count = grants::verified(view, &tasks, grant, version);
+        let text = format!("v{version} is in {verified_count} of {}", format::count(tasks.len(), "task"));
+        if verified_count < tasks.len() { warning(text) } else { plain(text) }
     };
     let reads = match Reads::of(view, &tasks, &secret.id) {
         Reads::Last(at_ms) => dim("last read ") + plain(time::clock_or_day(model.now_ms, at_ms)),
@@ -70,14 +80,17 @@ fn describe(model: &Model, service: &Service, secret: &Secret) -> Vec<Text> {
     vec![delivery, reads, dim("on rotation: ") + plain(rotation)]
 }
 
-/// Each mark gets a second line for its effect if there is room for that.
-pub fn draw_marks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+/// Lists the edits that the user has marked. The effect of each edit goes on a second line if all edits then still fit,
+/// and otherwise on the same line if that is wide enough.
+pub fn draw_marked_edits(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let view = &model.cluster;
-    let title = format!("{} marked", format::count(model.staged.len(), "change"));
-    let inner = canvas.section(area, title, hint(model, Action::Plan, "shows the plan"), false);
-    let room = usize::from(inner.height);
+    let edit_count = model.staged.len();
+    let title = format!("{} marked", format::count(edit_count, "change"));
+    let inner = canvas.section(area, title, key_hint(model, Action::Plan, "shows the plan"), false);
+    let height = usize::from(inner.height);
+
     let mut lines = Vec::new();
-    for (Pair { service_id, secret_id }, edit) in model.staged.iter().take(room) {
+    for (Pair { service_id, secret_id }, edit) in model.staged.iter().take(height) {
         let (Some(service), Some(secret)) = (view.services.get(service_id), view.secrets.get(secret_id)) else {
             continue;
         };
@@ -87,29 +100,35 @@ pub fn draw_marks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         };
         let change =
             state.symbol() + plain(format!(" {} {verb} ", format::service_name(service))) + strong(&secret.name);
-        let effect = plain("  ") + effect(model, &active_tasks(view, service_id), secret, edit);
-        if model.staged.len() * 2 <= room {
+        let effect = plain("  ") + edit_effect(model, &active_tasks(view, service_id), secret, edit);
+        if edit_count * 2 <= height {
             lines.extend([change, effect]);
-        } else if change.width() + effect.width() + 2 <= usize::from(inner.width) {
+        } else if change.width() + effect.width() <= wrap_width(inner) {
             lines.push(change + effect);
         } else {
             lines.push(change);
         }
     }
-    if let Some(last) = lines.last_mut().filter(|_| model.staged.len() > room) {
-        *last = dim(format!("and {} more", format::number(model.staged.len() + 1 - room)));
+
+    if edit_count > height
+        && let Some(last_line) = lines.last_mut()
+    {
+        *last_line = dim(format!("and {} more", format::number(edit_count - rows_that_fit(edit_count, height))));
     }
     canvas.lines(inner, lines);
 }
 
-fn effect(model: &Model, tasks: &[&Task], secret: &Secret, edit: &Edit) -> Text {
-    let count = format::count(tasks.len(), "task");
+/// Says what an edit means for the running tasks of its service. Warns before it removes a secret that they read.
+fn edit_effect(model: &Model, tasks: &[&Task], secret: &Secret, edit: &Edit) -> Text {
+    if tasks.is_empty() {
+        return dim("no running task");
+    }
+    let task_count = format::count(tasks.len(), "task");
     match (edit, Reads::of(&model.cluster, tasks, &secret.id)) {
-        _ if tasks.is_empty() => dim("no running task"),
-        (Edit::Add(_), _) => dim(format!("a new file in {count}")),
+        (Edit::Add(_), _) => dim(format!("a new file in {task_count}")),
         (Edit::Remove, Reads::Last(at_ms)) => {
             warning(format!("a task read it {}", time::relative(model.now_ms, at_ms.min(model.now_ms))))
         }
-        (Edit::Remove, _) => dim(format!("the file is erased in {count}")),
+        (Edit::Remove, _) => dim(format!("the file is erased in {task_count}")),
     }
 }

@@ -1,4 +1,7 @@
 //! Draws the tree of everyone who can read a secret: services with their files and tasks, then people and runners.
+//!
+//! The secret is the root, on the left. A vertical trunk leads from it to one branch for each file and each person. In
+//! this module, a `file` is a slice of the readers that share one grant, with one reader for each task.
 
 use std::collections::BTreeSet;
 
@@ -13,24 +16,31 @@ use crate::rows::lists::secrets::readers::{self, Delivery, Reader};
 use crate::rows::lists::services::grants::people::{self, Kind, Person};
 use crate::rows::lists::services::service::files_heading;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{HEADINGS_HEIGHT, MARGIN, blank_line_if, scroll_offset};
+use crate::screens::parts::text::horizontal_rule;
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Column, Text, bad, below, dim, line, names, plain, strong, styled, table, to_u16, warning};
 
-/// The most columns for the name of the secret, and for aligning the names of people.
-const NAME_MAX: usize = 28;
-/// The columns of a joint, with the space behind it.
-const JOINT: usize = 4;
-/// The columns behind the name of a task: its worker, its version and its last read.
-const BEHIND_TASK: usize = 28;
+/// The maximum width of the secret's name, and of the column with the names of people.
+const MAX_NAME_WIDTH: usize = 28;
+/// The minimum width of the line that connects one name to the next, including the spaces around it.
+const CONNECTOR_WIDTH: usize = 4;
+/// The connector between a file and its tasks is longer by this much, because it contains the fork to the tasks.
+const TASK_FORK_WIDTH: usize = 2;
+/// The width of the columns after the name of a task: its worker, its version and its last read.
+const TASK_DETAILS_WIDTH: usize = 28;
 
-/// What hangs on the trunk: a service with one of its files, or a person. Each row has the cells of a table.
+/// A branch of the trunk: a service with one of its files, or some people.
 struct Branch {
+    /// The table cells of each line.
     rows: Vec<Vec<Text>>,
-    tone: Tone,
-    is_broken: bool,
+    /// Whether this is a branch of the service that is selected in the matrix.
+    is_selected: bool,
+    /// Whether the branch is drawn with a dashed line, because the access has ended.
+    is_dashed: bool,
 }
 
-/// The widths of the names that lines connect. They share the first column of the table.
+/// The widths of the names in a detailed branch. Lines connect these names, so they share the table's first column.
 #[derive(Clone, Copy)]
 struct Widths {
     service: usize,
@@ -38,46 +48,56 @@ struct Widths {
     task: usize,
 }
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret, is_roomy: bool) {
+/// Draws the tree with a row for each task if that fits, and otherwise with a row for each file.
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret, is_spacious: bool) {
     let readers = readers::readers(model, &secret.id);
     let files: Vec<&[Reader<'_>]> = readers.chunk_by(Reader::has_same_file).collect();
     let people = people::of(model, secret);
+
+    // A narrow screen has no root, so the title line shows the version instead.
     let has_root = area.width >= WIDE;
-    let note = if has_root { Text::default() } else { version(secret) + "   ".into() } + counts(&readers, &people);
+    let mut note = reader_counts(&readers, &people);
+    if !has_root {
+        note = current_version(secret) + "   ".into() + note;
+    }
     let inner = canvas.section(area, format!("Who can read {}", secret.name), note, false);
+
     let people = people_branches(&people);
-    let whole = files.iter().map(|file| file.len().max(2)).sum::<usize>() + people.len();
-    let inner = below(inner, u16::from(is_roomy && whole + 1 < usize::from(inner.height)));
-    let height = usize::from(inner.height.saturating_sub(1));
+    // A detailed branch has at least two lines, because the second one shows the file's permissions.
+    let detailed_height = files.iter().map(|file| file.len().max(2)).sum::<usize>() + people.len();
+    let has_spare_line = detailed_height + usize::from(HEADINGS_HEIGHT) < usize::from(inner.height);
+    let inner = below(inner, blank_line_if(is_spacious && has_spare_line));
+    let height = usize::from(inner.height.saturating_sub(HEADINGS_HEIGHT));
     if height == 0 {
         return;
     }
 
-    let name = names::shortened(&secret.name, NAME_MAX);
-    let root =
-        if has_root { plain(" ") + strong(name) + " ".into() + version(secret) + " ".into() } else { Text::default() };
-    let trunk = format!("{:<1$}", if has_root { "SECRET" } else { "" }, trunk_x(&root) + JOINT);
+    let (root, root_heading) = if has_root { (root_label(secret), "SECRET") } else { (Text::default(), "") };
+    let trunk_width = trunk_x(&root) + CONNECTOR_WIDTH;
+    let trunk_heading = format!("{root_heading:<trunk_width$}");
     let file_heading = files_heading(readers.iter().map(|reader| reader.grant));
-    let widths = Widths::of(model, &files, file_heading, area.width.into());
+    let widths = Widths::new(model, &files, file_heading, area.width.into());
+    let details_fit = detailed_height <= height && trunk_width + widths.total() <= usize::from(area.width);
+
     let (columns, branches) = if files.is_empty() {
-        (
-            vec![Column::new(format!("{trunk}WHO")), Column::untitled()],
-            short_branches(model, secret, &[], people, height),
-        )
-    } else if whole <= height && trunk.len() + widths.with_tasks() <= usize::from(area.width) {
-        let mut branches = task_branches(model, &files, widths, whole + files.len() <= height);
+        let columns = vec![Column::new(format!("{trunk_heading}WHO")), Column::untitled()];
+        (columns, compact_branches(model, secret, &[], people, height))
+    } else if details_fit {
+        let has_gaps = detailed_height + files.len() <= height;
+        let mut branches = detailed_branches(model, &files, widths, has_gaps);
         branches.extend(people);
-        (task_columns(&trunk, widths, file_heading), branches)
+        (detailed_columns(&trunk_heading, widths, file_heading), branches)
     } else {
-        (short_columns(&trunk), short_branches(model, secret, &files, people, height))
+        (compact_columns(&trunk_heading), compact_branches(model, secret, &files, people, height))
     };
-    table::draw(canvas, inner, &columns, &on_trunk(&root, branches));
-    let tint = if secret.current == 0 { Tint::Bad } else { Tint::Good };
-    canvas.tint(Rect::new(inner.x + 1, inner.y + 1, to_u16(root.width()), 1), tint);
+    table::draw(canvas, inner, &columns, &attach_to_trunk(&root, branches));
+
+    let root_tint = if secret.current == 0 { Tint::Bad } else { Tint::Good };
+    canvas.tint(Rect::new(inner.x + MARGIN, inner.y + HEADINGS_HEIGHT, to_u16(root.width()), 1), root_tint);
 }
 
-/// `4 services, 9 tasks, 5 people`
-fn counts(readers: &[Reader<'_>], people: &[Person]) -> Text {
+/// Returns a text such as `4 services, 9 tasks, 5 people`.
+fn reader_counts(readers: &[Reader<'_>], people: &[Person]) -> Text {
     let services: BTreeSet<&String> = readers.iter().map(|reader| &reader.service.id).collect();
     let tasks: BTreeSet<&String> = readers.iter().filter_map(|reader| Some(&reader.task?.id)).collect();
     let people = match people.iter().filter(|person| person.kind == Kind::Named).count() {
@@ -88,49 +108,72 @@ fn counts(readers: &[Reader<'_>], people: &[Person]) -> Text {
     dim(format!("{}, {}{people}", format::count(services.len(), "service"), format::count(tasks.len(), "task")))
 }
 
-fn version(secret: &Secret) -> Text {
-    match secret.current {
-        current if is_revoked(secret, current) => bad("revoked"),
-        0 => warning("no value"),
-        current => plain(format!("v{current}")),
+fn root_label(secret: &Secret) -> Text {
+    let name = names::shortened(&secret.name, MAX_NAME_WIDTH);
+    plain(" ") + strong(name) + " ".into() + current_version(secret) + " ".into()
+}
+
+fn current_version(secret: &Secret) -> Text {
+    if is_revoked(secret, secret.current) {
+        bad("revoked")
+    } else if secret.current == 0 {
+        warning("no value")
+    } else {
+        plain(format!("v{}", secret.current))
     }
 }
 
 impl Widths {
-    /// The lines get longer on a wide screen.
-    fn of(model: &Model, files: &[&[Reader<'_>]], file_heading: &str, screen: usize) -> Self {
-        let most = screen / 5;
-        let mut widths =
-            Self { service: "SERVICE".len().max(screen / 12), file: file_heading.len().max(screen / 6), task: 0 };
+    /// Makes each column as wide as its longest name, within limits that grow with the width of the screen.
+    fn new(model: &Model, files: &[&[Reader<'_>]], file_heading: &str, screen_width: usize) -> Self {
+        let min_service_width = "SERVICE".len().max(screen_width / 12);
+        let min_file_width = file_heading.len().max(screen_width / 6);
+        let max_name_width = screen_width / 5;
+        let max_task_width = screen_width / 7;
+
+        let mut widths = Self { service: min_service_width, file: min_file_width, task: 0 };
         for Reader { service, grant, .. } in files.iter().map(|file| file[0]) {
-            widths.service = widths.service.max(plain(format::service_name(service)).width().min(most));
-            widths.file = widths.file.max(plain(&grant.target).width().min(most));
+            widths.service = widths.service.max(plain(format::service_name(service)).width().min(max_name_width));
+            widths.file = widths.file.max(plain(&grant.target).width().min(max_name_width));
         }
+        // Only the last task of each file is measured. It has the highest slot, and thus usually the longest name.
         for task in files.iter().filter_map(|file| file.last()?.task) {
-            widths.task = widths.task.max(format::with_hostnames(&model.cluster, &task.name).len() + 1).min(screen / 7);
+            let name_width = format::with_hostnames(&model.cluster, &task.name).len() + 1;
+            widths.task = widths.task.max(name_width).min(max_task_width);
         }
         widths
     }
 
-    /// The width of a row for a task, behind the trunk.
-    fn with_tasks(self) -> usize {
-        self.service + self.file + 2 * JOINT + 2 + self.task + BEHIND_TASK
+    /// The width from the start of the service's name to the start of the file's name.
+    fn service_column(self) -> usize {
+        self.service + CONNECTOR_WIDTH
+    }
+
+    /// The width from the start of the file's name to the start of the task's name.
+    fn file_column(self) -> usize {
+        self.file + CONNECTOR_WIDTH + TASK_FORK_WIDTH
+    }
+
+    /// The width of a whole row of a detailed branch, without the root and the trunk.
+    fn total(self) -> usize {
+        self.service_column() + self.file_column() + self.task + TASK_DETAILS_WIDTH
     }
 }
 
-fn task_columns(trunk: &str, widths: Widths, file_heading: &str) -> Vec<Column> {
-    let (service, file) = (widths.service + JOINT, widths.file + JOINT + 2);
+fn detailed_columns(trunk_heading: &str, widths: Widths, file_heading: &str) -> Vec<Column> {
+    let service_width = widths.service_column();
+    let file_width = widths.file_column();
     vec![
-        Column::new(format!("{trunk}{:<service$}{file_heading:<file$}TASK", "SERVICE")),
+        Column::new(format!("{trunk_heading}{:<service_width$}{file_heading:<file_width$}TASK", "SERVICE")),
         Column::new("WORKER").optional(2),
         Column::new("HAS"),
         Column::new("READ").optional(1).requires(|cluster| cluster.tracks_reads),
     ]
 }
 
-fn short_columns(trunk: &str) -> Vec<Column> {
+fn compact_columns(trunk_heading: &str) -> Vec<Column> {
     vec![
-        Column::new(format!("{trunk}SERVICE")),
+        Column::new(format!("{trunk_heading}SERVICE")),
         Column::new("TASKS"),
         Column::new("HAS"),
         Column::new("WORKERS").optional(2),
@@ -138,161 +181,194 @@ fn short_columns(trunk: &str) -> Vec<Column> {
     ]
 }
 
-/// The branch of the selected service is lit.
-fn tone_of(model: &Model, file: &[Reader<'_>]) -> Tone {
-    if model.selected(ListId::Matrix) == Some(&file[0].service.id) { Tone::Accent } else { Tone::Line }
+fn is_service_selected(model: &Model, file: &[Reader<'_>]) -> bool {
+    model.selected(ListId::Matrix) == Some(&file[0].service.id)
 }
 
-/// A branch for each file, with a row for each task.
-fn task_branches(model: &Model, files: &[&[Reader<'_>]], widths: Widths, is_spaced: bool) -> Vec<Branch> {
+fn line_tone(is_highlighted: bool) -> Tone {
+    if is_highlighted { Tone::Accent } else { Tone::Line }
+}
+
+/// A branch for each file, with a row for each task. If `has_gaps` is true, a blank line follows each branch.
+fn detailed_branches(model: &Model, files: &[&[Reader<'_>]], widths: Widths, has_gaps: bool) -> Vec<Branch> {
     let mut branches = Vec::new();
     for file in files {
-        let tone = tone_of(model, file);
-        let mut rows = task_rows(model, file, widths, tone);
-        if is_spaced {
+        let is_selected = is_service_selected(model, file);
+        let mut rows = task_rows(model, file, widths, is_selected);
+        if has_gaps {
             rows.push(vec![Text::default()]);
         }
-        branches.push(Branch { rows, tone, is_broken: false });
+        branches.push(Branch { rows, is_selected, is_dashed: false });
     }
     branches
 }
 
-/// One row for each file. If those are more than `height` lines, the last services and people are left out.
-fn short_branches(
+/// A branch with a single row for each file, followed by the people. If they need more than `height` lines, some are
+/// left out, and the last line counts them.
+fn compact_branches(
     model: &Model,
     secret: &Secret,
     files: &[&[Reader<'_>]],
     people: Vec<Branch>,
     height: usize,
 ) -> Vec<Branch> {
-    let all = files.len() + people.len();
-    // Services and people share the lines, so that many of one kind do not hide the other.
-    let lines = if all > height { height - 1 } else { height };
-    let people_shown = people.len().min((lines / 3).max(lines.saturating_sub(files.len())));
-    let files_shown = files.len().min(lines - people_shown);
-    let selected = files.iter().position(|file| tone_of(model, file) == Tone::Accent);
-    let from = selected.map_or(0, |at| (at + 1).saturating_sub(files_shown));
+    let total = files.len() + people.len();
+    let line_count = if total > height { height - 1 } else { height };
+    // People get at least a third of the lines, so that a large number of services does not hide them.
+    let lines_for_people = (line_count / 3).max(line_count.saturating_sub(files.len()));
+    let visible_people = people.len().min(lines_for_people);
+    let visible_files = files.len().min(line_count - visible_people);
+    let selected_file = files.iter().position(|file| is_service_selected(model, file));
 
     let mut branches = Vec::new();
-    for file in files.iter().skip(from).take(files_shown) {
-        let tone = tone_of(model, file);
-        branches.push(Branch { rows: vec![short_row(model, secret, file, tone)], tone, is_broken: false });
+    for file in files.iter().skip(scroll_offset(selected_file, visible_files)).take(visible_files) {
+        let is_selected = is_service_selected(model, file);
+        let rows = vec![compact_row(model, secret, file, is_selected)];
+        branches.push(Branch { rows, is_selected, is_dashed: false });
     }
-    branches.extend(people.into_iter().take(people_shown));
-    if all > height {
-        let row = dim(format!("and {} more: d lists all", format::number(all - files_shown - people_shown)));
-        branches.push(Branch { rows: vec![vec![row]], tone: Tone::Line, is_broken: false });
+    branches.extend(people.into_iter().take(visible_people));
+    if total > height {
+        let note = dim(format!("and {} more: d lists all", format::number(total - visible_files - visible_people)));
+        branches.push(Branch { rows: vec![vec![note]], is_selected: false, is_dashed: false });
     }
     branches
 }
 
-/// A few people with the same reason share a row.
+/// The branches for people. People who have access for the same reason share a branch, as long as their names fit.
 fn people_branches(people: &[Person]) -> Vec<Branch> {
+    // Each group has the joined names, and the first of its people.
     let mut groups: Vec<(String, &Person)> = Vec::new();
     for person in people {
-        let has_room = |names: &str| names.len() + person.name.len() + 2 <= NAME_MAX;
-        match groups.iter_mut().find(|(names, first)| first.reason == person.reason && has_room(names)) {
+        let group = groups.iter_mut().find(|(names, first)| {
+            first.reason == person.reason && names.len() + ", ".len() + person.name.len() <= MAX_NAME_WIDTH
+        });
+        match group {
             Some((names, _)) => *names = format!("{names}, {}", person.name),
             None => groups.push((person.name.clone(), person)),
         }
     }
-    let width = groups.iter().map(|(names, _)| plain(names).width()).max().unwrap_or(0).min(NAME_MAX);
+
+    let names_width = groups.iter().map(|(names, _)| plain(names).width()).max().unwrap_or(0).min(MAX_NAME_WIDTH);
     let mut branches = Vec::new();
     for (names, first) in groups {
-        let is_broken = first.kind == Kind::Former;
-        let names = if is_broken { dim(names) } else { plain(names) };
-        let row = names.padded(width) + "  ".into() + first.reason.clone();
-        branches.push(Branch { rows: vec![vec![row]], tone: Tone::Line, is_broken });
+        let has_lost_access = first.kind == Kind::Former;
+        let names = if has_lost_access { dim(names) } else { plain(names) };
+        let text = names.padded(names_width) + "  ".into() + first.reason.clone();
+        branches.push(Branch { rows: vec![vec![text]], is_selected: false, is_dashed: has_lost_access });
     }
     branches
 }
 
-fn rule(width: usize, tone: Tone) -> Text {
-    styled(symbol::RULE.to_string().repeat(width), tone)
+/// The start of a detailed branch, up to the fork to its tasks: `web ──── db_password ───`.
+fn service_and_file(reader: &Reader<'_>, widths: Widths, is_selected: bool) -> Text {
+    let service_tone = if is_selected { Tone::Strong } else { Tone::Plain };
+    let rule_tone = line_tone(is_selected);
+    let service = name_with_rule(format::service_name(reader.service), widths.service, service_tone, rule_tone);
+    let file = name_with_rule(&reader.grant.target, widths.file, Tone::Plain, rule_tone);
+    service + " ".into() + file
 }
 
-/// `web ──── db_password ───`, up to the joint of the tasks.
-fn service_and_file(reader: &Reader<'_>, widths: Widths, tone: Tone) -> Text {
-    let linked = |name: &str, name_tone: Tone, width: usize| {
-        let name = names::shortened(name, width);
-        let rule = rule(width.saturating_sub(name.width()) + 2, tone);
-        styled(name, name_tone) + " ".into() + rule
-    };
-    let name_tone = if tone == Tone::Accent { Tone::Strong } else { Tone::Plain };
-    linked(format::service_name(reader.service), name_tone, widths.service)
-        + " ".into()
-        + linked(&reader.grant.target, Tone::Plain, widths.file)
+/// A name of at most `name_width` cells, followed by a rule that ends in the same column for every name.
+fn name_with_rule(name: &str, name_width: usize, name_tone: Tone, rule_tone: Tone) -> Text {
+    const MIN_RULE_WIDTH: usize = 2;
+
+    let name = names::shortened(name, name_width);
+    let rule = horizontal_rule(name_width.saturating_sub(name.width()) + MIN_RULE_WIDTH, rule_tone);
+    styled(name, name_tone) + " ".into() + rule
 }
 
-/// A row for each task. The second row has the file's permissions.
-fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, tone: Tone) -> Vec<Vec<Text>> {
-    let under_file = |text: Text| {
-        (Text::default().padded(widths.service + JOINT) + text).padded(widths.service + widths.file + JOINT + 3)
-    };
-    let permissions = || under_file(dim(readers::permissions(file[0].grant)));
+/// The rows of a detailed branch, one for each task. The first row names the service and the file, and the second row
+/// has the file's permissions below its name.
+fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, is_selected: bool) -> Vec<Vec<Text>> {
+    let permissions = dim(readers::permissions(file[0].grant));
     let mut rows = Vec::new();
-    for (at, reader) in file.iter().enumerate() {
-        let before = match at {
-            0 => service_and_file(reader, widths, tone),
-            1 => permissions(),
-            _ => under_file(Text::default()),
+    for (index, reader) in file.iter().enumerate() {
+        let start = match index {
+            0 => service_and_file(reader, widths, is_selected),
+            1 => align_with_file_name(permissions.clone(), widths),
+            _ => align_with_file_name(Text::default(), widths),
         };
-        let joint = symbol::joint(at > 0, at + 1 < file.len(), at == 0, true);
-        let stem = before + styled(format!("{joint}{} ", symbol::RULE), tone);
-        if let Some(user) = &reader.in_swarm {
-            let [name, place, has] = readers::swarm_cells(model, user);
-            rows.push(vec![stem + name, place, has]);
-            continue;
-        }
-        rows.push(match reader.task {
-            Some(task) => vec![
-                stem + plain(names::shortened(&format::with_hostnames(&model.cluster, &task.name), widths.task)),
-                readers::worker(model, task),
-                Delivery::of(model, reader, task).state,
-                readers::read(model, reader, task).text,
-            ],
-            None => vec![stem + dim("no running task")],
-        });
+        let is_first = index == 0;
+        let is_last = index + 1 == file.len();
+        let fork = symbol::joint(!is_first, !is_last, is_first, true);
+        let prefix = start + styled(format!("{fork}{} ", symbol::RULE), line_tone(is_selected));
+
+        let mut cells = task_cells(model, reader, widths.task);
+        cells[0] = prefix + std::mem::take(&mut cells[0]);
+        rows.push(cells);
     }
     if file.len() == 1 {
-        rows.push(vec![permissions()]);
+        rows.push(vec![align_with_file_name(permissions, widths)]);
     }
     rows
 }
 
-/// One row for all tasks of a file.
-fn short_row(model: &Model, secret: &Secret, file: &[Reader<'_>], tone: Tone) -> Vec<Text> {
+/// Indents a text to the column of the file's name, and pads it up to the fork to the tasks.
+fn align_with_file_name(text: Text, widths: Widths) -> Text {
+    /// The fork, a short rule and a space come between the padding and the task's name.
+    const TASK_PREFIX_WIDTH: usize = 3;
+
+    let fork_x = widths.service_column() + widths.file_column() - TASK_PREFIX_WIDTH;
+    (Text::default().padded(widths.service_column()) + text).padded(fork_x)
+}
+
+/// The name of a reader's task, its worker, the version that it has, and its last read.
+fn task_cells(model: &Model, reader: &Reader<'_>, name_width: usize) -> Vec<Text> {
+    if let Some(user) = &reader.in_swarm {
+        return readers::swarm_cells(model, user).into();
+    }
+    let Some(task) = reader.task else { return vec![dim("no running task")] };
+    vec![
+        plain(names::shortened(&format::with_hostnames(&model.cluster, &task.name), name_width)),
+        readers::worker(model, task),
+        Delivery::of(model, reader, task).state,
+        readers::read(model, reader, task).text,
+    ]
+}
+
+/// A single row that sums up all tasks of a file.
+fn compact_row(model: &Model, secret: &Secret, file: &[Reader<'_>], is_selected: bool) -> Vec<Text> {
     let name = names::shortened(format::service_name(file[0].service), usize::from(model.size.width) / 3);
-    let mut row = vec![if tone == Tone::Accent { strong(name) } else { plain(name) }];
+    let mut row = vec![if is_selected { strong(name) } else { plain(name) }];
     row.extend(reader_summary::cells(model, secret, file));
     row
 }
 
-/// The column of the trunk, behind the root and a short line.
+/// The offset of the trunk from the left edge. A short rule connects the root to the trunk.
 fn trunk_x(root: &Text) -> usize {
-    if root.width() == 0 { 0 } else { root.width() + 2 }
+    const ROOT_RULE_WIDTH: usize = 2;
+
+    if root.width() == 0 { 0 } else { root.width() + ROOT_RULE_WIDTH }
 }
 
-/// Puts the root and the trunk before the rows of the branches.
-fn on_trunk(root: &Text, branches: Vec<Branch>) -> Vec<Vec<Text>> {
+/// Turns the branches into table rows, with the root and the trunk in front of each row's first cell. The path from
+/// the root to the selected service is highlighted.
+fn attach_to_trunk(root: &Text, branches: Vec<Branch>) -> Vec<Vec<Text>> {
     let x = trunk_x(root);
-    let count = branches.len();
-    let selected = branches.iter().rposition(|branch| branch.tone == Tone::Accent);
+    let branch_count = branches.len();
+    let last_selected = branches.iter().rposition(|branch| branch.is_selected);
+
     let mut rows = Vec::new();
-    for (at, branch) in branches.into_iter().enumerate() {
-        // The path from the root to the selected service is lit.
-        let tone_until = |end: usize| if selected.is_some_and(|it| end <= it) { Tone::Accent } else { Tone::Line };
-        let before = if at == 0 { root.clone() + rule(x - root.width(), tone_until(0)) } else { Text::default() };
-        let across = if branch.is_broken { symbol::BROKEN_RULE } else { symbol::RULE };
-        let arm = styled(format!("{across}{across} "), branch.tone);
-        let is_corner = at == 0 && count > 1 && x == 0;
-        let joint = symbol::joint(at > 0, at + 1 < count, at == 0 && !is_corner, true);
-        let mut trunk = before.padded(x) + styled(joint.to_string(), tone_until(at)) + arm;
+    for (index, branch) in branches.into_iter().enumerate() {
+        let is_first = index == 0;
+        let is_last = index + 1 == branch_count;
+        let joint_tone = line_tone(last_selected.is_some_and(|selected| index <= selected));
+        let tone_below = line_tone(last_selected.is_some_and(|selected| index < selected));
+
+        let start =
+            if is_first { root.clone() + horizontal_rule(x - root.width(), joint_tone) } else { Text::default() };
+        // Without a root, the first of several branches starts with a corner.
+        let connects_left = is_first && (x > 0 || is_last);
+        let joint = symbol::joint(!is_first, !is_last, connects_left, true);
+        let dash = if branch.is_dashed { symbol::BROKEN_RULE } else { symbol::RULE };
+        let arm = styled(format!("{dash}{dash} "), line_tone(branch.is_selected));
+
+        let mut prefix = start.padded(x) + styled(joint.to_string(), joint_tone) + arm;
         for mut row in branch.rows {
-            row[0] = trunk + std::mem::take(&mut row[0]);
+            row[0] = prefix + std::mem::take(&mut row[0]);
             rows.push(row);
-            let down = if at + 1 == count { line(" ") } else { styled(symbol::VERTICAL, tone_until(at + 1)) };
-            trunk = (Text::default().padded(x) + down).padded(x + JOINT);
+            let trunk = if is_last { line(" ") } else { styled(symbol::VERTICAL, tone_below) };
+            prefix = (Text::default().padded(x) + trunk).padded(x + CONNECTOR_WIDTH);
         }
     }
     rows

@@ -1,5 +1,5 @@
-//! Draws the keys around one value as nested boxes. One manager's disk key is drawn open, and those of the other
-//! managers stand beside or below it.
+//! Draws the keys that protect one value as nested boxes, with the value in the innermost one. Only one manager's disk
+//! key is among the nested boxes. The disk keys of the other managers are drawn beside or below it.
 
 use ratatui::layout::{Margin, Position, Rect};
 use wardroom_api::v1::Secret;
@@ -14,275 +14,331 @@ use crate::rows::lists::access::keys::layers::{self, Alert, Layer};
 use crate::rows::lists::access::keys::{stolen, values};
 use crate::rows::selection;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{BLANK_LINE, BORDER, BOX_INSET, MARGIN, blank_line_if, first_lines, line_at};
+use crate::screens::parts::text::{first_that_fits, join_texts, wrap_styled};
 use crate::screens::parts::{details, list};
 use crate::theme::{Tint, Tone, symbol};
-use crate::widgets::{Border, Text, bad, bar, below, dim, key, line, plain, strong, styled, to_u16, warning, wrap};
+use crate::widgets::{Border, Text, bad, bar, below, dim, key, line, plain, strong, styled, to_u16, warning};
 
-/// Taller boxes would only hold more air.
-const HEIGHT_PER_BOX: u16 = 6;
-/// The least height of the details below the boxes.
-const DETAILS_MIN: u16 = 6;
-/// From this width on, the other managers have boxes of their own.
-const BESIDE_FROM: u16 = 70;
-const BESIDE_WIDTH: u16 = 20;
-const BESIDE_HEIGHT_MAX: u16 = 11;
+/// The maximum number of lines for each nested box. Higher boxes would only contain more blank lines.
+const MAX_HEIGHT_PER_BOX: u16 = 6;
+/// The lines that are needed besides the boxes: one for the value, and one for the keys of the other versions.
+const CONTENT_HEIGHT: u16 = 2;
+/// The minimum height of the details below the boxes.
+const MIN_DETAILS_HEIGHT: u16 = 6;
+/// From this width on, the boxes have wider margins, and the other managers can have boxes of their own.
+const MIN_WIDTH_FOR_SIDE_BOXES: u16 = 70;
+/// The lines that the picture needs in addition to the borders of the other managers' boxes.
+const SIDE_BOXES_EXTRA_HEIGHT: u16 = 5;
+const MIN_SIDE_BOX_WIDTH: u16 = 20;
+const MAX_SIDE_BOX_HEIGHT: u16 = 11;
+/// The columns of the section's title line that hold neither the title nor the note.
+const SECTION_TITLE_SPACING: usize = 6;
+/// The columns of a box's top border that hold neither its title nor its note.
+const BOX_TITLE_SPACING: usize = 10;
+/// The maximum number of dots that stand for the hidden value.
+const MAX_VALUE_DOTS: usize = 8;
 
-/// The layers as they are drawn.
+/// The layers of keys, arranged for drawing.
 struct Picture<'a> {
     model: &'a Model,
-    /// From the outside in.
+    /// The nested layers, from the outside in.
     nested: Vec<Layer>,
-    /// The disk keys of the other managers.
-    others: Vec<Layer>,
-    selected: Option<&'a str>,
-    /// The selected theft, while its list has the focus. What it opens is red.
+    /// The disk keys of the managers that are not among the nested layers.
+    other_disks: Vec<Layer>,
+    /// The key of the selected layer's row, while the list of layers has the focus.
+    selected_key: Option<&'a str>,
+    /// The selected theft, while the list of thefts has the focus. The layers that it opens are drawn in red.
     theft: Option<&'a Theft>,
 }
 
-/// How the boxes use their room.
+/// How the boxes use the available space.
 #[derive(Clone, Copy)]
 struct Spacing {
-    /// The columns between a border and what is inside it.
+    /// The columns between a border and the content of its box.
     margin: u16,
-    are_others_beside: bool,
+    /// Whether the other managers have boxes of their own. Otherwise they share one line.
+    has_side_boxes: bool,
     /// Whether the captions have lines of their own. Otherwise they are written on the bottom borders.
     are_captions_inside: bool,
-    /// The lines that nothing needs.
-    air: u16,
+    /// The number of lines that are left over for blank lines.
+    spare_lines: u16,
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let is_focused = list::is_focused(model, ListId::Keys);
+    let has_focus = list::is_focused(model, ListId::Keys);
     let title = "What protects a value";
-    let note = choice(model, usize::from(area.width).saturating_sub(title.len() + 6));
-    let inner = below(canvas.section(area, title, note, is_focused), gap_below_title(area));
-    let picture = Picture::of(model);
-    let height = inner.height.min(HEIGHT_PER_BOX * to_u16(picture.nested.len()) + 2);
-    let boxes = Rect { height, ..inner }.inner(Margin::new(1, 0));
-    picture.draw(canvas, boxes);
-    let rest = below(inner, boxes.height + 1);
-    if is_focused
-        && rest.height >= DETAILS_MIN
-        && let Some(facts) = selection::details(model)
+    let note = secret_selector(model, usize::from(area.width).saturating_sub(title.len() + SECTION_TITLE_SPACING));
+    let inner = below(canvas.section(area, title, note, has_focus), gap_below_title(area));
+
+    let picture = Picture::new(model);
+    let max_height = MAX_HEIGHT_PER_BOX * to_u16(picture.nested.len()) + CONTENT_HEIGHT;
+    let picture_area = first_lines(inner, max_height).inner(Margin::new(MARGIN, 0));
+    picture.draw(canvas, picture_area);
+
+    let details_area = below(inner, picture_area.height + BLANK_LINE);
+    if has_focus
+        && details_area.height >= MIN_DETAILS_HEIGHT
+        && let Some(layer_details) = selection::details(model)
     {
-        details::draw(canvas, rest, &facts);
+        details::draw(canvas, details_area, &layer_details);
     }
 }
 
-/// The chosen secret between the arrows that change it, and its place among the others if that fits.
-fn choice(model: &Model, width: usize) -> Text {
+/// The name and the position of the chosen secret, between the arrows that choose another one. The name is left out if
+/// it does not fit into `width`.
+fn secret_selector(model: &Model, width: usize) -> Text {
     let Some(list) = model.list(ListId::KeyValues) else { return Text::default() };
-    let (Some(secret), Some(at)) = (values::chosen(model), list.position()) else { return Text::default() };
-    let arrow = |symbol: &str, leads_on: bool| if leads_on { key(symbol) } else { line(symbol) };
-    let between_arrows = |text: Text| {
-        arrow(symbol::LEFT, at > 0) + " ".into() + text + " ".into() + arrow(symbol::RIGHT, at + 1 < list.keys.len())
+    let (Some(secret), Some(index)) = (values::chosen(model), list.position()) else { return Text::default() };
+    let left_arrow = if index > 0 { key(symbol::LEFT) } else { line(symbol::LEFT) };
+    let right_arrow = if index + 1 < list.keys.len() { key(symbol::RIGHT) } else { line(symbol::RIGHT) };
+
+    let number = format::number(index + 1);
+    let position = if list.filter.is_empty() {
+        dim(format!("{number} of {}", format::number(list.total)))
+    } else {
+        warning(format!("/{}: {number} of {}", list.filter.text(), list.count()))
     };
-    let count = if list.filter.is_empty() { format::number(list.total) } else { list.count() };
-    let place = format!("{} of {count}", format::number(at + 1));
-    let place = if list.filter.is_empty() { dim(place) } else { warning(format!("/{}: {place}", list.filter.text())) };
-    let whole = between_arrows(strong(shown(&secret.name)) + "  ".into() + place.clone());
-    if whole.width() <= width { whole } else { between_arrows(place) }
+
+    let with_name = strong(shown(&secret.name)) + "  ".into() + position.clone();
+    let long_text = join_texts([left_arrow.clone(), with_name, right_arrow.clone()], " ");
+    if long_text.width() <= width { long_text } else { join_texts([left_arrow, position, right_arrow], " ") }
 }
 
 impl<'a> Picture<'a> {
-    /// The open disk key is the selected one, or else the first.
-    fn of(model: &'a Model) -> Self {
-        let selected = model.selected(ListId::Keys).filter(|_| list::is_focused(model, ListId::Keys));
-        let all = layers::all(model);
-        let disks = || all.iter().filter(|layer| layer.hostname.is_some());
-        let open = disks().find(|disk| Some(disk.key.as_str()) == selected).or_else(|| disks().next());
-        let open = open.map(|disk| disk.key.clone());
-        let (nested, others) = all.into_iter().partition(|it| it.hostname.is_none() || Some(&it.key) == open.as_ref());
+    /// Nests the selected disk key, or the first one if no disk key is selected.
+    fn new(model: &'a Model) -> Self {
+        let selected_key = if list::is_focused(model, ListId::Keys) { model.selected(ListId::Keys) } else { None };
         let theft = if list::is_focused(model, ListId::Stolen) { stolen::selected(model) } else { None };
-        Self { model, nested, others, selected, theft }
+
+        let all_layers = layers::all(model);
+        let mut disks = all_layers.iter().filter(|layer| is_disk_key(layer));
+        let selected_disk = disks.clone().find(|disk| Some(disk.key.as_str()) == selected_key);
+        let nested_disk_key = selected_disk.or(disks.next()).map(|disk| disk.key.clone());
+        let (nested, other_disks) = all_layers
+            .into_iter()
+            .partition(|layer| !is_disk_key(layer) || Some(&layer.key) == nested_disk_key.as_ref());
+        Self { model, nested, other_disks, selected_key, theft }
     }
 
     fn spacing(&self, area: Rect) -> Spacing {
-        let margin = if area.width >= BESIDE_FROM { 2 } else { 1 };
-        // The borders, the value and the other versions.
-        let needed = 2 * to_u16(self.nested.len()) + 2;
-        let are_others_beside =
-            !self.others.is_empty() && area.width >= BESIDE_FROM && area.height >= 2 * to_u16(self.others.len()) + 5;
-        let needed = needed + u16::from(!self.others.is_empty() && !are_others_beside);
+        let is_wide = area.width >= MIN_WIDTH_FOR_SIDE_BOXES;
+        let margin = if is_wide { 2 } else { 1 };
+        let side_boxes_height = 2 * BORDER * to_u16(self.other_disks.len()) + SIDE_BOXES_EXTRA_HEIGHT;
+        let has_side_boxes = !self.other_disks.is_empty() && is_wide && area.height >= side_boxes_height;
+
+        let mut needed_height = 2 * BORDER * to_u16(self.nested.len()) + CONTENT_HEIGHT;
+        if !self.other_disks.is_empty() && !has_side_boxes {
+            needed_height += 1;
+        }
+
         let mut width = area.width;
-        let mut captions = 0;
+        let mut captions_height = 0;
         for (depth, layer) in self.nested.iter().enumerate() {
-            width = width.saturating_sub(2 + 2 * margin);
-            captions += to_u16(caption(layer, width).len());
-            if depth == 0 && are_others_beside {
-                width -= beside_width(width) + margin;
+            width = width.saturating_sub(2 * (BORDER + margin));
+            captions_height += to_u16(caption(layer, width).len());
+            if depth == 0 && has_side_boxes {
+                width -= side_box_width(width) + margin;
             }
         }
-        let are_captions_inside = area.height >= needed + captions;
-        let air = area.height.saturating_sub(needed + if are_captions_inside { captions } else { 0 });
-        Spacing { margin, are_others_beside, are_captions_inside, air }
+        let are_captions_inside = area.height >= needed_height + captions_height;
+        if are_captions_inside {
+            needed_height += captions_height;
+        }
+        Spacing { margin, has_side_boxes, are_captions_inside, spare_lines: area.height.saturating_sub(needed_height) }
     }
 
-    fn draw(&self, canvas: &mut Canvas<'_>, whole: Rect) {
-        let spacing = self.spacing(whole);
-        let mut row_of_line = vec![NO_ROW; whole.height.into()];
-        let rows = self.model.list(ListId::Keys);
-        let mut area = whole;
+    fn draw(&self, canvas: &mut Canvas<'_>, whole_area: Rect) {
+        let spacing = self.spacing(whole_area);
+        let list = self.model.list(ListId::Keys);
+        let mut row_of_line = vec![NO_ROW; whole_area.height.into()];
+        let mut area = whole_area;
         for (depth, layer) in self.nested.iter().enumerate() {
-            // A click selects the innermost box on its line.
-            let row = rows.and_then(|list| list.keys.iter().position(|key| *key == layer.key));
-            for line in row_of_line.iter_mut().skip((area.y - whole.y).into()).take(area.height.into()) {
+            // A click selects the innermost box on its line, so inner boxes overwrite the rows of outer ones.
+            let row = list.and_then(|list| list.keys.iter().position(|key| *key == layer.key));
+            for line in row_of_line.iter_mut().skip((area.y - whole_area.y).into()).take(area.height.into()) {
                 *line = row.unwrap_or(NO_ROW);
             }
+
             area = self.draw_layer(canvas, area, layer, spacing, self.nested.len() - depth - 1);
             if depth == 0 {
-                area = self.draw_others(canvas, area, spacing);
+                area = self.draw_other_disks(canvas, area, spacing);
             }
             if area.is_empty() {
                 break;
             }
         }
         self.draw_value(canvas, area, spacing);
-        if let Some(list) = rows {
+
+        if let Some(list) = list {
             let viewport = canvas.geometry.viewport(ListId::Keys, list);
             viewport.scroll_to(None, list.keys.len(), list.keys.len());
-            viewport.set_lines(whole, row_of_line);
+            viewport.set_lines(whole_area, row_of_line);
         }
     }
 
-    /// Draws a box that has `inner_boxes` inside it. Returns the area for its content.
+    /// Draws the box and the caption of a layer that has `inner_box_count` boxes inside it. Returns the area that is
+    /// left for those boxes, or for the value.
     fn draw_layer(
         &self,
         canvas: &mut Canvas<'_>,
         area: Rect,
         layer: &Layer,
         spacing: Spacing,
-        inner_boxes: usize,
+        inner_box_count: usize,
     ) -> Rect {
-        let mut inner = self.frame(canvas, area, layer, &layer.name, &layer.note).inner(Margin::new(spacing.margin, 0));
+        /// The first spare lines are left to the value.
+        const SPARE_LINES_FOR_VALUE: u16 = 2;
+
+        let inside_border = self.draw_border(canvas, area, layer, &layer.name, &layer.note);
+        let mut inner = inside_border.inner(Margin::new(spacing.margin, 0));
         if !spacing.are_captions_inside {
-            on_bottom_border(canvas, area, short_caption(layer));
-        } else if inner_boxes > 0 {
+            draw_on_bottom_border(canvas, area, short_caption(layer));
+        } else if inner_box_count > 0 {
             let lines = caption(layer, inner.width);
-            let used = to_u16(lines.len());
-            write(canvas, inner, lines);
-            inner = below(inner, used);
+            let caption_height = to_u16(lines.len());
+            draw_without_margins(canvas, inner, lines);
+            inner = below(inner, caption_height);
         }
-        if inner_boxes == 0 || inner.is_empty() {
+        if inner_box_count == 0 || inner.is_empty() {
             return inner;
         }
-        // The value gets the first two lines of air, then each box from the inside out one above, then one below.
-        let rank = 2 + to_u16(inner_boxes);
-        inner = below(inner, u16::from(spacing.air >= rank));
-        if inner_boxes == 1 && Capabilities::of(&self.model.cluster).has_master_key {
+
+        // Further spare lines go above each inner box, from the inside out, and after that also below them.
+        let min_spare_for_gap_above = SPARE_LINES_FOR_VALUE + to_u16(inner_box_count);
+        let min_spare_for_gap_below = min_spare_for_gap_above + 2;
+        inner = below(inner, blank_line_if(spacing.spare_lines >= min_spare_for_gap_above));
+        let is_master_key = inner_box_count == 1 && Capabilities::of(&self.model.cluster).has_master_key;
+        if is_master_key {
             let is_open = self.theft.is_some_and(|theft| theft.opens == Opens::Everything && layer.is_opened_by(theft));
-            let versions = values::chosen(self.model).map(|secret| other_versions(secret, is_open, inner.width));
-            inner = last_line(canvas, inner, versions.unwrap_or_default());
-        } else if spacing.air >= rank + 2 {
-            inner.height = inner.height.saturating_sub(1);
+            let versions = values::chosen(self.model).map(|secret| other_version_keys(secret, is_open, inner.width));
+            inner = draw_on_last_line(canvas, inner, versions.unwrap_or_default());
+        } else if spacing.spare_lines >= min_spare_for_gap_below {
+            inner.height = inner.height.saturating_sub(BLANK_LINE);
         }
         inner
     }
 
-    /// A backup has only the keys of the versions that existed then.
-    fn is_opened(&self, layer: &Layer, theft: &Theft) -> bool {
-        let is_spared = values::chosen(self.model).is_some_and(|secret| !stolen::exposes(self.model, theft, secret));
-        layer.is_opened_by(theft) && !(layer.key == layers::VERSION && is_spared)
+    /// Whether the selected theft gives the thief the key of this layer.
+    fn is_opened_by_theft(&self, layer: &Layer) -> bool {
+        let Some(theft) = self.theft else { return false };
+        // A thief has only one disk, which is the one among the nested layers.
+        let is_nested = self.nested.iter().any(|nested| nested.key == layer.key);
+        if !is_nested || !layer.is_opened_by(theft) {
+            return false;
+        }
+        // The thief may still lack this version's key. For example, a backup has only the versions that existed then.
+        layer.key != layers::VERSION
+            || values::chosen(self.model).is_none_or(|secret| stolen::exposes(self.model, theft, secret))
     }
 
-    /// Draws the border of a key with its title. Returns the area inside.
-    fn frame(&self, canvas: &mut Canvas<'_>, area: Rect, layer: &Layer, name: &str, note: &str) -> Rect {
-        let is_selected = self.selected == Some(layer.key.as_str());
-        // Of the disks, a thief has only the one that is drawn open.
-        let is_nested = self.nested.iter().any(|nested| nested.key == layer.key);
-        let is_opened = is_nested && self.theft.is_some_and(|theft| self.is_opened(layer, theft));
-        let (tone, title, note) = if is_opened {
-            (Tone::Bad, bad(format!("{} {name}", symbol::BAD)), "open")
+    /// Draws the border of a layer with its name and note. Returns the area inside.
+    fn draw_border(&self, canvas: &mut Canvas<'_>, area: Rect, layer: &Layer, name: &str, note: &str) -> Rect {
+        let is_selected = self.selected_key == Some(layer.key.as_str());
+        let inner = if self.is_opened_by_theft(layer) {
+            canvas.boxed(area, Border::Broken(Tone::Bad), bad(format!("{} {name}", symbol::BAD)), bad("open"))
         } else {
-            (if is_selected { Tone::Accent } else { layer.tone }, symbol(layer) + strong(format!(" {name}")), note)
+            let tone = if is_selected { Tone::Accent } else { layer.tone };
+            let border = if layer.is_broken { Border::Broken(tone) } else { Border::Solid(tone) };
+            let title = layer_symbol(layer) + strong(format!(" {name}"));
+            // A note that does not fit is cut at its semicolon.
+            let note_fits = title.width() + note.len() + BOX_TITLE_SPACING <= usize::from(area.width);
+            let note = if note_fits { note } else { note.split(';').next().unwrap_or_default() };
+            canvas.boxed(area, border, title, dim(note))
         };
-        let border = if layer.is_broken || is_opened { Border::Broken(tone) } else { Border::Solid(tone) };
-        // A note that does not fit loses its second part.
-        let fits = title.width() + note.len() + 10 <= usize::from(area.width);
-        let note = if fits { note } else { note.split(';').next().unwrap_or_default() };
-        let inner = canvas.boxed(area, border, title, if is_opened { bad(note) } else { dim(note) });
+
         if is_selected && area.height > 1 {
-            canvas.highlight(Rect { height: 1, ..area });
-            // The terminal's cursor would hide the corner.
+            canvas.highlight(line_at(area, area.y));
+            // The terminal's cursor is placed left of the box, because it would hide the corner.
             canvas.cursor = Some(Position::new(area.x.saturating_sub(1), area.y));
         }
         inner
     }
 
-    /// Returns the area that is left for the open disk key.
-    fn draw_others(&self, canvas: &mut Canvas<'_>, area: Rect, spacing: Spacing) -> Rect {
-        if self.others.is_empty() {
+    /// Draws the disk keys of the other managers. Returns the area that is left for the nested disk key.
+    fn draw_other_disks(&self, canvas: &mut Canvas<'_>, area: Rect, spacing: Spacing) -> Rect {
+        if self.other_disks.is_empty() {
             return area;
         }
-        if !spacing.are_others_beside {
-            return last_line(canvas, area, other_disks(&self.others, area.width));
+        if !spacing.has_side_boxes {
+            return draw_on_last_line(canvas, area, disks_in_one_line(&self.other_disks, area.width));
         }
-        let width = beside_width(area.width);
-        let height = (area.height / to_u16(self.others.len())).min(BESIDE_HEIGHT_MAX);
-        let mut place = Rect { x: area.right() - width, width, height, ..area };
-        for disk in &self.others {
-            let inner = self.frame(canvas, place, disk, disk.hostname.as_deref().unwrap_or_default(), "");
-            let inner = inner.inner(Margin::new(1, 0));
-            let lines = closed_disk(disk, width.saturating_sub(4));
+
+        let width = side_box_width(area.width);
+        let height = (area.height / to_u16(self.other_disks.len())).min(MAX_SIDE_BOX_HEIGHT);
+        let mut box_area = Rect { x: area.right() - width, width, height, ..area };
+        for disk in &self.other_disks {
+            let hostname = disk.hostname.as_deref().unwrap_or_default();
+            let inner = self.draw_border(canvas, box_area, disk, hostname, "").inner(Margin::new(MARGIN, 0));
+            let lines = side_box_lines(disk, width.saturating_sub(2 * BOX_INSET));
             if inner.is_empty() {
-                on_bottom_border(canvas, place, lines.into_iter().next().unwrap_or_default());
+                draw_on_bottom_border(canvas, box_area, lines.into_iter().next().unwrap_or_default());
             } else {
-                write_centred(canvas, inner, lines);
+                let lines_above = inner.height.saturating_sub(to_u16(lines.len())) / 2;
+                draw_without_margins(canvas, below(inner, lines_above), lines);
             }
-            place.y += height;
+            box_area.y += height;
         }
         Rect { width: area.width.saturating_sub(width + spacing.margin), ..area }
     }
 
-    /// Draws the value, and below it the caption of the innermost box.
+    /// Draws the value and the caption of the innermost box below it, centred vertically in that box.
     fn draw_value(&self, canvas: &mut Canvas<'_>, area: Rect, spacing: Spacing) {
+        const VALUE_HEIGHT: u16 = 1;
+        const MIN_SPARE_LINES_FOR_GAP: u16 = 3;
+
         if area.is_empty() {
             return;
         }
-        let innermost = self.nested.last().filter(|_| spacing.are_captions_inside);
-        let lines = innermost.map(|layer| caption(layer, area.width)).unwrap_or_default();
-        let spare = area.height.saturating_sub(1 + to_u16(lines.len()));
-        let gap = u16::from(spare >= 3);
-        let area = below(area, (spare - gap) / 2);
+        let caption = match self.nested.last() {
+            Some(innermost) if spacing.are_captions_inside => caption(innermost, area.width),
+            _ => Vec::new(),
+        };
+        let spare_lines = area.height.saturating_sub(VALUE_HEIGHT + to_u16(caption.len()));
+        let gap = blank_line_if(spare_lines >= MIN_SPARE_LINES_FOR_GAP);
+        let area = below(area, (spare_lines - gap) / 2);
+
         match values::chosen(self.model) {
             Some(secret) if secret.current != 0 => {
                 let is_exposed = self.theft.is_some_and(|theft| stolen::exposes(self.model, theft, secret));
                 let tint = if is_exposed { Tint::Bad } else { Tint::Good };
-                canvas.chip((area.x, area.y), area.width, value(secret, is_exposed, area.width), tint)
+                canvas.chip((area.x, area.y), area.width, value_label(secret, is_exposed, area.width), tint)
             }
             Some(secret) => canvas.text((area.x, area.y), area.width, plain(shown(&secret.name)) + dim(": no value")),
-            None => canvas.text((area.x, area.y), area.width, dim(why_no_value(self.model))),
+            None => canvas.text((area.x, area.y), area.width, dim(no_secret_message(self.model))),
         };
-        write(canvas, below(area, 1 + gap), lines);
+        draw_without_margins(canvas, below(area, VALUE_HEIGHT + gap), caption);
     }
 }
 
-fn beside_width(inner_width: u16) -> u16 {
-    BESIDE_WIDTH.max(inner_width / 4).min(inner_width)
+fn is_disk_key(layer: &Layer) -> bool {
+    layer.hostname.is_some()
 }
 
-fn symbol(layer: &Layer) -> Text {
+/// The width of the other managers' boxes: a quarter of the box around them, within limits.
+fn side_box_width(available_width: u16) -> u16 {
+    MIN_SIDE_BOX_WIDTH.max(available_width / 4).min(available_width)
+}
+
+/// The symbol of the layer's alert if it has one, and otherwise a key in the layer's colour.
+fn layer_symbol(layer: &Layer) -> Text {
     match &layer.alert {
         Some(alert) => styled(alert.symbol(), alert.tone()),
         None => styled(symbol::KEY, layer.tone),
     }
 }
 
-fn wrapped(text: &str, width: u16, tone: Tone) -> Vec<Text> {
-    wrap(text, width.into()).into_iter().map(|part| styled(part, tone)).collect()
-}
-
-/// What the key encrypts, and what is wrong with it.
+/// Says what the layer's key encrypts, followed by its alert if it has one.
 fn caption(layer: &Layer, width: u16) -> Vec<Text> {
     let size = layer.bytes.map(|bytes| format!(", {}", format::size(bytes))).unwrap_or_default();
-    let mut lines = wrapped(&format!("{}{size}", layer.purpose), width, Tone::Dim);
+    let mut lines = wrap_styled(&format!("{}{size}", layer.purpose), width.into(), Tone::Dim);
     if let Some(alert) = &layer.alert {
-        lines.extend(wrapped(&alert.text(), width, alert.tone()));
+        lines.extend(wrap_styled(&alert.text(), width.into(), alert.tone()));
     }
     lines
 }
 
-/// The more important part of the caption.
+/// A caption for a single line: the layer's alert if it has one, and otherwise its purpose.
 fn short_caption(layer: &Layer) -> Text {
     match &layer.alert {
         Some(alert) => styled(alert.text(), alert.tone()),
@@ -290,14 +346,14 @@ fn short_caption(layer: &Layer) -> Text {
     }
 }
 
-/// The content of the box of another manager's disk key, most important first.
-fn closed_disk(disk: &Layer, width: u16) -> Vec<Text> {
+/// The lines in the box of another manager's disk key, with the most important one first.
+fn side_box_lines(disk: &Layer, width: u16) -> Vec<Text> {
     let mut lines = match &disk.alert {
-        Some(Alert::Replacing(step)) => {
-            let progress = bar(step - 1, keys::STEPS.len() as u64, width.into(), Tone::Accent);
+        Some(Alert::Replacing(running_step)) => {
+            let progress = bar(running_step - 1, keys::STEPS.len() as u64, width.into(), Tone::Accent);
             vec![styled("changing key", Tone::Accent), progress]
         }
-        Some(alert) => wrapped(&alert.text(), width, alert.tone()),
+        Some(alert) => wrap_styled(&alert.text(), width.into(), alert.tone()),
         None => vec![dim("its own disk key"), dim(&disk.note)],
     };
     let inner_keys = styled(symbol::KEY, Tone::SecondTask) + " ".into() + styled(symbol::KEY, Tone::FourthTask);
@@ -305,57 +361,64 @@ fn closed_disk(disk: &Layer, width: u16) -> Vec<Text> {
     lines
 }
 
-/// The disk keys of the other managers on one line, with their names if those fit.
-fn other_disks(disks: &[Layer], width: u16) -> Text {
-    let mut named = Text::default();
+/// The disk keys of the other managers on one line, with their hostnames if those fit.
+fn disks_in_one_line(disks: &[Layer], width: u16) -> Text {
+    let mut with_names = Text::default();
     let mut symbols = Text::default();
     for disk in disks {
-        named = named + symbol(disk) + plain(format!(" {}  ", disk.hostname.as_deref().unwrap_or_default()));
-        symbols = symbols + symbol(disk) + " ".into();
+        let hostname = disk.hostname.as_deref().unwrap_or_default();
+        with_names = with_names + layer_symbol(disk) + plain(format!(" {hostname}  "));
+        symbols = symbols + layer_symbol(disk) + " ".into();
     }
-    let counted = symbols + dim(format::count(disks.len(), "other disk key"));
-    let choices = [named.clone() + dim("own disk keys"), named];
-    choices.into_iter().find(|text| text.width() <= width.into()).unwrap_or(counted)
+    let with_count = symbols + dim(format::count(disks.len(), "other disk key"));
+    first_that_fits([with_names.clone() + dim("own disk keys"), with_names], width.into()).unwrap_or(with_count)
 }
 
-/// The keys of the versions that are not current, newest first, as many as fit.
-fn other_versions(secret: &Secret, is_open: bool, width: u16) -> Text {
+/// Lists the keys of the secret's other versions, newest first, as far as they fit. `are_stolen` says that the selected
+/// theft gives the thief all keys that still exist.
+fn other_version_keys(secret: &Secret, are_stolen: bool, width: u16) -> Text {
     let mut text = Text::default();
-    let mut is_explained = false;
+    let mut has_explained_symbol = false;
     for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
         let name = format!(" v{}", version.number);
-        let entry = if !version.key_check.is_empty() && is_open {
-            bad(format!("{}{name}", symbol::BAD))
-        } else if !version.key_check.is_empty() {
-            styled(symbol::KEY, Tone::FourthTask) + dim(name)
-        } else if std::mem::replace(&mut is_explained, true) {
+        let is_destroyed = version.key_check.is_empty();
+        let item = if is_destroyed && has_explained_symbol {
             line(symbol::DESTROYED_KEY) + dim(name)
-        } else {
+        } else if is_destroyed {
+            has_explained_symbol = true;
             line(symbol::DESTROYED_KEY) + dim(format!("{name}: key destroyed"))
+        } else if are_stolen {
+            bad(format!("{}{name}", symbol::BAD))
+        } else {
+            styled(symbol::KEY, Tone::FourthTask) + dim(name)
         };
-        let entry = if text.width() == 0 { entry } else { Text::from("  ") + entry };
-        if text.width() + entry.width() > width.into() {
+
+        let item = if text.width() == 0 { item } else { Text::from("  ") + item };
+        if text.width() + item.width() > width.into() {
             return text + dim(symbol::MORE.to_string());
         }
-        text = text + entry;
+        text = text + item;
     }
     if text.width() == 0 { dim("no other version") } else { text }
 }
 
-/// The name and version of the value, and dots in its place as far as they fit.
-fn value(secret: &Secret, is_exposed: bool, width: u16) -> Text {
+/// The name and version of the value, for a chip of at most `width` columns. If there is space, they are followed by
+/// dots that stand for the value, or by a warning that a thief can read it.
+fn value_label(secret: &Secret, is_exposed: bool, width: u16) -> Text {
+    let text_width = usize::from(width.saturating_sub(2 * MARGIN));
     let name = strong(shown(&secret.name)) + plain(format!(" v{}", secret.current));
     if is_exposed {
-        let fits = name.width() + " readable".len() + 4 <= usize::from(width);
-        return bad(format!("{} ", symbol::BAD)) + name + bad(if fits { " readable" } else { "" });
+        let label = bad(format!("{} ", symbol::BAD)) + name;
+        let suffix = bad(" readable");
+        return if label.width() + suffix.width() <= text_width { label + suffix } else { label };
     }
-    match usize::from(width).saturating_sub(name.width() + 3).min(8) {
+    match text_width.saturating_sub(name.width() + 1).min(MAX_VALUE_DOTS) {
         0 => name,
-        dots => name + dim(format!(" {}", symbol::HIDDEN.repeat(dots))),
+        dot_count => name + dim(format!(" {}", symbol::HIDDEN.repeat(dot_count))),
     }
 }
 
-fn why_no_value(model: &Model) -> &'static str {
+fn no_secret_message(model: &Model) -> &'static str {
     if model.cluster.left_out.all > 0 {
         "loading secrets"
     } else if model.list(ListId::KeyValues).is_some_and(|list| !list.filter.is_empty()) {
@@ -365,28 +428,26 @@ fn why_no_value(model: &Model) -> &'static str {
     }
 }
 
-fn write(canvas: &mut Canvas<'_>, area: Rect, lines: Vec<Text>) {
+fn draw_without_margins(canvas: &mut Canvas<'_>, area: Rect, lines: Vec<Text>) {
     for (y, text) in (area.y..area.bottom()).zip(lines) {
         canvas.text((area.x, y), area.width, text);
     }
 }
 
-fn write_centred(canvas: &mut Canvas<'_>, area: Rect, lines: Vec<Text>) {
-    let above = area.height.saturating_sub(to_u16(lines.len())) / 2;
-    write(canvas, below(area, above), lines);
-}
+/// Draws a text on the last line of the area, unless that would leave too few lines for a box. Returns the area above.
+fn draw_on_last_line(canvas: &mut Canvas<'_>, area: Rect, text: Text) -> Rect {
+    const MIN_BOX_HEIGHT: u16 = 2 * BORDER + 1;
 
-/// Writes on the last line of the area, unless that is needed for a box. Returns the area above.
-fn last_line(canvas: &mut Canvas<'_>, area: Rect, text: Text) -> Rect {
-    if area.height < 4 {
+    if area.height <= MIN_BOX_HEIGHT {
         return area;
     }
     canvas.text((area.x, area.bottom() - 1), area.width, text);
-    Rect { height: area.height - 1, ..area }
+    first_lines(area, area.height - 1)
 }
 
-fn on_bottom_border(canvas: &mut Canvas<'_>, area: Rect, text: Text) {
-    if area.height > 1 {
-        canvas.text((area.x + 2, area.bottom() - 1), area.width.saturating_sub(3), Text::from(" ") + text + " ".into());
+fn draw_on_bottom_border(canvas: &mut Canvas<'_>, box_area: Rect, text: Text) {
+    if box_area.height > 1 {
+        let width = box_area.width.saturating_sub(BOX_INSET + BORDER);
+        canvas.text((box_area.x + BOX_INSET, box_area.bottom() - BORDER), width, Text::from(" ") + text + " ".into());
     }
 }

@@ -1,5 +1,5 @@
-//! Draws the screen Keys: the layers of keys around a value, beside them what a thief would get, and below both who is
-//! trusted and the key changes. A small screen leaves out the parts that do not have the focus.
+//! Draws the Keys screen. Its upper part shows the layers of keys around a value, and beside them what a thief would
+//! get. Below are the certificates and tokens, and the key changes. A small screen shows only the part with the focus.
 
 mod layers;
 mod stolen;
@@ -8,93 +8,110 @@ mod trusted;
 use ratatui::layout::Rect;
 
 use super::Canvas;
-use super::parts::layout::{Height, columns, stack};
+use super::parts::layout::{BLANK_LINE, Height, TABLE_HEADER_HEIGHT, blank_line_if, split_columns, stack};
 use super::parts::list;
 use crate::model::{ListId, Model, ScreenId};
 use crate::widgets::{Text, below};
 
-/// The least width for the layers beside the thefts.
-const SIDE_BY_SIDE: u16 = 72;
-/// The heights of the upper part: for the boxes without air, and beyond which it would be empty.
-const UPPER_MIN: u16 = 12;
-const UPPER_MAX: u16 = 35;
-const TRUSTED_MIN: u16 = 4;
-/// A title, the headings and one row.
-const CHANGES_MIN: u16 = 3;
-/// Below this height, the spare lines go to the certificates.
-const ROOMY: u16 = 24;
+/// The minimum width for drawing the layers and the thefts side by side.
+const MIN_SIDE_BY_SIDE_WIDTH: u16 = 72;
+/// The height of the upper part if its boxes have no blank lines.
+const MIN_UPPER_HEIGHT: u16 = 12;
+/// The upper part has no use for more lines than this.
+const MAX_UPPER_HEIGHT: u16 = 35;
+const MIN_TRUSTED_HEIGHT: u16 = 4;
+const MIN_CHANGES_HEIGHT: u16 = TABLE_HEADER_HEIGHT + 1;
+/// On a lower screen, the upper part stays small, and the spare lines go to the certificates.
+const MIN_SPACIOUS_HEIGHT: u16 = 24;
 /// From this height on, key changes are also shown after they have finished.
-const TALL: u16 = 30;
+const MIN_HEIGHT_FOR_PAST_CHANGES: u16 = 30;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    // A list that is left out must not take clicks at its earlier place.
+    // Forget where the lists were in the previous frame, so that a list that is not drawn does not receive clicks.
     for id in ScreenId::Keys.lists() {
         if let Some(list) = model.list(*id) {
             canvas.geometry.viewport(*id, list).set_lines(Rect::default(), []);
         }
     }
-    if area.width < SIDE_BY_SIDE || area.height < UPPER_MIN + TRUSTED_MIN + CHANGES_MIN {
-        return focused_part(canvas, area, model);
+    let min_height = MIN_UPPER_HEIGHT + MIN_TRUSTED_HEIGHT + MIN_CHANGES_HEIGHT;
+    if area.width < MIN_SIDE_BY_SIDE_WIDTH || area.height < min_height {
+        draw_focused_part(canvas, area, model);
+        return;
     }
-    let [upper, trusted, changes] = parts(area, model);
-    let [left, right] = split(upper);
-    layers::draw(canvas, left, model);
-    if stolen::has_room_to_explain(right) {
-        stolen::draw(canvas, right, model);
+
+    let [upper_area, trusted_area, changes_area] = split_vertically(area, model);
+    let [layers_area, thefts_area] = split_upper_part(upper_area);
+    layers::draw(canvas, layers_area, model);
+    if stolen::has_space_for_explanation(thefts_area) {
+        stolen::draw(canvas, thefts_area, model);
     } else {
-        stolen::draw_list(canvas, right, model);
+        stolen::draw_list(canvas, thefts_area, model);
+        // While the thefts have the focus, their explanation replaces the lower parts.
         if model.focused() == ListId::Stolen {
-            return stolen::explain(canvas, below(area, trusted.y - area.y), model);
+            stolen::draw_explanation(canvas, below(area, trusted_area.y - area.y), model);
+            return;
         }
     }
-    trusted::draw(canvas, trusted, model);
-    draw_changes(canvas, changes, model);
+    trusted::draw(canvas, trusted_area, model);
+    draw_changes(canvas, changes_area, model);
 }
 
-/// The areas of the upper part, of the certificates and of the key changes.
-fn parts(area: Rect, model: &Model) -> [Rect; 3] {
-    let changes = changes_height(model, area);
-    if area.height < ROOMY && changes == 0 {
-        // Empty lines below the first titles and above the next one are worth two certificates.
-        let upper = Rect { height: UPPER_MIN + 1, ..area };
-        return [upper, below(area, upper.height + 1), Rect::default()];
+/// Returns the areas of the upper part, of the certificates and tokens, and of the key changes.
+fn split_vertically(area: Rect, model: &Model) -> [Rect; 3] {
+    let changes_height = changes_height(model, area);
+    let is_spacious = area.height >= MIN_SPACIOUS_HEIGHT;
+    if !is_spacious && changes_height == 0 {
+        // Add a blank line below the upper titles and one below the upper part, even if that hides two certificates.
+        let upper_area = Rect { height: MIN_UPPER_HEIGHT + BLANK_LINE, ..area };
+        return [upper_area, below(area, upper_area.height + BLANK_LINE), Rect::default()];
     }
-    let upper = Height::new(UPPER_MIN, if area.height < ROOMY { UPPER_MIN } else { UPPER_MAX });
-    stack(area, [upper, Height::new(TRUSTED_MIN, trusted::height(model)), Height::new(CHANGES_MIN, changes)])
+    stack(
+        area,
+        [
+            Height::new(MIN_UPPER_HEIGHT, if is_spacious { MAX_UPPER_HEIGHT } else { MIN_UPPER_HEIGHT }),
+            Height::new(MIN_TRUSTED_HEIGHT, trusted::height(model)),
+            Height::new(MIN_CHANGES_HEIGHT, changes_height),
+        ],
+    )
 }
 
-/// The empty lines below a title of the upper part.
+/// The number of blank lines below a title of the upper part.
 fn gap_below_title(area: Rect) -> u16 {
-    u16::from(area.height > UPPER_MIN)
+    blank_line_if(area.height > MIN_UPPER_HEIGHT)
 }
 
-fn focused_part(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+/// Draws only the part that has the focus, for a screen that is too small for all parts.
+fn draw_focused_part(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     match model.focused() {
         ListId::Certificates | ListId::Tokens => trusted::draw(canvas, area, model),
         ListId::KeyChanges => draw_changes(canvas, area, model),
         ListId::Stolen => stolen::draw(canvas, area, model),
-        _ if area.width < SIDE_BY_SIDE => layers::draw(canvas, area, model),
+        _ if area.width < MIN_SIDE_BY_SIDE_WIDTH => layers::draw(canvas, area, model),
         _ => {
-            let [left, right] = split(area);
-            layers::draw(canvas, left, model);
-            stolen::draw_list(canvas, right, model);
+            let [layers_area, thefts_area] = split_upper_part(area);
+            layers::draw(canvas, layers_area, model);
+            stolen::draw_list(canvas, thefts_area, model);
         }
     }
 }
 
-/// The areas of the layers and of the thefts.
-fn split(area: Rect) -> [Rect; 2] {
-    let thefts = (area.width / 3 + 4).max(stolen::WIDTH_MIN);
-    columns(area, area.width.saturating_sub(thefts))
+/// Returns the areas of the layers and of the thefts. The thefts get a little more than a third of the width.
+fn split_upper_part(area: Rect) -> [Rect; 2] {
+    const EXTRA_THEFTS_WIDTH: u16 = 4;
+
+    let thefts_width = (area.width / 3 + EXTRA_THEFTS_WIDTH).max(stolen::MIN_WIDTH);
+    split_columns(area, area.width.saturating_sub(thefts_width))
 }
 
+/// The height for the key changes. They are listed in full while one is running or the list has the focus. Otherwise
+/// they get a tenth of a high screen, and no lines on a lower one.
 fn changes_height(model: &Model, area: Rect) -> u16 {
     let changes = &model.screen_cache.keys.changes;
-    let is_under_way = changes.iter().any(|change| !change.is_done());
-    if model.focused() == ListId::KeyChanges || is_under_way {
-        list::height(model, ListId::KeyChanges)
-    } else if area.height >= TALL && !changes.is_empty() {
-        list::height(model, ListId::KeyChanges).min(area.height / 10)
+    let has_running_change = changes.iter().any(|change| !change.is_done());
+    if model.focused() == ListId::KeyChanges || has_running_change {
+        list::full_height(model, ListId::KeyChanges)
+    } else if area.height >= MIN_HEIGHT_FOR_PAST_CHANGES && !changes.is_empty() {
+        list::full_height(model, ListId::KeyChanges).min(area.height / 10)
     } else {
         0
     }

@@ -1,4 +1,4 @@
-//! Draws what a thief would get, and explains the selected answer.
+//! Draws the list of things that could be stolen, with what each theft would expose, and explains the selected theft.
 
 use ratatui::layout::Rect;
 
@@ -7,66 +7,93 @@ use crate::model::key_cache::Theft;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::stolen;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{BLANK_LINE, TITLE_HEIGHT, blank_line_if, first_lines, wrap_width};
 use crate::screens::parts::list;
-use crate::theme::symbol;
-use crate::widgets::{Text, below, dim, key, plain, to_u16, wrap};
+use crate::screens::parts::text::wrap_styled;
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, below, dim, key, plain, to_u16};
 
 const TITLE: &str = "If this is stolen";
-/// The width of the list without its bars and nouns.
-pub const WIDTH_MIN: u16 = 35;
-/// Most explanations fit into this height, so that the list keeps its own while the selection moves.
+/// The width that the list needs without its optional bars and nouns.
+pub const MIN_WIDTH: u16 = 35;
+/// Most explanations fit into this height. It is always reserved, so that the list rarely changes its height while the
+/// selection moves.
 const EXPLANATION_HEIGHT: u16 = 7;
-/// A title, the headings and a few rows.
-const LIST_MIN: u16 = 9;
+/// The height for the list's title, its headings and a few rows.
+const MIN_LIST_HEIGHT: u16 = 9;
 
-pub fn has_room_to_explain(area: Rect) -> bool {
-    area.height > LIST_MIN + EXPLANATION_HEIGHT
+pub fn has_space_for_explanation(area: Rect) -> bool {
+    area.height >= MIN_LIST_HEIGHT + BLANK_LINE + EXPLANATION_HEIGHT
 }
 
-/// Draws the list, and the explanation below it.
+/// Draws the list, and the explanation below it. The list gets at least half of the area if it needs that much.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let lines = stolen::selected(model).map_or(0, |theft| explanation(model, theft, area.width).len());
-    let mut reserved = to_u16(lines).saturating_add(1);
-    if has_room_to_explain(area) {
-        reserved = reserved.max(EXPLANATION_HEIGHT) + 1;
+    let text_height = match stolen::selected(model) {
+        Some(theft) => Explanation::new(model, theft, wrap_width(area)).height(),
+        None => 0,
+    };
+    let mut reserved_height = to_u16(text_height).saturating_add(TITLE_HEIGHT);
+    let is_spacious = has_space_for_explanation(area);
+    if is_spacious {
+        reserved_height = reserved_height.max(EXPLANATION_HEIGHT) + BLANK_LINE;
     }
+
     let gap = gap_below_title(area);
-    let wanted = list::height(model, ListId::Stolen).saturating_add(gap);
-    let height = area.height.saturating_sub(reserved).max(area.height / 2).min(wanted);
-    list::draw_spaced(canvas, Rect { height, ..area }, model, ListId::Stolen, TITLE, Text::default(), gap);
-    explain(canvas, below(area, height + u16::from(has_room_to_explain(area))), model);
+    let max_list_height = area.height.saturating_sub(reserved_height).max(area.height / 2);
+    let list_height = list::full_height(model, ListId::Stolen).saturating_add(gap).min(max_list_height);
+    list::draw_spaced(canvas, first_lines(area, list_height), model, ListId::Stolen, TITLE, Text::default(), gap);
+    draw_explanation(canvas, below(area, list_height + blank_line_if(is_spacious)), model);
 }
 
 pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw_spaced(canvas, area, model, ListId::Stolen, TITLE, Text::default(), gap_below_title(area));
 }
 
-pub fn explain(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+pub fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(theft) = stolen::selected(model) else { return };
     let inner = canvas.section(area, format!("Stolen: {}", theft.name), Text::default(), false);
-    let mut lines = explanation(model, theft, area.width);
-    if lines.len() > usize::from(inner.height) {
-        // The advice matters more than the end of the reason.
-        let gap = lines.iter().position(|line| line.width() == 0).unwrap_or(0);
-        lines.remove(gap);
-        let surplus = lines.len().saturating_sub(inner.height.into()).min(gap.saturating_sub(1));
-        if surplus > 0 {
-            lines.drain(gap - surplus..gap);
-            let last = &mut lines[gap - surplus - 1];
-            *last = last.clone() + plain(format!(" {}", symbol::MORE));
-        }
-    }
-    canvas.lines(inner, lines);
+    let explanation = Explanation::new(model, theft, wrap_width(area));
+    canvas.lines(inner, explanation.into_lines(inner.height.into()));
 }
 
-fn explanation(model: &Model, theft: &Theft, width: u16) -> Vec<Text> {
-    let width = usize::from(width.saturating_sub(2));
-    let mut heading = dim(if theft.fix.is_preventive { "To prevent it" } else { "Afterwards" });
-    if model.focused() == ListId::Stolen && stolen::first_step(model, theft).is_some() {
-        heading = heading + dim(": ") + key("f") + dim(" opens the fix");
+/// The wrapped text about one theft.
+struct Explanation {
+    /// Why the theft exposes what it does.
+    reason: Vec<Text>,
+    /// What to do about the theft, starting with a heading.
+    advice: Vec<Text>,
+}
+
+impl Explanation {
+    fn new(model: &Model, theft: &Theft, width: usize) -> Self {
+        let mut heading = dim(if theft.fix.is_preventive { "To prevent it" } else { "Afterwards" });
+        if model.focused() == ListId::Stolen && stolen::first_step(model, theft).is_some() {
+            heading = heading + dim(": ") + key("f") + dim(" opens the fix");
+        }
+        let mut advice = vec![heading];
+        advice.extend(wrap_styled(theft.fix.steps, width, Tone::Plain));
+        Self { reason: wrap_styled(&theft.reason, width, Tone::Plain), advice }
     }
-    let mut lines: Vec<Text> = wrap(&theft.reason, width).into_iter().map(plain).collect();
-    lines.extend([Text::default(), heading]);
-    lines.extend(wrap(theft.fix.steps, width).into_iter().map(plain));
-    lines
+
+    /// The height of the whole text, with a blank line between the reason and the advice.
+    fn height(&self) -> usize {
+        self.reason.len() + usize::from(BLANK_LINE) + self.advice.len()
+    }
+
+    /// Joins the reason and the advice. If they exceed `max_height`, the blank line is dropped and the reason is cut,
+    /// down to one line, because the advice matters more.
+    fn into_lines(self, max_height: usize) -> Vec<Text> {
+        let fits = self.height() <= max_height;
+        let reason_height = max_height.saturating_sub(self.advice.len()).max(1);
+        let mut lines = self.reason;
+        if fits {
+            lines.push(Text::default());
+        } else if lines.len() > reason_height {
+            lines.truncate(reason_height);
+            let last_line = &mut lines[reason_height - 1];
+            *last_line = std::mem::take(last_line) + plain(format!(" {}", symbol::MORE));
+        }
+        lines.extend(self.advice);
+        lines
+    }
 }

@@ -1,5 +1,5 @@
-//! Draws the certificates and the join tokens as one tree. Their bars share a logarithmic time scale, on which days and
-//! decades can both be told apart.
+//! Draws the certificates and the join tokens as one tree, each with a bar for the time until it expires. The bars
+//! share a logarithmic scale, so that differences of days are as visible as differences of decades.
 
 use ratatui::layout::Rect;
 use wardroom_view::{Capabilities, time};
@@ -9,207 +9,235 @@ use crate::model::key_cache::CertificateKind;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::{certificates, tokens};
 use crate::screens::Canvas;
+use crate::screens::charts::axis;
+use crate::screens::parts::layout::{MARGIN, TITLE_HEIGHT, line_at, width_from};
 use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, below, dim, line, plain, strong, styled, to_u16};
 
-const HOUR: i64 = time::DAY / 24;
-/// The time at the end of the scale: the lifetime of a root.
+const HOUR_MS: i64 = time::DAY / 24;
+/// The time at the end of the scale, which is the lifetime of a root certificate.
 const LONGEST_MS: i64 = 20 * 365 * time::DAY;
+/// The labels of the axis, with the times that they stand for.
 const TICKS: &[(&str, i64)] =
     &[("1 week", 7 * time::DAY), ("1 month", 30 * time::DAY), ("1 year", 365 * time::DAY), ("20 years", LONGEST_MS)];
 const FEW_TICKS: &[(&str, i64)] = &[TICKS[1], TICKS[3]];
-const ALL_TICKS_FROM: u16 = 52;
+const MIN_WIDTH_FOR_ALL_TICKS: u16 = 52;
 
-const NAME_WIDTH: u16 = 18;
+const MIN_NAME_WIDTH: u16 = 18;
 const REMARK_WIDTH: u16 = 20;
-/// The room for the remaining time behind the longest bar.
+/// The width of the remaining time, which is written after the bar.
 const TIME_WIDTH: u16 = 9;
-/// With a narrower scale, only the remaining time is written.
-const SCALE_MIN: u16 = 22;
-/// With fewer lines, the axis is drawn on the rule of the title.
-const OWN_AXIS_FROM: u16 = 8;
+/// If the scale would be narrower than this, there are no bars, and only the remaining time is written.
+const MIN_SCALE_WIDTH: u16 = 22;
+/// From this height on, the axis always has a line of its own. Otherwise it may be drawn on the title line.
+const MIN_HEIGHT_FOR_AXIS_LINE: u16 = 8;
 
 /// A row of the tree.
 struct Branch {
     name: Text,
     remark: Text,
-    /// 0 for no expiry.
+    /// 0 if the certificate or token never expires.
     expires_ms: i64,
-    tone: Tone,
+    needs_attention: bool,
 }
 
-/// Where the bars begin, and the length of the longest one.
+/// The logarithmic scale of the bars.
 #[derive(Clone, Copy)]
 struct Scale {
+    /// The column at which the bars begin.
     x: u16,
+    /// The width of a bar for [`LONGEST_MS`].
     width: u16,
 }
 
 impl Scale {
-    /// The length of the bar for this time. Only a time that has passed has none.
-    fn cells(self, length_ms: i64) -> u16 {
-        if length_ms <= 0 {
-            return 0;
+    /// Fits a scale after the names and the remarks. `None` if it is too narrow, or if no expiry dates are known.
+    fn fit(area: Rect, model: &Model) -> Option<Self> {
+        let x = area.x + MARGIN + name_column_width(area) + REMARK_WIDTH + 1;
+        let width = width_from(area, x).saturating_sub(TIME_WIDTH);
+        if width < MIN_SCALE_WIDTH || !Capabilities::of(&model.cluster).reports_certificate_expiry {
+            return None;
         }
-        let share = logarithm(length_ms) / logarithm(LONGEST_MS);
-        let filled = (1..=self.width).take_while(|cell| f64::from(*cell) <= share * f64::from(self.width) + 0.5);
-        filled.last().unwrap_or(1)
+        Some(Self { x, width })
     }
 
-    /// Each label, and the column in which a bar of that time ends.
+    /// The width of the bar for this remaining time. It is at least 1 unless the time has already passed.
+    fn bar_width(self, remaining_ms: i64) -> u16 {
+        if remaining_ms <= 0 {
+            return 0;
+        }
+        let exact_width = log_of_days(remaining_ms) / log_of_days(LONGEST_MS) * f64::from(self.width);
+        // Round to the nearest whole cell within the scale.
+        let filled_cells = (1..=self.width).take_while(|cell| f64::from(*cell) <= exact_width + 0.5);
+        filled_cells.last().unwrap_or(1)
+    }
+
+    /// Each label of the axis, with the column in which a bar for that time ends.
     fn ticks(self) -> impl Iterator<Item = (&'static str, u16)> {
-        let ticks = if self.width < ALL_TICKS_FROM { FEW_TICKS } else { TICKS };
-        ticks.iter().map(move |(label, length_ms)| (*label, self.x + self.cells(*length_ms) - 1))
+        let ticks = if self.width < MIN_WIDTH_FOR_ALL_TICKS { FEW_TICKS } else { TICKS };
+        ticks.iter().map(move |(label, duration_ms)| (*label, self.x + self.bar_width(*duration_ms) - 1))
     }
 }
 
-fn logarithm(length_ms: i64) -> f64 {
-    let hours = u32::try_from(length_ms / HOUR).unwrap_or(u32::MAX);
+/// Returns `ln(1 + days)` for a duration that is first rounded down to whole hours.
+fn log_of_days(duration_ms: i64) -> f64 {
+    let hours = u32::try_from(duration_ms / HOUR_MS).unwrap_or(u32::MAX);
     (f64::from(hours) / 24.0).ln_1p()
 }
 
-fn rows(model: &Model, id: ListId) -> &[String] {
-    model.list(id).map_or(&[], |list| &list.keys)
-}
-
 fn row_count(model: &Model) -> usize {
-    rows(model, ListId::Certificates).len() + rows(model, ListId::Tokens).len()
+    let lists = [ListId::Certificates, ListId::Tokens].into_iter().filter_map(|id| model.list(id));
+    lists.map(|list| list.keys.len()).sum()
 }
 
-/// The height of the whole tree, with its title and axis.
+/// The height of the whole tree, with its title and its axis.
 pub fn height(model: &Model) -> u16 {
-    to_u16(row_count(model)).saturating_add(2)
+    to_u16(row_count(model)).saturating_add(TITLE_HEIGHT + axis::HEIGHT)
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let focused = model.focused();
-    let is_focused = matches!(focused, ListId::Certificates | ListId::Tokens);
-    let scale = scale(area, model);
-    let has_own_axis = scale.is_some() && (area.height >= OWN_AXIS_FROM || area.height >= height(model));
-    let body = below(area, 1 + u16::from(has_own_axis));
+    let has_focus = matches!(model.focused(), ListId::Certificates | ListId::Tokens);
+    let scale = Scale::fit(area, model);
+    let has_axis_line = scale.is_some() && (area.height >= MIN_HEIGHT_FOR_AXIS_LINE || area.height >= height(model));
+    let body = below(area, if has_axis_line { TITLE_HEIGHT + axis::HEIGHT } else { TITLE_HEIGHT });
+
     let mut title = strong("Who is trusted");
-    if let Some(list) = model.list(focused).filter(|list| is_focused && !list.filter.is_empty()) {
-        title = title + "  ".into() + list::condition(list, &[]);
+    if has_focus
+        && let Some(list) = model.list(model.focused())
+        && !list.filter.is_empty()
+    {
+        title = title + "  ".into() + list::settings_note(list, &[]);
     } else if row_count(model) > usize::from(body.height) {
         title = title + dim(format!("  {} total", row_count(model)));
     }
     let note = if !Capabilities::of(&model.cluster).reports_certificate_expiry {
         dim("Docker reports no expiry dates")
-    } else if has_own_axis {
+    } else if has_axis_line {
         dim("time until each expires")
     } else {
         Text::default()
     };
-    canvas.titled_section(area, title, note, is_focused);
-    if let Some(scale) = scale.filter(|_| body.height > 0) {
-        axis(canvas, body.y - 1, scale);
+    canvas.titled_section(area, title, note, has_focus);
+
+    if let Some(scale) = scale
+        && body.height > 0
+    {
+        draw_axis(canvas, body.y - 1, scale);
     }
-    tree(canvas, body, model, scale);
+    draw_tree(canvas, body, model, scale);
 }
 
-fn name_width(area: Rect) -> u16 {
-    NAME_WIDTH.max(area.width / 5)
+/// The width of the names, including a space after them.
+fn name_column_width(area: Rect) -> u16 {
+    MIN_NAME_WIDTH.max(area.width / 5)
 }
 
-fn scale(area: Rect, model: &Model) -> Option<Scale> {
-    let before = 1 + name_width(area) + REMARK_WIDTH + 1;
-    let width = area.width.saturating_sub(before + TIME_WIDTH + 1);
-    if width < SCALE_MIN || !Capabilities::of(&model.cluster).reports_certificate_expiry {
-        return None;
-    }
-    Some(Scale { x: area.x + before, width })
-}
-
-/// Centres each label on its time.
-fn axis(canvas: &mut Canvas<'_>, y: u16, scale: Scale) {
-    canvas.text((scale.x - 1, y), 5, dim(" now "));
+/// Draws the labels of the scale, each centred on the column of its time.
+fn draw_axis(canvas: &mut Canvas<'_>, y: u16, scale: Scale) {
+    let now_label = dim(" now ");
+    canvas.text((scale.x - 1, y), to_u16(now_label.width()), now_label);
     for (label, x) in scale.ticks() {
-        let width = to_u16(label.len()) + 2;
-        canvas.text((x - width / 2, y), width, dim(format!(" {label} ")));
+        let label = dim(format!(" {label} "));
+        let width = to_u16(label.width());
+        canvas.text((x - width / 2, y), width, label);
     }
 }
 
-/// The two lists scroll as one. The viewport of the certificates keeps the offset.
-fn tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<Scale>) {
+/// Draws the certificates, followed by the tokens. The two lists scroll as one, and the viewport of the certificates
+/// stores their common offset.
+fn draw_tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<Scale>) {
     let (Some(certificates), Some(tokens)) = (model.list(ListId::Certificates), model.list(ListId::Tokens)) else {
         return;
     };
-    let first_token = certificates.keys.len();
+    let first_token_row = certificates.keys.len();
     let total = row_count(model);
-    let selected = match model.focused() {
+    let selected_row = match model.focused() {
         ListId::Certificates => certificates.position(),
-        ListId::Tokens => tokens.position().map(|at| first_token + at),
+        ListId::Tokens => tokens.position().map(|index| first_token_row + index),
         _ => None,
     };
+
     let viewport = canvas.geometry.viewport(ListId::Certificates, certificates);
-    let offset = viewport.scroll_to(selected.or(Some(0)), total, area.height.into());
-    let shown = offset..total.min(offset + usize::from(area.height));
-    viewport.set_lines(area, shown.clone().map(|at| if at < first_token { at } else { NO_ROW }));
-    let token_lines = shown.clone().map(|at| at.checked_sub(first_token).unwrap_or(NO_ROW));
-    canvas.geometry.viewport(ListId::Tokens, tokens).set_lines(area, token_lines);
-    for (y, at) in (area.y..).zip(shown) {
-        let stem = if at + 1 == total { symbol::LAST_BRANCH } else { symbol::BRANCH };
-        let branch = match at.checked_sub(first_token) {
-            None => of_certificate(model, &certificates.keys[at], stem),
-            Some(at) => of_token(model, &tokens.keys[at], stem),
+    let first_row = viewport.scroll_to(Some(selected_row.unwrap_or(0)), total, area.height.into());
+    let visible_rows = first_row..total.min(first_row + usize::from(area.height));
+    viewport.set_lines(area, visible_rows.clone().map(|row| if row < first_token_row { row } else { NO_ROW }));
+    let token_of_line = visible_rows.clone().map(|row| row.checked_sub(first_token_row).unwrap_or(NO_ROW));
+    canvas.geometry.viewport(ListId::Tokens, tokens).set_lines(area, token_of_line);
+
+    for (y, row) in (area.y..).zip(visible_rows) {
+        let stem = if row + 1 == total { symbol::LAST_BRANCH } else { symbol::BRANCH };
+        let branch = if row < first_token_row {
+            certificate_branch(model, &certificates.keys[row], stem)
+        } else {
+            token_branch(model, &tokens.keys[row - first_token_row], stem)
         };
-        let row = Rect { y, height: 1, ..area };
         if let Some(branch) = branch {
-            draw_branch(canvas, row, model, branch, scale);
+            draw_branch(canvas, line_at(area, y), model, branch, scale);
         }
-        if selected == Some(at) {
-            canvas.select(row);
+        if selected_row == Some(row) {
+            canvas.select(line_at(area, y));
         }
     }
 }
 
-fn of_certificate(model: &Model, key: &str, stem: &str) -> Option<Branch> {
+fn certificate_branch(model: &Model, key: &str, stem: &str) -> Option<Branch> {
     let certificate = certificates::of_key(model, key)?;
     let name = if certificate.kind == CertificateKind::Root {
         styled(symbol::KEY, Tone::ThirdTask) + strong(format!(" {}", certificate.name))
     } else {
         line(stem) + plain(&certificate.name)
     };
-    let tone = if certificate.problem.is_some() { Tone::Warning } else { Tone::Good };
-    Some(Branch { name, remark: certificates::remark(certificate), expires_ms: certificate.expires_ms, tone })
-}
-
-fn of_token(model: &Model, key: &str, stem: &str) -> Option<Branch> {
-    let facts = tokens::of_key(&model.cluster, key)?;
     Some(Branch {
-        name: line(stem) + plain(format!("{key} token")),
-        remark: tokens::remark(model, facts),
-        expires_ms: facts.expires_at_ms,
-        tone: if tokens::needs_rotation(model, facts) { Tone::Warning } else { Tone::Good },
+        name,
+        remark: certificates::remark(certificate),
+        expires_ms: certificate.expires_ms,
+        needs_attention: certificate.problem.is_some(),
     })
 }
 
-fn draw_branch(canvas: &mut Canvas<'_>, row: Rect, model: &Model, branch: Branch, scale: Option<Scale>) {
-    let name_width = name_width(row);
-    let x = row.x + 1 + name_width;
-    let room = row.right().saturating_sub(x + 1);
-    canvas.text((row.x + 1, row.y), name_width - 1, branch.name);
+fn token_branch(model: &Model, key: &str, stem: &str) -> Option<Branch> {
+    let token = tokens::of_key(&model.cluster, key)?;
+    Some(Branch {
+        name: line(stem) + plain(format!("{key} token")),
+        remark: tokens::remark(model, token),
+        expires_ms: token.expires_at_ms,
+        needs_attention: tokens::needs_rotation(model, token),
+    })
+}
+
+/// Draws one row: its name, its remark, and its remaining time, with a bar if there is a scale.
+fn draw_branch(canvas: &mut Canvas<'_>, area: Rect, model: &Model, branch: Branch, scale: Option<Scale>) {
+    let name_width = name_column_width(area);
+    canvas.text((area.x + MARGIN, area.y), name_width - 1, branch.name);
+    let x = area.x + MARGIN + name_width;
     if !Capabilities::of(&model.cluster).reports_certificate_expiry {
-        canvas.text((x, row.y), room, branch.remark);
+        canvas.text((x, area.y), width_from(area, x), branch.remark);
         return;
     }
-    let left = match branch.expires_ms {
+
+    let (time_tone, bar_tone) =
+        if branch.needs_attention { (Tone::Warning, Tone::Warning) } else { (Tone::Plain, Tone::Good) };
+    let remaining_time = match branch.expires_ms {
         0 => dim("no expiry"),
-        at_ms if branch.tone == Tone::Good => plain(time::long_left(model.now_ms, at_ms)),
-        at_ms => styled(time::long_left(model.now_ms, at_ms), branch.tone),
+        expires_ms => styled(time::long_left(model.now_ms, expires_ms), time_tone),
     };
     let Some(scale) = scale else {
-        canvas.text((x, row.y), room, left.padded(TIME_WIDTH.into()) + " ".into() + branch.remark);
+        let text = remaining_time.padded(TIME_WIDTH.into()) + " ".into() + branch.remark;
+        canvas.text((x, area.y), width_from(area, x), text);
         return;
     };
-    canvas.text((x, row.y), REMARK_WIDTH, branch.remark);
-    let text = match scale.cells(branch.expires_ms.saturating_sub(model.now_ms)) {
-        0 => left,
-        cells => styled(symbol::FULL.to_string().repeat(cells.into()), branch.tone) + " ".into() + left,
+
+    canvas.text((x, area.y), REMARK_WIDTH, branch.remark);
+    let text = match scale.bar_width(branch.expires_ms.saturating_sub(model.now_ms)) {
+        0 => remaining_time,
+        width => styled(symbol::FULL.to_string().repeat(width.into()), bar_tone) + " ".into() + remaining_time,
     };
-    let end = canvas.text((scale.x, row.y), scale.width + TIME_WIDTH + 1, text);
-    for (_, x) in scale.ticks().filter(|(_, x)| *x > end) {
-        canvas.text((x, row.y), 1, line(symbol::NOTHING));
+    let text_end = canvas.text((scale.x, area.y), scale.width + 1 + TIME_WIDTH, text);
+    // Dots continue the ticks of the axis through the empty part of the row.
+    for (_, tick_x) in scale.ticks() {
+        if tick_x > text_end {
+            canvas.text((tick_x, area.y), 1, line(symbol::NOTHING));
+        }
     }
 }

@@ -10,161 +10,219 @@ use crate::model::size::WIDE;
 use crate::model::{Link, ListId, Model};
 use crate::rows::lists::cluster::overview::{first_fix, mark};
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{MARGIN, MARKER_WIDTH, TITLE_HEIGHT, content_width, width_from};
 use crate::screens::parts::list;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, bad, below, dim, good, key, plain, styled, to_u16, warning, wrap};
 
-/// The column of the figures of the passed checks.
+/// The offset from the left edge at which the figures of the passed checks are aligned.
 const FIGURES_X: u16 = 42;
+/// The columns of a line that are not available for the text of a finding: the margins, its marker, and a spare one.
+const FINDING_PADDING: u16 = 2 * MARGIN + MARKER_WIDTH + 1;
+/// The columns that the section's title needs, so that the note does not cover it.
+const TITLE_WIDTH: u16 = 20;
 
-/// The height that shows the first findings in full.
-pub fn height(model: &Model, area: Rect) -> u16 {
-    let width = if area.width < WIDE { area.width } else { area.width / 2 };
-    let lines = |finding: &Attention| wrap(&text(finding), width.saturating_sub(5).into()).len();
-    let findings: usize = model.problems.iter().take(area.height.into()).map(lines).sum();
-    to_u16(findings.max(1) + 1)
+/// A finding that is visible, with its text broken into lines.
+struct VisibleFinding {
+    /// The index of the finding in the list.
+    row: usize,
+    lines: Vec<String>,
 }
 
-fn text(finding: &Attention) -> String {
+/// The height that the section needs to show the first findings in full.
+pub fn height(model: &Model, area: Rect) -> u16 {
+    let section_width = if area.width < WIDE { area.width } else { area.width / 2 };
+    let text_width = usize::from(section_width.saturating_sub(FINDING_PADDING));
+    let first_findings = model.problems.iter().take(area.height.into());
+    let line_count: usize = first_findings.map(|finding| wrap(&finding_text(finding), text_width).len()).sum();
+    to_u16(line_count.max(1)).saturating_add(TITLE_HEIGHT)
+}
+
+fn finding_text(finding: &Attention) -> String {
     if finding.severity == Severity::Advice { format!("advice: {}", finding.what) } else { finding.text() }
 }
 
 /// Draws the findings, and below them the passed checks.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(list) = model.list(ListId::Attention) else { return };
-    let focused = list::is_focused(model, ListId::Attention);
+    let has_focus = list::is_focused(model, ListId::Attention);
     let findings: Vec<&Attention> =
-        list.keys.iter().filter_map(|key| model.problems.iter().find(|item| item.name == *key)).collect();
-    let room = usize::from(area.height.saturating_sub(1));
-    let width = usize::from(area.width.saturating_sub(5));
-    let at = list.position().unwrap_or(0);
-    let first = canvas.geometry.viewport(ListId::Attention, list).scroll_to(Some(at), findings.len(), room);
-    let shown = lay_out(&findings, first, if focused { Some(at) } else { None }, (width, room));
+        list.keys.iter().filter_map(|key| model.problems.iter().find(|finding| finding.name == *key)).collect();
 
-    let is_quiet = model.problems.iter().all(|item| item.severity == Severity::Advice);
-    let title = if is_quiet { "Nothing needs attention" } else { "Needs attention" };
-    let inner = canvas.section(area, title, note(model, findings.len() - shown.len(), area.width), focused);
-    let mut rows = Vec::new();
-    for (row, lines) in shown {
-        let place = below(inner, to_u16(rows.len()));
-        rows.extend(std::iter::repeat_n(row, lines.len()));
-        // A lost quorum is why the other data is old.
-        if model.link == Link::Live && findings[row].check == Check::Quorum {
-            canvas.unfaded(|canvas| draw_finding(canvas, place, findings[row], lines, Tone::Bad));
+    let height = usize::from(area.height.saturating_sub(TITLE_HEIGHT));
+    let text_width = usize::from(area.width.saturating_sub(FINDING_PADDING));
+    let selected_row = list.position().unwrap_or(0);
+    let viewport = canvas.geometry.viewport(ListId::Attention, list);
+    let first_row = viewport.scroll_to(Some(selected_row), findings.len(), height);
+    let expanded_row = if has_focus { Some(selected_row) } else { None };
+    let visible_findings = lay_out(&findings, first_row, expanded_row, text_width, height);
+
+    let has_only_advice = model.problems.iter().all(|finding| finding.severity == Severity::Advice);
+    let title = if has_only_advice { "Nothing needs attention" } else { "Needs attention" };
+    let hidden_count = findings.len() - visible_findings.len();
+    let inner = canvas.section(area, title, title_note(model, hidden_count, area.width), has_focus);
+
+    let mut row_of_line = Vec::new();
+    for VisibleFinding { row, lines } in visible_findings {
+        let finding = findings[row];
+        let finding_area = below(inner, to_u16(row_of_line.len()));
+        row_of_line.extend(std::iter::repeat_n(row, lines.len()));
+        // Without a quorum, the screen is faded because its data is stale. The finding that explains this is current.
+        if model.link == Link::Live && finding.check == Check::Quorum {
+            canvas.unfaded(|canvas| draw_finding(canvas, finding_area, finding, lines, Tone::Bad));
         } else {
-            draw_finding(canvas, place, findings[row], lines, Tone::Plain);
+            draw_finding(canvas, finding_area, finding, lines, Tone::Plain);
         }
     }
-    let rest = below(inner, to_u16(rows.len()));
-    canvas.geometry.viewport(ListId::Attention, list).set_lines(inner, rows);
-    list::select(canvas, inner, ListId::Attention, list, focused);
-    for (y, (text, figure)) in (rest.y..rest.bottom()).zip(checked(model)) {
-        let end = canvas.text((rest.x + 1, y), rest.width - 2, text);
-        let x = (rest.x + FIGURES_X).min(rest.right().saturating_sub(to_u16(figure.len()) + 1));
-        if x > end {
-            canvas.text((x, y), rest.right() - x, dim(figure));
-        }
-    }
+
+    let checks_area = below(inner, to_u16(row_of_line.len()));
+    canvas.geometry.viewport(ListId::Attention, list).set_lines(inner, row_of_line);
+    list::highlight_selected(canvas, inner, ListId::Attention, list, has_focus);
+    draw_checks(canvas, checks_area, model);
 }
 
-/// The rows from `first` on that fit, each with its lines. The selected finding is complete. Each other one gets one
-/// line, and spare lines complete the first of them.
+/// Fits the findings from `first_row` on into `height` lines. The finding in `expanded_row` is wrapped in full. Each
+/// other finding gets one line, and any spare lines are used to wrap them too, starting at the top.
 fn lay_out(
     findings: &[&Attention],
-    first: usize,
-    selected: Option<usize>,
-    (width, room): (usize, usize),
-) -> Vec<(usize, Vec<String>)> {
-    let mut shown: Vec<(usize, Vec<String>)> = Vec::new();
-    for (row, finding) in findings.iter().enumerate().skip(first).take(room) {
-        let mut lines = if selected == Some(row) { wrap(&text(finding), width) } else { vec![text(finding)] };
-        lines.truncate(room);
-        shown.push((row, lines));
+    first_row: usize,
+    expanded_row: Option<usize>,
+    width: usize,
+    height: usize,
+) -> Vec<VisibleFinding> {
+    let mut visible = Vec::new();
+    for (row, finding) in findings.iter().enumerate().skip(first_row).take(height) {
+        let text = finding_text(finding);
+        let mut lines = if expanded_row == Some(row) { wrap(&text, width) } else { vec![text] };
+        lines.truncate(height);
+        visible.push(VisibleFinding { row, lines });
     }
-    let mut used: usize = shown.iter().map(|(_, lines)| lines.len()).sum();
-    while used > room {
-        let is_last_selected = shown.last().map(|(row, _)| *row) == selected;
-        shown.remove(if is_last_selected { 0 } else { shown.len() - 1 });
-        used -= 1;
+
+    // Make space for the expanded finding: first drop the findings below it, then those at the top.
+    let mut used_height: usize = visible.iter().map(|finding| finding.lines.len()).sum();
+    while used_height > height {
+        if visible.last().map(|finding| finding.row) == expanded_row {
+            visible.remove(0);
+        } else {
+            visible.pop();
+        }
+        used_height -= 1;
     }
-    for (row, lines) in &mut shown {
-        let complete = wrap(&text(findings[*row]), width);
-        let needed = used + complete.len() - lines.len();
-        if needed <= room {
-            (used, *lines) = (needed, complete);
+
+    for finding in &mut visible {
+        let full_lines = wrap(&finding_text(findings[finding.row]), width);
+        let needed_height = used_height + full_lines.len() - finding.lines.len();
+        if needed_height <= height {
+            used_height = needed_height;
+            finding.lines = full_lines;
         }
     }
-    shown
+    visible
 }
 
 fn draw_finding(canvas: &mut Canvas<'_>, area: Rect, finding: &Attention, lines: Vec<String>, tone: Tone) {
-    canvas.text((area.x + 1, area.y), 1, mark(finding.severity));
+    canvas.text((area.x + MARGIN, area.y), 1, mark(finding.severity));
+    let text_x = area.x + MARGIN + MARKER_WIDTH;
     for (y, line) in (area.y..area.bottom()).zip(lines) {
-        canvas.text((area.x + 3, y), area.width.saturating_sub(4), styled(line, tone));
+        canvas.text((text_x, y), width_from(area, text_x), styled(line, tone));
     }
 }
 
-/// The number of findings without a line, and the keys.
-fn note(model: &Model, hidden: usize, width: u16) -> Text {
+/// The number of findings that do not fit, and the keys that lead to the findings.
+fn title_note(model: &Model, hidden_count: usize, width: u16) -> Text {
     if model.problems.is_empty() {
         return Text::default();
     }
-    let more = if hidden == 0 { Text::default() } else { plain(format!("{} more  ", format::number(hidden))) };
+    let more =
+        if hidden_count == 0 { Text::default() } else { plain(format!("{} more  ", format::number(hidden_count))) };
     if list::is_focused(model, ListId::Attention) {
         return more + key("enter") + dim(" shows why");
     }
-    let select = key("tab") + dim(" selects");
+
+    let select_hint = key("tab") + dim(" selects");
     let can_fix = model.focused() == ListId::Memory && !model.read_only() && first_fix(model).is_some();
-    let with_fix = more.clone() + key("f") + dim(" next step  ") + select.clone();
-    if can_fix && to_u16(with_fix.width()) + 20 <= width { with_fix } else { more + select }
+    let long_note = more.clone() + key("f") + dim(" next step  ") + select_hint.clone();
+    if can_fix && TITLE_WIDTH + to_u16(long_note.width()) <= width { long_note } else { more + select_hint }
 }
 
-/// Lists the passed checks, each with its figure. A failed check is shown as failed.
-fn checked(model: &Model) -> Vec<(Text, String)> {
-    let passed = |text: &str| good(symbol::GOOD) + plain(format!(" {text}"));
-    let mut facts = Vec::new();
-    let verified = model.states.all.verified;
-    let all = model.states.all.sum();
-    let unreachable = model.states.unreachable(&model.cluster).sum();
-    if unreachable > 0 {
-        let text = " files are on unreachable workers";
-        facts.push((
-            warning(symbol::WAITING) + plain(text),
-            format!("{} of {}", format::number(unreachable), format::number(all)),
-        ));
-    } else if all > 0 {
-        let word = secrets::verified(&model.cluster);
-        let has_swarm = model.cluster.unconfirmed_copies.values().any(|copy| swarm::copy_of(copy).is_some());
-        let text = if verified == all {
-            passed(&format!("every file {} is {word}", if has_swarm { "on a worker" } else { "in memory" }))
-        } else {
-            warning(symbol::WAITING) + plain(format!(" files in memory are {word}"))
-        };
-        facts.push((text, format!("{} of {}", format::number(verified), format::number(all))));
+/// The result of a check, and the number or time that it is based on.
+struct CheckLine {
+    text: Text,
+    figure: String,
+}
+
+fn draw_checks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    for (y, CheckLine { text, figure }) in (area.y..area.bottom()).zip(check_lines(model)) {
+        let text_end = canvas.text((area.x + MARGIN, y), content_width(area), text);
+        let figure_x = (area.x + FIGURES_X).min(area.right().saturating_sub(to_u16(figure.len()) + MARGIN));
+        if figure_x > text_end {
+            canvas.text((figure_x, y), area.right() - figure_x, dim(figure));
+        }
     }
-    let (count, expires_ms) = keys::certificates(&model.cluster);
-    if count > 0 && expires_ms > model.now_ms && model.problems.iter().all(|it| it.check != Check::Certificate) {
-        facts.push((passed("certificates are valid"), time::long_left(model.now_ms, expires_ms)));
+}
+
+/// The state of the files, the certificates and the audit log. A broken audit log is listed first.
+fn check_lines(model: &Model) -> Vec<CheckLine> {
+    let mut lines = Vec::new();
+    if let Some(files_line) = files_check(model) {
+        lines.push(files_line);
     }
-    let broken_earlier = if let OlderRecords::Read(read) = &model.older_records { read.broken } else { None };
-    if let Some(record) = broken_earlier.or(model.broken_record) {
+
+    let (certificate_count, expires_ms) = keys::certificates(&model.cluster);
+    let has_certificate_problem = model.problems.iter().any(|problem| problem.check == Check::Certificate);
+    if certificate_count > 0 && expires_ms > model.now_ms && !has_certificate_problem {
+        let figure = time::long_left(model.now_ms, expires_ms);
+        lines.push(CheckLine { text: passed("certificates are valid"), figure });
+    }
+
+    let older_broken_record = if let OlderRecords::Read(older) = &model.older_records { older.broken } else { None };
+    if let Some(record) = older_broken_record.or(model.broken_record) {
         let text = bad(symbol::BAD) + plain(format!(" the audit log's hash chain is broken at record {record}"));
-        facts.insert(0, (text, String::new()));
-    } else if let Some(records) = checked_records(model) {
-        facts.push((passed("audit log is intact"), format::count(records, "record")));
+        lines.insert(0, CheckLine { text, figure: String::new() });
+    } else if let Some(count) = verified_record_count(model) {
+        lines.push(CheckLine { text: passed("audit log is intact"), figure: format::count(count, "record") });
     }
-    facts
+    lines
 }
 
-/// The length of the chain that the cluster keeps, once the console has checked all of it.
-fn checked_records(model: &Model) -> Option<u64> {
-    // Changes by Docker's own client are in no chain.
+/// Says how many files are on unreachable workers, or else how many are verified. `None` if there are no files.
+fn files_check(model: &Model) -> Option<CheckLine> {
+    let total = model.states.all.sum();
+    let unreachable_count = model.states.unreachable(&model.cluster).sum();
+    if unreachable_count > 0 {
+        return Some(CheckLine {
+            text: warning(symbol::WAITING) + plain(" files are on unreachable workers"),
+            figure: format!("{} of {}", format::number(unreachable_count), format::number(total)),
+        });
+    }
+    if total == 0 {
+        return None;
+    }
+
+    let verified_count = model.states.all.verified;
+    let verified_label = secrets::verified(&model.cluster);
+    let text = if verified_count == total {
+        let has_swarm = model.cluster.unconfirmed_copies.values().any(|copy| swarm::copy_of(copy).is_some());
+        passed(&format!("every file {} is {verified_label}", if has_swarm { "on a worker" } else { "in memory" }))
+    } else {
+        warning(symbol::WAITING) + plain(format!(" files in memory are {verified_label}"))
+    };
+    Some(CheckLine { text, figure: format!("{} of {}", format::number(verified_count), format::number(total)) })
+}
+
+fn passed(text: &str) -> Text {
+    good(symbol::GOOD) + plain(format!(" {text}"))
+}
+
+/// The number of audit records that the cluster retains. `None` until the console has checked their whole hash chain.
+fn verified_record_count(model: &Model) -> Option<u64> {
+    // A Docker Swarm has no complete hash chain, because changes by Docker's own client are not part of it.
     if !Capabilities::of(&model.cluster).chains_audit_records || !model.has_all_records() {
         return None;
     }
-    let newest = *model.cluster.audit.keys().next_back()?;
+    let newest_sequence = *model.cluster.audit.keys().next_back()?;
     Some(match model.cluster.cluster.as_ref()?.audit_kept {
-        0 => newest,
-        kept => newest.min(kept.into()),
+        0 => newest_sequence,
+        retention_limit => newest_sequence.min(retention_limit.into()),
     })
 }

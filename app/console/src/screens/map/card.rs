@@ -1,4 +1,4 @@
-//! Draws one worker as a box with its tasks and their files. The files of the selected secret are lit.
+//! Draws one worker as a card: a box with its tasks and their files. The files of the selected secret are highlighted.
 
 use ratatui::layout::Rect;
 use wardroom_api::Word;
@@ -13,111 +13,141 @@ use crate::model::motion::{Motion, Progress};
 use crate::rows::lists::cluster::files::{self, Distribution, File, FileState};
 use crate::rows::lists::cluster::machines::{ShownTask, tasks_on};
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{
+    BORDER, MARGIN, content_width, first_lines, line_at, rows_that_fit, scroll_offset,
+};
+use crate::screens::parts::text::first_that_fits;
 use crate::theme::{Tint, Tone, symbol};
-use crate::widgets::{Border, SafeText, Text, accent, bad, dim, good, names, plain, strong, styled, to_u16, warning};
+use crate::widgets::{Border, Text, accent, bad, dim, good, names, plain, strong, styled, to_u16, warning};
 
-/// From this width on, a file has a line of its own, and from the next one also its path.
-const FOR_FILES: u16 = 24;
-/// From this width on, a task without the selected secret names its own secrets.
-const FOR_OTHERS: u16 = 30;
-const FOR_PATHS: u16 = 46;
-/// The border and the last line.
-const FRAME_LINES: u16 = 3;
-const HEIGHT_MIN: u16 = 7;
+/// From this width on, files can have lines of their own.
+const MIN_WIDTH_FOR_FILE_LINES: u16 = 24;
+/// From this width on, a task that does not have the selected secret lists its own secrets.
+const MIN_WIDTH_FOR_OTHER_SECRETS: u16 = 30;
+/// From this width on, the line of a file also shows its target, if that differs from the name of the secret.
+const MIN_WIDTH_FOR_TARGETS: u16 = 46;
+/// The height of the summary on the last line inside the box.
+const SUMMARY_HEIGHT: u16 = 1;
+/// The lines of a card that are not available for tasks.
+const FRAME_HEIGHT: u16 = 2 * BORDER + SUMMARY_HEIGHT;
+const MIN_HEIGHT: u16 = 7;
+/// The columns of a task's line that stay free: both margins, and the gap between its left and right text.
+const LINE_SPACING: usize = 4;
 
-/// The files that get a line of their own, if they fit.
+/// Which files get a line of their own, from the least to the most detail.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileLines {
     None,
-    Lit,
+    /// The files of the selected secret.
+    OfSelectedSecret,
     /// All files of the tasks that have the selected secret.
     OfHolders,
     All,
 }
 
-/// One line inside the box.
+/// One line inside the box, with a left-aligned and a right-aligned text.
 struct Line {
     left: Text,
     right: Text,
     tint: Option<Tint>,
-    /// The index of the task that it names. `None` for one of its files.
-    task: Option<usize>,
+    /// The index of the task that the line names. `None` for other lines, such as those of files.
+    task_index: Option<usize>,
 }
 
-/// The height at which every file has a line.
-pub fn wanted_height(draw_context: &DrawContext<'_>, node: &Node) -> u16 {
-    let tasks = tasks_on(draw_context.model, &node.id, draw_context.distribution.as_ref());
-    to_u16(lines_with_files(draw_context, &tasks)).saturating_add(FRAME_LINES).max(HEIGHT_MIN)
+/// The height at which the worker's card has a line for every task and every file.
+pub fn preferred_height(context: &DrawContext<'_>, node: &Node) -> u16 {
+    let tasks = tasks_on(context.model, &node.id, context.distribution.as_ref());
+    to_u16(height_with_all_files(context, &tasks)).saturating_add(FRAME_HEIGHT).max(MIN_HEIGHT)
 }
 
-/// The most detail that fits into a card of this height.
-pub fn fitting_files(draw_context: &DrawContext<'_>, node: &Node, height: u16) -> FileLines {
-    let tasks = tasks_on(draw_context.model, &node.id, draw_context.distribution.as_ref());
-    let lit = draw_context.distribution.as_ref().map_or(0, |distribution| distribution.on(&node.id).len());
-    let holders = tasks.partition_point(|task| task.is_lit);
-    let room = usize::from(height.saturating_sub(FRAME_LINES));
-    if lines_with_files(draw_context, &tasks) <= room {
+/// The highest level of detail that fits into the worker's card, if the card has this height.
+pub fn fitting_file_lines(context: &DrawContext<'_>, node: &Node, card_height: u16) -> FileLines {
+    let tasks = tasks_on(context.model, &node.id, context.distribution.as_ref());
+    let (holders, other_tasks) = tasks.split_at(tasks.partition_point(|task| task.is_lit));
+    let height = usize::from(card_height.saturating_sub(FRAME_HEIGHT));
+    if height_with_all_files(context, &tasks) <= height {
         FileLines::All
-    } else if lines_with_files(draw_context, &tasks[..holders]) + tasks.len() - holders <= room {
+    } else if height_with_all_files(context, holders) + other_tasks.len() <= height {
         FileLines::OfHolders
-    } else if tasks.len() + lit <= room {
-        FileLines::Lit
+    } else if tasks.len() + context.selected_files_on(&node.id).len() <= height {
+        FileLines::OfSelectedSecret
     } else {
         FileLines::None
     }
 }
 
-fn lines_with_files(draw_context: &DrawContext<'_>, tasks: &[ShownTask<'_>]) -> usize {
-    let files = |shown: &ShownTask<'_>| task_of(draw_context, shown).map_or(0, |task| task.files.len());
-    tasks.iter().map(|shown| 1 + files(shown).max(usize::from(shown.is_lit))).sum()
-}
-
-fn task_of<'a>(draw_context: &DrawContext<'a>, shown: &ShownTask<'_>) -> Option<&'a Task> {
-    draw_context.model.cluster.tasks.get(shown.id)
-}
-
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, node: &Node, files: FileLines) {
-    let is_cut = members::is_node_unreachable(&draw_context.model.cluster, node);
-    let border = if is_cut {
-        Border::Broken(Tone::Bad)
-    } else {
-        Border::Solid(if draw_context.is_lit(&node.id) { Tone::Accent } else { Tone::Line })
-    };
-    let (symbol, state) = status(node, is_cut);
-    let inner = canvas.boxed(area, border, symbol + " ".into() + strong(&node.hostname), state);
-    if draw_context.is_selected(Machine::Worker(&node.id)) {
-        canvas.select(Rect { height: 1, ..area });
+/// The number of lines that these tasks need if each of their files has a line too.
+fn height_with_all_files(context: &DrawContext<'_>, tasks: &[ShownTask<'_>]) -> usize {
+    let mut height = 0;
+    for task in tasks {
+        let file_count = find_task(context, task).map(|task| task.files.len()).unwrap_or_default();
+        // A task that no longer exists still has a line for its file of the selected secret.
+        let file_lines = if task.is_lit { file_count.max(1) } else { file_count };
+        height += 1 + file_lines;
     }
+    height
+}
+
+/// Looks up the task in the cluster. `None` if the task is gone, and only the record of one of its files remains.
+fn find_task<'a>(context: &DrawContext<'a>, task: &ShownTask<'_>) -> Option<&'a Task> {
+    context.model.cluster.tasks.get(task.id)
+}
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node, mut file_lines: FileLines) {
+    let inner = draw_frame(canvas, area, context, node);
     if inner.height == 0 {
         return;
     }
-    let width = inner.width - 2;
-    let room = Rect { height: inner.height - 1, ..inner };
-    let mut tasks = tasks_on(draw_context.model, &node.id, draw_context.distribution.as_ref());
-    let mut last_line = summary(draw_context, node, is_cut, width);
-    let mut instead_of_tasks = dim("no tasks");
-    let mut files = files;
-    // A small card leaves out the tasks that do not have the selected secret.
-    let is_small = !draw_context.is_roomy || tasks.len() > usize::from(room.height);
-    // Whoever has entered the worker moves among all its tasks.
-    let is_entered = draw_context.entered_worker() == Some(&node.id);
-    if let Some(distribution) = &draw_context.distribution
+    let width = content_width(inner);
+    let tasks_area = first_lines(inner, inner.height - SUMMARY_HEIGHT);
+    let mut tasks = tasks_on(context.model, &node.id, context.distribution.as_ref());
+    let mut last_line = summary(context, node, width);
+    let mut empty_message = dim("no tasks");
+
+    // A small card lists only the tasks that have the selected secret or an unusual state. But once the user has
+    // entered the worker, the selection must be able to reach all of its tasks.
+    let is_small = !context.is_spacious || tasks.len() > usize::from(tasks_area.height);
+    let needs_all_tasks = context.is_entered(node) || context.is_unreachable(node);
+    if let Some(distribution) = &context.distribution
         && is_small
-        && !(is_entered || is_cut || tasks.is_empty())
+        && !needs_all_tasks
+        && !tasks.is_empty()
     {
-        tasks.retain(|task| task.is_lit || task_state(draw_context, task).is_some());
-        instead_of_tasks = std::mem::replace(&mut last_line, other_files_on(draw_context, distribution, node));
-        files = FileLines::None;
+        tasks.retain(|task| task.is_lit || unusual_task_state(context, task).is_some());
+        empty_message = last_line;
+        last_line = other_files_note(context, distribution, node);
+        file_lines = FileLines::None;
     }
-    canvas.text((inner.x + 1, inner.bottom() - 1), width, last_line);
+
+    canvas.text((inner.x + MARGIN, tasks_area.bottom()), width, last_line);
     if tasks.is_empty() {
-        return canvas.lines(room, [instead_of_tasks]);
+        canvas.lines(tasks_area, [empty_message]);
+    } else {
+        draw_tasks(canvas, tasks_area, context, node, &tasks, file_lines);
     }
-    draw_tasks(canvas, room, draw_context, node, &tasks, files);
 }
 
-pub fn other_files_on(draw_context: &DrawContext<'_>, distribution: &Distribution<'_>, node: &Node) -> Text {
-    let states = &draw_context.model.states;
+/// Draws the border of the card with the worker's name and status. Returns the area inside.
+fn draw_frame(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node) -> Rect {
+    let is_unreachable = context.is_unreachable(node);
+    let border = if is_unreachable {
+        Border::Broken(Tone::Bad)
+    } else if context.has_selected_secret(node) {
+        Border::Solid(Tone::Accent)
+    } else {
+        Border::Solid(Tone::Line)
+    };
+    let (marker, status) = node_status(node, is_unreachable);
+    let inner = canvas.boxed(area, border, marker + " ".into() + strong(&node.hostname), status);
+    if context.is_selected(Machine::Worker(&node.id)) {
+        canvas.select(line_at(area, area.y));
+    }
+    inner
+}
+
+/// Counts the worker's files that belong to other secrets than the selected one.
+pub fn other_files_note(context: &DrawContext<'_>, distribution: &Distribution<'_>, node: &Node) -> Text {
+    let states = &context.model.states;
     match states.files_of_node(&node.id).sum() - states.files_on(&distribution.secret.id, &node.id).sum() {
         0 => dim("no other files"),
         count => dim(format::count(count, "other file")),
@@ -126,90 +156,125 @@ pub fn other_files_on(draw_context: &DrawContext<'_>, distribution: &Distributio
 
 fn draw_tasks(
     canvas: &mut Canvas<'_>,
-    room: Rect,
-    draw_context: &DrawContext<'_>,
+    area: Rect,
+    context: &DrawContext<'_>,
     node: &Node,
     tasks: &[ShownTask<'_>],
-    files: FileLines,
+    file_lines: FileLines,
 ) {
-    let model = draw_context.model;
-    let is_entered = draw_context.entered_worker() == Some(&node.id);
-    let selected =
-        model.selected(ListId::MachineTasks).filter(|_| is_entered && model.focused() == ListId::MachineTasks);
-    let selected = selected.and_then(|id| tasks.iter().position(|task| task.id == id));
-    let lines = lines(draw_context, node, tasks, room, selected, files);
-    let is_cut = members::is_node_unreachable(&model.cluster, node);
-    let mut rows = Vec::new();
-    for (y, line) in (room.y..room.bottom()).zip(lines) {
-        let width = room.width - 2;
-        let from = canvas.right((room.x + 1, y), width, line.right);
-        let left = from.saturating_sub(room.x + 2);
-        canvas.text((room.x + 1, y), left, if line.task.is_some() { shortened(line.left, left) } else { line.left });
-        let row = Rect { y, height: 1, ..room };
-        // What an unreachable worker has is only what it said last.
-        if let Some(tint) = line.tint.filter(|tint| !is_cut || *tint == Tint::Bad) {
-            canvas.tint(row, tint);
+    let model = context.model;
+    let is_entered = context.is_entered(node);
+    let has_focus = is_entered && model.focused() == ListId::MachineTasks;
+    let selected_index = match model.selected(ListId::MachineTasks) {
+        Some(id) if has_focus => tasks.iter().position(|task| task.id == id),
+        _ => None,
+    };
+    let lines = match detailed_lines(context, node, tasks, area, file_lines) {
+        Some(lines) => lines,
+        None => compact_lines(context, node, tasks, area, selected_index),
+    };
+
+    let is_unreachable = context.is_unreachable(node);
+    let x = area.x + MARGIN;
+    let mut task_of_line = Vec::new();
+    let mut current_task = None;
+    for (y, line) in (area.y..area.bottom()).zip(lines) {
+        let right_x = canvas.right((x, y), content_width(area), line.right);
+        let left_width = right_x.saturating_sub(x + 1);
+        let left = if line.task_index.is_some() { shorten_task_name(line.left, left_width) } else { line.left };
+        canvas.text((x, y), left_width, left);
+
+        // The states of an unreachable worker's files may be out of date, so only problems are tinted.
+        if let Some(tint) = line.tint
+            && (!is_unreachable || tint == Tint::Bad)
+        {
+            canvas.tint(line_at(area, y), tint);
         }
-        if line.task.is_some() && line.task == selected {
-            canvas.select(row);
+        if line.task_index.is_some() {
+            current_task = line.task_index;
+            if current_task == selected_index {
+                canvas.select(line_at(area, y));
+            }
         }
-        rows.extend(line.task.or(rows.last().copied()));
+        // A click on the line of a file selects the task above it.
+        if let Some(index) = current_task {
+            task_of_line.push(index);
+        }
     }
-    if let Some(list) = model.list(ListId::MachineTasks).filter(|_| is_entered) {
-        canvas.geometry.viewport(ListId::MachineTasks, list).set_lines(room, rows);
+    if is_entered && let Some(list) = model.list(ListId::MachineTasks) {
+        canvas.geometry.viewport(ListId::MachineTasks, list).set_lines(area, task_of_line);
     }
 }
 
-/// The name of a task keeps its end, which has the slot.
-fn shortened(name: Text, width: u16) -> Text {
+/// Shortens the name of a task at its start, because its end has the slot number that tells the tasks apart.
+fn shorten_task_name(name: Text, width: u16) -> Text {
     Text(name.0.into_iter().map(|(part, tone)| (names::shortened(part.as_str(), width.into()), tone)).collect())
 }
 
-/// As much as fits: a line for every file, only for those of the selected secret, or one line for each task.
-fn lines(
-    draw_context: &DrawContext<'_>,
+/// The lines of the tasks with the requested files, or with only the files of the selected secret if those are too
+/// many. `None` if no files are requested, or if not even those of the selected secret fit.
+fn detailed_lines(
+    context: &DrawContext<'_>,
     node: &Node,
     tasks: &[ShownTask<'_>],
-    room: Rect,
-    selected: Option<usize>,
-    files: FileLines,
-) -> Vec<Line> {
-    let height = usize::from(room.height);
-    let one_line = |(at, task)| task_in_one_line(draw_context, node, task, at, room.width);
-    if files != FileLines::None && room.width >= FOR_FILES && tasks.len() < height {
-        for files in [files, FileLines::Lit] {
-            let mut lines = Vec::new();
-            for (at, task) in tasks.iter().enumerate() {
-                let has_room = task_of(draw_context, task).is_none_or(|task| task.files.len() < height);
-                let has_all_files = files == FileLines::All || (files == FileLines::OfHolders && task.is_lit);
-                if has_room && has_all_files {
-                    lines.extend(task_with_lit_files(draw_context, node, task, at, room.width));
-                    lines.extend(other_file_lines(draw_context, task, room.width));
-                } else if task.is_lit {
-                    lines.extend(task_with_lit_files(draw_context, node, task, at, room.width));
-                } else {
-                    lines.push(one_line((at, task)));
-                }
-            }
-            if lines.len() <= height {
-                return lines;
+    area: Rect,
+    requested: FileLines,
+) -> Option<Vec<Line>> {
+    let height = usize::from(area.height);
+    if requested == FileLines::None || area.width < MIN_WIDTH_FOR_FILE_LINES || tasks.len() >= height {
+        return None;
+    }
+    for file_lines in [requested, FileLines::OfSelectedSecret] {
+        let mut lines = Vec::new();
+        for (index, task) in tasks.iter().enumerate() {
+            let wants_all_files = file_lines == FileLines::All || (file_lines == FileLines::OfHolders && task.is_lit);
+            let all_files_fit = find_task(context, task).is_none_or(|task| task.files.len() < height);
+            if wants_all_files && all_files_fit {
+                lines.extend(task_with_selected_files(context, node, task, index, area.width));
+                lines.extend(other_file_lines(context, task, area.width));
+            } else if task.is_lit {
+                lines.extend(task_with_selected_files(context, node, task, index, area.width));
+            } else {
+                lines.push(compact_task_line(context, node, task, index, area.width));
             }
         }
+        if lines.len() <= height {
+            return Some(lines);
+        }
     }
-    let shown = if tasks.len() > height { height.saturating_sub(1).max(1) } else { height };
-    let first = selected.map_or(0, |at| (at + 1).saturating_sub(shown));
-    let mut lines: Vec<Line> = tasks.iter().enumerate().skip(first).take(shown).map(one_line).collect();
-    if tasks.len() > shown {
-        let left = dim(format!("and {} more", format::number(tasks.len() - shown)));
-        lines.push(Line { left, right: Text::default(), tint: None, task: None });
+    None
+}
+
+/// One line for each task that fits, scrolled to the selected task, and a last line that counts the other tasks.
+fn compact_lines(
+    context: &DrawContext<'_>,
+    node: &Node,
+    tasks: &[ShownTask<'_>],
+    area: Rect,
+    selected_index: Option<usize>,
+) -> Vec<Line> {
+    let visible_count = rows_that_fit(tasks.len(), area.height.into()).max(1);
+    let first = scroll_offset(selected_index, visible_count);
+    let mut lines = Vec::new();
+    for (index, task) in tasks.iter().enumerate().skip(first).take(visible_count) {
+        lines.push(compact_task_line(context, node, task, index, area.width));
+    }
+    if tasks.len() > visible_count {
+        let left = dim(format!("and {} more", format::number(tasks.len() - visible_count)));
+        lines.push(Line { left, right: Text::default(), tint: None, task_index: None });
     }
     lines
 }
 
-fn status(node: &Node, is_cut: bool) -> (Text, Text) {
+/// The symbol before the worker's name, and the label for its state.
+fn node_status(node: &Node, is_unreachable: bool) -> (Text, Text) {
+    if node.has_left() {
+        return (dim(symbol::NOTHING), dim("has left"));
+    }
+    if is_unreachable {
+        return (bad(symbol::BAD), Text::default());
+    }
     match (node.state(), node.availability()) {
-        _ if node.has_left() => (dim(symbol::NOTHING), dim("has left")),
-        _ if is_cut => (bad(symbol::BAD), Text::default()),
         (NodeState::Ready, Availability::Drain) => (warning(symbol::WAITING), warning("drained")),
         (NodeState::Ready, Availability::Pause) => (warning(symbol::WAITING), warning("paused")),
         (NodeState::Ready, _) => (good(symbol::GOOD), dim(if node.runner { "runner" } else { "" })),
@@ -217,55 +282,57 @@ fn status(node: &Node, is_cut: bool) -> (Text, Text) {
     }
 }
 
-/// The last line: the longest sentence that fits.
-fn summary(draw_context: &DrawContext<'_>, node: &Node, is_cut: bool, width: u16) -> Text {
-    let held = draw_context.model.states.files_of_node(&node.id);
-    let files = format::count(held.sum(), "file");
-    let (tone, choices) = match &draw_context.distribution {
-        _ if is_cut => {
-            let since_ms = if node.state() == NodeState::Down { node.state_since_ms } else { 0 };
-            let long =
-                (since_ms > 0).then(|| format!("unreachable for {}", time::age(draw_context.model.now_ms, since_ms)));
-            (Tone::Bad, long.into_iter().chain(["unreachable".to_owned()]).collect())
+/// The last line of a card, in the longest wording that fits. It says that the worker is unreachable, that it does not
+/// have the selected secret, or how many files it has.
+fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
+    let model = context.model;
+    if context.is_unreachable(node) {
+        let mut wordings = Vec::new();
+        if node.state() == NodeState::Down && node.state_since_ms > 0 {
+            wordings.push(format!("unreachable for {}", time::age(model.now_ms, node.state_since_ms)));
         }
-        Some(distribution) if !distribution.is_on(&node.id) => {
-            let name = shown(&distribution.secret.name);
-            let verb = if distribution.was_erased_on(&draw_context.model.cluster, &node.id) {
-                "has erased"
-            } else {
-                "does not have"
-            };
-            (Tone::Dim, vec![format!("{verb} {name}"), format!("{verb} it"), "no copy".to_owned()])
-        }
-        _ if held.sum() == 0 => (Tone::Dim, vec!["no secrets in memory".to_owned(), "no secrets".to_owned()]),
-        _ => (Tone::Dim, vec![format!("{files} in memory"), files]),
+        wordings.push("unreachable".to_owned());
+        return first_that_fits(wordings.into_iter().map(bad), width.into()).unwrap_or_default();
+    }
+
+    let file_count = model.states.files_of_node(&node.id).sum();
+    let wordings = if let Some(distribution) = &context.distribution
+        && !distribution.is_on(&node.id)
+    {
+        let verb = if distribution.was_erased_on(&model.cluster, &node.id) { "has erased" } else { "does not have" };
+        vec![format!("{verb} {}", shown(&distribution.secret.name)), format!("{verb} it"), "no copy".to_owned()]
+    } else if file_count == 0 {
+        vec!["no secrets in memory".to_owned(), "no secrets".to_owned()]
+    } else {
+        let files = format::count(file_count, "file");
+        vec![format!("{files} in memory"), files]
     };
-    let fitting = choices.into_iter().find(|text| SafeText::new(text).width() <= usize::from(width));
-    styled(fitting.unwrap_or_default(), tone)
+    first_that_fits(wordings.into_iter().map(dim), width.into()).unwrap_or_default()
 }
 
-/// The task of a global service is named after its node, which the map names already.
-fn short_name<'a>(task: &'a str, node: &Node) -> &'a str {
-    task.strip_suffix(&node.id).map_or(task, |service| service.trim_end_matches('.'))
+/// The name of a task, dimmed if a secret is selected that the task does not have.
+fn task_name(context: &DrawContext<'_>, node: &Node, task: &ShownTask<'_>) -> Text {
+    // The name of a global service's task ends with the id of its node, which the card already names.
+    let name = match task.name.strip_suffix(&node.id) {
+        Some(service_name) => service_name.trim_end_matches('.'),
+        None => task.name,
+    };
+    if task.is_lit || context.distribution.is_none() { plain(name) } else { dim(name) }
 }
 
-fn task_name(draw_context: &DrawContext<'_>, node: &Node, task: &ShownTask<'_>) -> Text {
-    let name = short_name(task.name, node);
-    if task.is_lit || draw_context.distribution.is_none() { plain(name) } else { dim(name) }
+/// The task's files of the selected secret.
+fn selected_files<'a>(context: &DrawContext<'a>, node: &Node, task: &ShownTask<'_>) -> Vec<File<'a>> {
+    context.selected_files_on(&node.id).iter().filter(|file| file.file_record.task_id == task.id).copied().collect()
 }
 
-/// The files of the selected secret in this task.
-fn lit_files<'a>(draw_context: &DrawContext<'a>, node: &Node, task: &ShownTask<'_>) -> Vec<File<'a>> {
-    let on_node = draw_context.distribution.iter().flat_map(|distribution| distribution.on(&node.id));
-    on_node.filter(|file| file.file_record.task_id == task.id).copied().collect()
-}
-
-/// What is unusual about a task. `None` while it simply runs.
-fn task_state(draw_context: &DrawContext<'_>, shown: &ShownTask<'_>) -> Option<Text> {
-    let Some(task) = task_of(draw_context, shown) else { return Some(dim("exited")) };
+/// A label for the task's state. `None` if the task is running and healthy, or if its state is unknown.
+fn unusual_task_state(context: &DrawContext<'_>, task: &ShownTask<'_>) -> Option<Text> {
+    let Some(task) = find_task(context, task) else { return Some(dim("exited")) };
+    // The last reported state of a task on a worker that is down may no longer be true.
+    if context.model.cluster.nodes.get(&task.node_id).is_some_and(members::is_down) {
+        return None;
+    }
     match task.state() {
-        // Nobody knows what a task on an unreachable worker does.
-        _ if draw_context.model.cluster.nodes.get(&task.node_id).is_some_and(members::is_down) => None,
         TaskState::Running if !format::is_well(&task.health) => Some(warning("unhealthy")),
         TaskState::Running => None,
         TaskState::Failed | TaskState::Rejected => Some(bad(task.state().word())),
@@ -274,18 +341,17 @@ fn task_state(draw_context: &DrawContext<'_>, shown: &ShownTask<'_>) -> Option<T
     }
 }
 
-/// What a task does with its file of the selected secret.
-fn file_word(draw_context: &DrawContext<'_>, file: &File<'_>) -> Text {
+/// A label for what a task is doing with its file of the selected secret.
+fn file_status(context: &DrawContext<'_>, file: &File<'_>) -> Text {
+    let view = &context.model.cluster;
     match (file.state, file.file_record.reading()) {
         (FileState::MustBeErased, _) => bad("must erase it"),
         (FileState::Failed, _) => bad("failed"),
         (FileState::Unknown, _) => warning("unknown"),
         (FileState::Arriving, _) => accent("receiving"),
         (FileState::Monitored, _) => accent("monitored"),
-        (FileState::Stopping, _) => {
-            accent(files::stopping_word(&draw_context.model.cluster, &file.file_record.secret_id))
-        }
-        (FileState::Old, _) if files::is_pinned(&draw_context.model.cluster, file.file_record) => warning("pinned"),
+        (FileState::Stopping, _) => accent(files::stopping_word(view, &file.file_record.secret_id)),
+        (FileState::Old, _) if files::is_pinned(view, file.file_record) => warning("pinned"),
         (FileState::Old, _) => warning("old version"),
         (FileState::Erased, _) => good("erased"),
         (FileState::Verified, Reading::Read) => dim("has read it"),
@@ -294,115 +360,161 @@ fn file_word(draw_context: &DrawContext<'_>, file: &File<'_>) -> Text {
     }
 }
 
-fn erasing(draw_context: &DrawContext<'_>, file: &File<'_>) -> Option<Progress> {
-    let motion =
-        Motion::Erased { secret_id: file.file_record.secret_id.clone(), task_id: file.file_record.task_id.clone() };
-    draw_context.model.motions.progress(&motion, draw_context.model.now_ms).filter(|_| !file.is_in_memory())
+/// The progress of the animation for a file that has just been erased. `None` if no such animation is running.
+fn erasure_animation(context: &DrawContext<'_>, file: &File<'_>) -> Option<Progress> {
+    if file.is_in_memory() {
+        return None;
+    }
+    let record = file.file_record;
+    context.animation(&Motion::Erased { secret_id: record.secret_id.clone(), task_id: record.task_id.clone() })
 }
 
-fn has_just_arrived(draw_context: &DrawContext<'_>, file: &File<'_>) -> bool {
-    let motion =
-        Motion::Delivered { secret_id: file.file_record.secret_id.clone(), node_id: file.file_record.node_id.clone() };
-    file.state == FileState::Verified
-        && draw_context.model.motions.progress(&motion, draw_context.model.now_ms).is_some()
+fn has_just_arrived(context: &DrawContext<'_>, file: &File<'_>) -> bool {
+    let record = file.file_record;
+    let motion = Motion::Delivered { secret_id: record.secret_id.clone(), node_id: record.node_id.clone() };
+    file.state == FileState::Verified && context.animation(&motion).is_some()
 }
 
-fn tint(draw_context: &DrawContext<'_>, file: &File<'_>, is_lit: bool) -> Option<Tint> {
-    if has_just_arrived(draw_context, file) {
+/// The background of a file's line. It flashes when the file arrives, and during the first half of the erasure
+/// animation. Otherwise only files of the selected secret and files with a problem are tinted.
+fn file_tint(context: &DrawContext<'_>, file: &File<'_>, is_selected_secret: bool) -> Option<Tint> {
+    if has_just_arrived(context, file) {
         Some(Tint::Accent)
-    } else if erasing(draw_context, file).is_some_and(|progress| progress.of(2) == 0) {
+    } else if erasure_animation(context, file).is_some_and(|progress| progress.of(2) == 0) {
         Some(Tint::Bad)
-    } else if is_lit || file.state <= FileState::Failed {
+    } else if is_selected_secret || matches!(file.state, FileState::MustBeErased | FileState::Failed) {
         file.state.tint()
     } else {
         None
     }
 }
 
-/// The name of an erased file turns into dots, letter by letter.
-fn fading(name: &str, progress: Progress) -> String {
-    let gone = progress.of(name.chars().count()) + 1;
-    symbol::NOTHING.repeat(gone) + &name.chars().skip(gone).collect::<String>()
+/// Replaces the letters of a text with dots from left to right, as the erasure animation progresses.
+fn fade_out(text: &str, progress: Progress) -> String {
+    let dot_count = progress.of(text.chars().count()) + 1;
+    symbol::NOTHING.repeat(dot_count) + &text.chars().skip(dot_count).collect::<String>()
 }
 
-fn task_with_lit_files(
-    draw_context: &DrawContext<'_>,
+/// A line for the task, followed by a line for each of its files of the selected secret.
+fn task_with_selected_files(
+    context: &DrawContext<'_>,
     node: &Node,
     task: &ShownTask<'_>,
-    at: usize,
+    index: usize,
     width: u16,
 ) -> Vec<Line> {
-    let lit = lit_files(draw_context, node, task);
-    let right = task_state(draw_context, task)
-        .or_else(|| lit.first().map(|file| file_word(draw_context, file)))
-        .unwrap_or_default();
-    let mut lines = vec![Line { left: task_name(draw_context, node, task), right, tint: None, task: Some(at) }];
-    lines.extend(lit.iter().map(|file| file_line(draw_context, file, true, width)));
+    let files = selected_files(context, node, task);
+    let status = if let Some(state) = unusual_task_state(context, task) {
+        state
+    } else if let Some(file) = files.first() {
+        file_status(context, file)
+    } else {
+        Text::default()
+    };
+    let mut lines =
+        vec![Line { left: task_name(context, node, task), right: status, tint: None, task_index: Some(index) }];
+    lines.extend(files.iter().map(|file| file_line(context, file, width)));
     lines
 }
 
-fn other_file_lines(draw_context: &DrawContext<'_>, task: &ShownTask<'_>, width: u16) -> Vec<Line> {
-    let Some(task) = task_of(draw_context, task) else { return Vec::new() };
-    let is_lit = |file: &File<'_>| {
-        draw_context.distribution.as_ref().is_some_and(|it| it.secret.id == file.file_record.secret_id)
-    };
-    let mut files = files::of_task(&draw_context.model.cluster, task);
-    files.retain(|file| !is_lit(file) && (file.is_in_memory() || erasing(draw_context, file).is_some()));
-    files.iter().map(|file| file_line(draw_context, file, false, width)).collect()
-}
-
-fn file_line(draw_context: &DrawContext<'_>, file: &File<'_>, is_lit: bool, width: u16) -> Line {
-    let name = shown(&file.file_record.secret_name);
-    let is_bright = is_lit && file.is_in_memory();
-    let tone = if is_bright { Tone::Plain } else { Tone::Dim };
-    let symbol = if is_lit || file.state != FileState::Verified { file.state.symbol() } else { dim(symbol::NOTHING) };
-    let mut left = Text::from(" ") + symbol + " ".into();
-    left = left
-        + styled(erasing(draw_context, file).map_or_else(|| name.to_owned(), |progress| fading(name, progress)), tone);
-    if width >= FOR_PATHS && file.file_record.target != name {
-        left = left + dim(format!("  as {}", file.file_record.target));
+/// A line for each of the task's files that belong to other secrets, and that are in memory or being erased.
+fn other_file_lines(context: &DrawContext<'_>, task: &ShownTask<'_>, width: u16) -> Vec<Line> {
+    let Some(task) = find_task(context, task) else { return Vec::new() };
+    let mut lines = Vec::new();
+    for file in files::of_task(&context.model.cluster, task) {
+        if context.is_selected_secret(&file.file_record.secret_id) {
+            continue;
+        }
+        if file.is_in_memory() || erasure_animation(context, &file).is_some() {
+            lines.push(file_line(context, &file, width));
+        }
     }
-    let erased = if file.state == FileState::Erased { " erased" } else { "" };
-    let right = styled(format!("v{}{erased}", file.file_record.version), tone);
-    Line { left, right, tint: tint(draw_context, file, is_lit), task: None }
+    lines
 }
 
-/// The names of a task's secrets, or their number.
-fn other_files(task: &Task, room: usize) -> Text {
-    let names: Vec<&str> = task.files.iter().take(room).map(|file| shown(&file.secret_name)).collect();
-    let choices = [names.join(", "), format::count(task.files.len(), "file")];
-    dim(choices.into_iter().find(|text| text.len() <= room).unwrap_or_default())
-}
-
-fn task_in_one_line(draw_context: &DrawContext<'_>, node: &Node, task: &ShownTask<'_>, at: usize, width: u16) -> Line {
-    let left = task_name(draw_context, node, task);
-    let lit = lit_files(draw_context, node, task);
-    let Some(file) = lit.iter().min_by_key(|file| file.state) else {
-        let room = usize::from(width).saturating_sub(left.width() + 4);
-        let mut file_records = task_of(draw_context, task)
-            .into_iter()
-            .flat_map(|it| secrets::file_records_of(&draw_context.model.cluster, it));
-        if members::is_down(node) && file_records.any(|file_record| file_record.erasure_pending) {
-            let right = FileState::MustBeErased.symbol() + bad(" to erase");
-            return Line { left, right, tint: None, task: Some(at) };
-        }
-        let right = match (task_state(draw_context, task), task_of(draw_context, task)) {
-            (Some(state), _) => state,
-            (None, Some(task)) if width >= FOR_OTHERS || draw_context.distribution.is_none() => other_files(task, room),
-            (None, _) => Text::default(),
-        };
-        return Line { left, right, tint: None, task: Some(at) };
+/// The symbol, the name and the version of a file. Only a file of the selected secret is drawn bright.
+fn file_line(context: &DrawContext<'_>, file: &File<'_>, width: u16) -> Line {
+    let record = file.file_record;
+    let is_selected_secret = context.is_selected_secret(&record.secret_id);
+    let tone = if is_selected_secret && file.is_in_memory() { Tone::Plain } else { Tone::Dim };
+    let marker = if is_selected_secret || file.state != FileState::Verified {
+        file.state.symbol()
+    } else {
+        dim(symbol::NOTHING)
     };
+
+    let name = shown(&record.secret_name);
+    let label = match erasure_animation(context, file) {
+        Some(progress) => fade_out(name, progress),
+        None => name.to_owned(),
+    };
+    let mut left = Text::from(" ") + marker + " ".into() + styled(label, tone);
+    if width >= MIN_WIDTH_FOR_TARGETS && record.target != name {
+        left = left + dim(format!("  as {}", record.target));
+    }
+
+    let suffix = if file.state == FileState::Erased { " erased" } else { "" };
+    let right = styled(format!("v{}{suffix}", record.version), tone);
+    Line { left, right, tint: file_tint(context, file, is_selected_secret), task_index: None }
+}
+
+/// A single line for a task. If the task has the selected secret, the line shows its most urgent file of that secret.
+fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &ShownTask<'_>, index: usize, width: u16) -> Line {
+    let name = task_name(context, node, task);
+    let free_width = usize::from(width).saturating_sub(name.width() + LINE_SPACING);
+    let files = selected_files(context, node, task);
+    let (right, tint) = match files.iter().min_by_key(|file| file.state) {
+        Some(file) => (holder_status(context, task, file, free_width), file_tint(context, file, true)),
+        None => (other_task_status(context, node, task, width, free_width), None),
+    };
+    Line { left: name, right, tint, task_index: Some(index) }
+}
+
+/// The version and the state of a task's file of the selected secret, preceded by a label if that fits.
+fn holder_status(context: &DrawContext<'_>, task: &ShownTask<'_>, file: &File<'_>, free_width: usize) -> Text {
     let version = format!("v{}", file.file_record.version);
-    let right = match erasing(draw_context, file) {
-        Some(progress) => dim(fading(&version, progress)),
-        None if file.is_in_memory() => {
-            let state = file.state.symbol() + plain(format!(" {version}"));
-            let word = task_state(draw_context, task).unwrap_or_else(|| file_word(draw_context, file));
-            let fits = left.width() + word.width() + state.width() + 5 <= usize::from(width);
-            if fits { word + " ".into() + state } else { state }
+    if let Some(progress) = erasure_animation(context, file) {
+        return dim(fade_out(&version, progress));
+    }
+    if !file.is_in_memory() {
+        return file_status(context, file);
+    }
+    let short_status = file.state.symbol() + plain(format!(" {version}"));
+    let label = unusual_task_state(context, task).unwrap_or_else(|| file_status(context, file));
+    let label_fits = label.width() + short_status.width() < free_width;
+    if label_fits { label + " ".into() + short_status } else { short_status }
+}
+
+/// What the line of a task without the selected secret shows: a pending erasure, an unusual state, or its own secrets.
+fn other_task_status(
+    context: &DrawContext<'_>,
+    node: &Node,
+    task: &ShownTask<'_>,
+    card_width: u16,
+    free_width: usize,
+) -> Text {
+    let cluster_task = find_task(context, task);
+    if members::is_down(node)
+        && let Some(task) = cluster_task
+        && secrets::file_records_of(&context.model.cluster, task).any(|record| record.erasure_pending)
+    {
+        return FileState::MustBeErased.symbol() + bad(" to erase");
+    }
+    if let Some(state) = unusual_task_state(context, task) {
+        return state;
+    }
+    match cluster_task {
+        Some(task) if card_width >= MIN_WIDTH_FOR_OTHER_SECRETS || context.distribution.is_none() => {
+            secret_names(task, free_width)
         }
-        None => file_word(draw_context, file),
-    };
-    Line { left, right, tint: tint(draw_context, file, true), task: Some(at) }
+        _ => Text::default(),
+    }
+}
+
+/// The names of a task's secrets, or their number if the names do not fit into `width`.
+fn secret_names(task: &Task, width: usize) -> Text {
+    // More than `width` names can never fit, so there is no need to join them all.
+    let names: Vec<&str> = task.files.iter().take(width).map(|file| shown(&file.secret_name)).collect();
+    let wordings = [names.join(", "), format::count(task.files.len(), "file")];
+    dim(wordings.into_iter().find(|text| text.len() <= width).unwrap_or_default())
 }

@@ -15,102 +15,123 @@ use crate::screens::Canvas;
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, bad, dim, plain, strong, table};
 
-/// Changes that are further apart are not one line.
-const NEIGHBOURS_MS: i64 = 5 * 60_000;
-/// The actions whose neighbouring records are one line even if their objects differ: `created 16 secrets`.
-const COUNTED: [(&str, &str, &str); 6] = [
-    ("secret.create", "created", "secret"),
-    ("secret.remove", "removed", "secret"),
-    ("secret.revoke", "revoked", "secret"),
-    ("secret.rotate", "rotated", "secret"),
-    ("service.create", "created", "service"),
-    ("service.remove", "removed", "service"),
-];
+/// Changes that are further apart than this are never combined into one line.
+const MAX_RUN_GAP_MS: i64 = 5 * 60_000;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let inner = canvas.section(area, "Latest", Text::default(), false);
-    let rows = events(model, usize::from(inner.height));
+    let mut rows = Vec::new();
+    for Event { at_ms, actor, description } in latest_events(model, inner.height.into()) {
+        rows.push(vec![dim(time::clock_or_day(model.now_ms, at_ms)), plain(actor), description]);
+    }
     table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
 }
 
-/// The audit records of changes, newest first, without the receipts and other routine that follow from them.
+/// One line of the section.
+struct Event<'a> {
+    at_ms: i64,
+    actor: &'a str,
+    description: Text,
+}
+
+/// The newest changes, elections and task failures, newest first.
+fn latest_events(model: &Model, max_count: usize) -> Vec<Event<'_>> {
+    let view = &model.cluster;
+    let mut events = Vec::new();
+    for run in newest_runs(model, max_count) {
+        let actor = history::who(view, &run[0].actor);
+        events.push(Event { at_ms: run[0].at_ms, actor, description: describe_run(model, &run) });
+    }
+    for term in history::leader_terms(view) {
+        let text = format!(" {} was elected for term {}", view.hostname(&term.leader), term.term);
+        events.push(Event { at_ms: term.from_ms, actor: "cluster", description: accent(symbol::LEADER) + plain(text) });
+    }
+    for RepeatedFailure { newest, times } in model.activity.repeated() {
+        let task = format::with_hostnames(view, &newest.task);
+        let description = bad(format!("{task} failed")) + repetitions(times) + bad(format!(": {}", newest.why));
+        events.push(Event { at_ms: newest.at_ms, actor: view.hostname(&newest.node_id), description });
+    }
+    events.sort_by_key(|event| std::cmp::Reverse(event.at_ms));
+    events.truncate(max_count);
+    events
+}
+
+/// The audit records of changes, newest first, without the receipts and other routine records that follow from them.
 fn changes(model: &Model) -> impl Iterator<Item = &AuditRecord> {
     model.records().rev().filter(|record| !index::is_routine(record) && !model.is_before_lesson(record.index))
 }
 
-/// The verb and the noun with which such records are counted. Configs and sources are stored as secrets, but are none.
-fn counted_as(record: &AuditRecord) -> Option<(&'static str, &'static str)> {
+/// The verb and the noun for a line that counts several such records, as in `created 16 secrets`. `None` if records
+/// about different objects must not be combined.
+fn verb_and_noun(record: &AuditRecord) -> Option<(&'static str, &'static str)> {
+    // Configs and sources are stored as secrets, but must not be counted as secrets.
     if record.outcome != "ok" || record.object.starts_with(CONFIG) || record.object.starts_with(SOURCE) {
         return None;
     }
-    COUNTED.iter().find(|(action, ..)| *action == record.action).map(|(_, verb, noun)| (*verb, *noun))
+    match record.action.as_str() {
+        "secret.create" => Some(("created", "secret")),
+        "secret.remove" => Some(("removed", "secret")),
+        "secret.revoke" => Some(("revoked", "secret")),
+        "secret.rotate" => Some(("rotated", "secret")),
+        "service.create" => Some(("created", "service")),
+        "service.remove" => Some(("removed", "service")),
+        _ => None,
+    }
 }
 
-fn are_one_line(newer: &AuditRecord, older: &AuditRecord) -> bool {
-    let is_alike = (&newer.actor, &newer.action, &newer.outcome) == (&older.actor, &older.action, &older.outcome);
-    let is_equal = (&newer.object, &newer.detail) == (&older.object, &older.detail);
-    is_alike
-        && newer.at_ms.saturating_sub(older.at_ms) <= NEIGHBOURS_MS
-        && (is_equal || (counted_as(newer).is_some() && counted_as(older).is_some()))
+/// Whether two consecutive records are similar enough, and close enough in time, to be shown as one line.
+fn belong_to_same_run(newer: &AuditRecord, older: &AuditRecord) -> bool {
+    let is_same_action = newer.actor == older.actor && newer.action == older.action && newer.outcome == older.outcome;
+    if !is_same_action || newer.at_ms.saturating_sub(older.at_ms) > MAX_RUN_GAP_MS {
+        return false;
+    }
+    let is_repetition = newer.object == older.object && newer.detail == older.detail;
+    is_repetition || (verb_and_noun(newer).is_some() && verb_and_noun(older).is_some())
 }
 
-/// The records of the newest lines, newest first.
-fn runs(model: &Model, most: usize) -> Vec<Vec<&AuditRecord>> {
+/// Groups the newest changes into at most `max_count` runs, each of which becomes one line. Both the runs and their
+/// records are ordered newest first.
+fn newest_runs(model: &Model, max_count: usize) -> Vec<Vec<&AuditRecord>> {
     let mut runs: Vec<Vec<&AuditRecord>> = Vec::new();
     for record in changes(model) {
-        let is_full = runs.len() == most;
-        match runs.last_mut() {
-            Some(run) if run.last().is_some_and(|newer| are_one_line(newer, record)) => run.push(record),
-            _ if is_full => break,
-            _ => runs.push(vec![record]),
+        if let Some(run) = runs.last_mut()
+            && run.last().is_some_and(|newer| belong_to_same_run(newer, record))
+        {
+            run.push(record);
+        } else if runs.len() < max_count {
+            runs.push(vec![record]);
+        } else {
+            break;
         }
     }
     runs
 }
 
-fn describe(model: &Model, run: &[&AuditRecord]) -> Text {
+/// Describes a run of similar records in one sentence. Up to two objects are named, and more are counted.
+fn describe_run(model: &Model, run: &[&AuditRecord]) -> Text {
     let newest = run[0];
-    let Some((verb, noun)) = counted_as(newest).filter(|_| run.len() > 1) else {
-        return audit::sentence(model, newest) + times(run.len());
+    let (verb, noun) = match verb_and_noun(newest) {
+        Some(words) if run.len() > 1 => words,
+        _ => return audit::sentence(model, newest) + repetitions(run.len()),
     };
     let objects: BTreeSet<&str> = run.iter().map(|record| record.object_name()).collect();
     let verb = plain(format!("{verb} "));
     match Vec::from_iter(objects).as_slice() {
-        [only] => verb + strong(*only) + times(run.len()),
-        [one, other] => verb + strong(*one) + plain(" and ") + strong(*other),
-        several if is_cut_off(model, run) => verb + plain("at least ") + strong(format::count(several.len(), noun)),
+        [only] => verb + strong(*only) + repetitions(run.len()),
+        [first, second] => verb + strong(*first) + plain(" and ") + strong(*second),
+        several if may_be_incomplete(model, run) => {
+            verb + plain("at least ") + strong(format::count(several.len(), noun))
+        }
         several => verb + strong(format::count(several.len(), noun)),
     }
 }
 
-/// Whether the run begins with the oldest record that is known, so that there may have been more.
-fn is_cut_off(model: &Model, run: &[&AuditRecord]) -> bool {
-    let (Some(oldest), Some(first)) = (model.records().next(), run.last()) else { return false };
-    oldest.sequence > 1 && oldest.sequence == first.sequence
+/// Whether the run reaches back to the oldest loaded record while older ones exist, so that it may be even longer.
+fn may_be_incomplete(model: &Model, run: &[&AuditRecord]) -> bool {
+    let (Some(oldest_loaded), Some(oldest_in_run)) = (model.records().next(), run.last()) else { return false };
+    oldest_loaded.sequence > 1 && oldest_loaded.sequence == oldest_in_run.sequence
 }
 
-fn times(count: usize) -> Text {
+fn repetitions(count: usize) -> Text {
     if count == 1 { Text::default() } else { dim(format!(" {} times", format::number(count))) }
-}
-
-/// The newest changes, elections and failures of tasks, as cells.
-fn events(model: &Model, room: usize) -> Vec<Vec<Text>> {
-    let view = &model.cluster;
-    let mut events: Vec<(i64, &str, Text)> = Vec::new();
-    for run in runs(model, room) {
-        events.push((run[0].at_ms, history::who(view, &run[0].actor), describe(model, &run)));
-    }
-    for term in history::leader_terms(view) {
-        let what = format!(" {} was elected for term {}", view.hostname(&term.leader), term.term);
-        events.push((term.from_ms, "cluster", accent(symbol::LEADER) + plain(what)));
-    }
-    for RepeatedFailure { newest, times: count } in model.activity.repeated() {
-        let task = format::with_hostnames(view, &newest.task);
-        let what = bad(format!("{task} failed")) + times(count) + bad(format!(": {}", newest.why));
-        events.push((newest.at_ms, view.hostname(&newest.node_id), what));
-    }
-    events.sort_by_key(|(at_ms, ..)| std::cmp::Reverse(*at_ms));
-    events.truncate(room);
-    let when = |at_ms| dim(time::clock_or_day(model.now_ms, at_ms));
-    events.into_iter().map(|(at_ms, who, what)| vec![when(at_ms), plain(who), what]).collect()
 }

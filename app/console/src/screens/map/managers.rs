@@ -1,127 +1,171 @@
 //! Draws the managers in a row, with the connections on which the leader replicates its log. The leader is in the
-//! middle, and a new one slides there.
+//! middle. After an election, the boxes slide to their new positions.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Secret;
 use wardroom_view::managers::{LAG_NOTED, Manager, Quorum, managers};
 use wardroom_view::{format, secrets};
 
-use super::{DrawContext, place};
+use super::{DrawContext, record_position, wires};
 use crate::model::map::Machine;
 use crate::model::motion::{Motion, Progress};
 use crate::rows::lists::cluster::raft::{self, LogPosition, log_position};
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{BORDER, BOX_INSET, COLUMN_GAP, MARGIN, content_width, line_at};
+use crate::screens::parts::text::{first_that_fits, horizontal_rule};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Border, Text, accent, bad, dim, line, plain, strong, styled, to_u16, warning};
 
-const WIDTH_MIN: u16 = 15;
-const WIDTH_MAX: u16 = 40;
-const GAP_MIN: u16 = 3;
-/// A shorter bar would say nothing about the log.
-const LOG_CELLS_MIN: usize = 5;
+const MIN_BOX_WIDTH: u16 = 15;
+const MAX_BOX_WIDTH: u16 = 40;
+/// The limits for the gap between two boxes, which contains their connection.
+const MIN_GAP: u16 = 3;
+const MAX_GAP: u16 = 12;
+/// Boxes up to this width get only the minimum gap.
+const NARROW_BOX_WIDTH: u16 = 20;
+/// The columns of a box's top border that hold neither its title nor its note.
+const TITLE_SPACING: u16 = 9;
+/// A shorter bar would be too coarse to show the state of the log.
+const MIN_LOG_BAR_WIDTH: usize = 5;
 
-/// What the connections to the workers need to know.
-pub struct Row {
+/// The layout of the row of managers, from which the connections to the workers are drawn.
+pub struct ManagersLayout {
     pub height: u16,
-    /// The column below which the leader's connections begin.
+    /// The column in which the connections leave the leader. `None` if there is no leader.
     pub leader_x: Option<u16>,
-    /// Whether the leader is still on its way there.
-    pub is_moving: bool,
+    /// Whether the boxes are still sliding to their positions after an election.
+    pub is_sliding: bool,
 }
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>) -> Row {
-    let last_leader = draw_context.model.leadership.last.as_ref().map(|leader| leader.node_id.as_str());
-    let by_name = managers(&draw_context.model.cluster);
-    let leader = by_name.iter().find(|manager| manager.leads()).map(|manager| manager.node.id.as_str());
-    let found = around(&by_name, leader.or(last_leader));
-    let count = to_u16(found.len()).max(1);
-    let width = ((area.width + GAP_MIN) / count).saturating_sub(GAP_MIN);
-    if width < WIDTH_MIN {
-        return draw_together(canvas, area, draw_context, &found);
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> ManagersLayout {
+    // Without a leader, the last one stays in the middle, so that the boxes do not move before the election is over.
+    let by_name = managers(&context.model.cluster);
+    let middle_id = match by_name.iter().find(|manager| manager.leads()) {
+        Some(leader) => Some(leader.node.id.as_str()),
+        None => context.model.leadership.last.as_ref().map(|leader| leader.node_id.as_str()),
+    };
+    let managers = with_one_in_middle(&by_name, middle_id);
+
+    // A Docker Swarm does not report its log, so its managers need no line for it.
+    let has_log = managers.iter().any(|manager| manager.status.is_some_and(|status| status.last_index > 0));
+    let content_height = if context.is_spacious && has_log { 2 } else { 1 };
+    let height = content_height + 2 * BORDER;
+    let Some(boxes) = box_areas(Rect { height, ..area }, managers.len()) else {
+        return draw_in_one_box(canvas, area, context, &managers);
+    };
+    let leader_x = managers.iter().position(Manager::leads).map(|index| boxes[index].x + boxes[index].width / 2);
+
+    if let Some((old_leader_id, progress)) = election_animation(context, &by_name) {
+        let old_order = with_one_in_middle(&by_name, Some(old_leader_id));
+        draw_sliding(canvas, context, &old_order, &managers, &boxes, progress);
+        return ManagersLayout { height, leader_x, is_sliding: true };
     }
-    let gap = if width > 20 { (area.width / 16).min(12) } else { GAP_MIN };
-    let width = ((area.width + gap) / count).saturating_sub(gap).clamp(WIDTH_MIN, WIDTH_MAX);
-    let left = area.x + area.width.saturating_sub(count * (width + gap) - gap) / 2;
-    // A Docker Swarm does not report its log.
-    let has_log = found.iter().any(|manager| manager.status.is_some_and(|status| status.last_index > 0));
-    let height = if draw_context.is_roomy && has_log { 4 } else { 3 };
-    let boxes: Vec<Rect> = (0..count).map(|at| Rect::new(left + at * (width + gap), area.y, width, height)).collect();
-    let leader = found.iter().position(Manager::leads);
-    let row = Row { height, leader_x: leader.map(|at| boxes[at].x + width / 2), is_moving: false };
-    if let Some((replaced, progress)) = election(draw_context, &by_name) {
-        draw_sliding(canvas, draw_context, &around(&by_name, Some(replaced)), &found, &boxes, progress);
-        return Row { is_moving: true, ..row };
+    for (manager, box_area) in managers.iter().zip(&boxes) {
+        draw_manager(canvas, *box_area, context, manager);
     }
-    for (manager, area) in found.iter().zip(&boxes) {
-        draw_one(canvas, *area, draw_context, manager);
+    draw_connections(canvas, context, &managers, &boxes);
+    ManagersLayout { height, leader_x, is_sliding: false }
+}
+
+/// Centres a row of equal boxes in the area. `None` if the boxes would be too narrow.
+fn box_areas(area: Rect, manager_count: usize) -> Option<Vec<Rect>> {
+    let count = to_u16(manager_count).max(1);
+    let max_width = ((area.width + MIN_GAP) / count).saturating_sub(MIN_GAP);
+    if max_width < MIN_BOX_WIDTH {
+        return None;
     }
-    for (at, pair) in boxes.windows(2).enumerate() {
-        let between = Rect::new(pair[0].right(), area.y + 1, gap, 1);
-        let is_rightwards = leader.is_none_or(|leader| leader <= at);
-        let follower = &found[if is_rightwards { at + 1 } else { at }];
-        if follower.lost.is_some() || (leader.is_none() && found[at].lost.is_some()) {
-            canvas.text((between.x, between.y), gap, super::wires::broken(gap));
-        } else if leader.is_some() {
-            draw_replication(canvas, between, draw_context, is_rightwards);
-        } else {
-            canvas.text((between.x, between.y), gap, line(symbol::RULE.to_string().repeat(gap.into())));
+    let gap = if max_width > NARROW_BOX_WIDTH { (area.width / 16).min(MAX_GAP) } else { MIN_GAP };
+    let width = ((area.width + gap) / count).saturating_sub(gap).clamp(MIN_BOX_WIDTH, MAX_BOX_WIDTH);
+    let pitch = width + gap;
+    let row_width = count * pitch - gap;
+    let left = area.x + area.width.saturating_sub(row_width) / 2;
+    Some((0..count).map(|index| Rect::new(left + index * pitch, area.y, width, area.height)).collect())
+}
+
+/// The managers in their given order, except that the one with `middle_id` is moved to the middle.
+fn with_one_in_middle<'a>(by_name: &[Manager<'a>], middle_id: Option<&str>) -> Vec<Manager<'a>> {
+    let mut managers = by_name.to_vec();
+    if let Some(index) = managers.iter().position(|manager| Some(manager.node.id.as_str()) == middle_id) {
+        let manager = managers.remove(index);
+        managers.insert(managers.len() / 2, manager);
+    }
+    managers
+}
+
+/// If a leader has just been replaced, returns its node id and the progress of the animation.
+fn election_animation<'a>(context: &DrawContext<'_>, managers: &[Manager<'a>]) -> Option<(&'a str, Progress)> {
+    for manager in managers {
+        if let Some(progress) = context.animation(&Motion::Replaced { node_id: manager.node.id.clone() }) {
+            return Some((&manager.node.id, progress));
         }
     }
-    row
+    None
 }
 
-/// The managers in their order, but with this one in the middle.
-fn around<'a>(by_name: &[Manager<'a>], middle: Option<&str>) -> Vec<Manager<'a>> {
-    let mut ordered = by_name.to_vec();
-    if let Some(at) = ordered.iter().position(|manager| Some(manager.node.id.as_str()) == middle) {
-        let manager = ordered.remove(at);
-        ordered.insert(ordered.len() / 2, manager);
+/// The progress of the animation for a new version of the selected secret, if one has just been stored.
+fn replication_animation(context: &DrawContext<'_>) -> Option<Progress> {
+    let secret_id = context.distribution.as_ref()?.secret.id.clone();
+    context.animation(&Motion::Stored { secret_id })
+}
+
+/// Connects neighbouring boxes. A connection is broken if it leads to an unreachable manager.
+fn draw_connections(canvas: &mut Canvas<'_>, context: &DrawContext<'_>, managers: &[Manager<'_>], boxes: &[Rect]) {
+    let leader_index = managers.iter().position(Manager::leads);
+    for (index, pair) in boxes.windows(2).enumerate() {
+        let gap = Rect::new(pair[0].right(), pair[0].y + BORDER, pair[1].x - pair[0].right(), 1);
+        let is_left_lost = managers[index].lost.is_some();
+        let is_right_lost = managers[index + 1].lost.is_some();
+        let points_right = leader_index.is_some_and(|leader_index| leader_index <= index);
+        let is_broken = match leader_index {
+            None => is_left_lost || is_right_lost,
+            Some(_) if points_right => is_right_lost,
+            Some(_) => is_left_lost,
+        };
+
+        if is_broken {
+            canvas.text((gap.x, gap.y), gap.width, wires::broken_connection(gap.width));
+        } else if leader_index.is_some() {
+            draw_replication_arrow(canvas, gap, context, points_right);
+        } else {
+            canvas.text((gap.x, gap.y), gap.width, horizontal_rule(gap.width.into(), Tone::Line));
+        }
     }
-    ordered
 }
 
-/// The leader that has just been replaced.
-fn election<'a>(draw_context: &DrawContext<'_>, managers: &[Manager<'a>]) -> Option<(&'a str, Progress)> {
-    managers.iter().find_map(|manager| {
-        let motion = Motion::Replaced { node_id: manager.node.id.clone() };
-        Some((manager.node.id.as_str(), draw_context.model.motions.progress(&motion, draw_context.model.now_ms)?))
-    })
-}
-
-fn storing(draw_context: &DrawContext<'_>) -> Option<Progress> {
-    let secret_id = draw_context.distribution.as_ref()?.secret.id.clone();
-    draw_context.model.motions.progress(&Motion::Stored { secret_id }, draw_context.model.now_ms)
-}
-
-/// An arrow away from the leader. A new version travels along it.
-fn draw_replication(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, is_rightwards: bool) {
+/// Draws an arrow that points away from the leader. When a new version is stored, a log entry travels along it.
+fn draw_replication_arrow(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, points_right: bool) {
     let shaft = symbol::RULE.to_string().repeat(usize::from(area.width - 1));
-    let arrow = if is_rightwards { shaft + symbol::RIGHT } else { format!("{}{shaft}", symbol::LEFT) };
+    let arrow = if points_right { shaft + symbol::RIGHT } else { format!("{}{shaft}", symbol::LEFT) };
     canvas.text((area.x, area.y), area.width, accent(arrow));
-    if let Some(progress) = storing(draw_context) {
-        let step = to_u16(progress.of(area.width.into()));
-        let x = if is_rightwards { area.x + step } else { area.right() - 1 - step };
+    if let Some(progress) = replication_animation(context) {
+        let distance = to_u16(progress.of(area.width.into()));
+        let x = if points_right { area.x + distance } else { area.right() - 1 - distance };
         canvas.text((x, area.y), 1, strong(symbol::ENTRY));
     }
 }
 
-/// Draws each manager on the way from its last place to its new one, the leader in front.
+/// Draws each manager on its way from its box in `old_order` to its box in `new_order`.
 fn draw_sliding(
     canvas: &mut Canvas<'_>,
-    draw_context: &DrawContext<'_>,
-    before: &[Manager<'_>],
-    now: &[Manager<'_>],
+    context: &DrawContext<'_>,
+    old_order: &[Manager<'_>],
+    new_order: &[Manager<'_>],
     boxes: &[Rect],
     progress: Progress,
 ) {
-    let mut moves: Vec<(&Manager<'_>, &Rect)> = now.iter().zip(boxes).collect();
-    moves.sort_by_key(|(manager, _)| manager.leads());
-    for (manager, to) in moves {
-        let from = before.iter().position(|known| known.node.id == manager.node.id).map_or(to.x, |at| boxes[at].x);
-        let step = to_u16(progress.of(from.abs_diff(to.x).into()));
-        let area = Rect { x: if from < to.x { from + step } else { from - step }, ..*to };
+    // The leader is drawn last, so that it passes in front of the others.
+    let mut destinations: Vec<(&Manager<'_>, &Rect)> = new_order.iter().zip(boxes).collect();
+    destinations.sort_by_key(|(manager, _)| manager.leads());
+    for (manager, destination) in destinations {
+        let start_x = match old_order.iter().position(|old| old.node.id == manager.node.id) {
+            Some(index) => boxes[index].x,
+            None => destination.x,
+        };
+        let distance = to_u16(progress.of(start_x.abs_diff(destination.x).into()));
+        let x = if start_x < destination.x { start_x + distance } else { start_x - distance };
+        let area = Rect { x, ..*destination };
         canvas.clear(area);
-        draw_one(canvas, area, draw_context, manager);
+        draw_manager(canvas, area, context, manager);
     }
 }
 
@@ -135,139 +179,164 @@ fn border(manager: &Manager<'_>) -> Border {
     }
 }
 
-fn state(draw_context: &DrawContext<'_>, manager: &Manager<'_>) -> Text {
-    if manager.leads() { accent("leader") } else { raft::state_text(draw_context.model, manager) }
-}
-
-fn draw_one(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, manager: &Manager<'_>) {
+/// Draws the box of one manager. Its state goes to the first place where it fits: the top border, the bottom border,
+/// the line of the log, or the last line.
+fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, manager: &Manager<'_>) {
     let name = raft::name(manager);
-    let has_state_in_title = to_u16(name.width() + state(draw_context, manager).width()) + 9 <= area.width;
-    let inner = canvas.boxed(area, border(manager), name, state(draw_context, manager));
-    // The leader's connections leave from the middle of the last line.
-    let has_state_below = !has_state_in_title && to_u16(state(draw_context, manager).width()) + 4 < area.width / 2 + 1;
-    if has_state_below {
-        canvas.right(
-            (area.x, area.bottom() - 1),
-            area.width - 2,
-            Text::from(" ") + state(draw_context, manager) + " ".into(),
-        );
+    let state = if manager.leads() { accent("leader") } else { raft::state_text(context.model, manager) };
+    let mut is_state_drawn = to_u16(name.width() + state.width()) + TITLE_SPACING <= area.width;
+    let inner = canvas.boxed(area, border(manager), name, state.clone());
+
+    // Only the right half of the bottom border is free, because the connections to the workers leave from its middle.
+    let padded_state = Text::from(" ") + state.clone() + " ".into();
+    if !is_state_drawn && to_u16(padded_state.width()) + BOX_INSET <= area.width / 2 {
+        canvas.right((area.x, area.bottom() - BORDER), area.width - BOX_INSET, padded_state);
+        is_state_drawn = true;
     }
-    let mut shows_state = has_state_in_title || has_state_below;
+
     let machine = Machine::Manager(&manager.node.id);
-    place(canvas, machine, area, false);
-    if draw_context.is_selected(machine) {
-        canvas.select(Rect { height: 1, ..area });
+    record_position(canvas, machine, area, false);
+    if context.is_selected(machine) {
+        canvas.select(line_at(area, area.y));
     }
-    let (x, width) = (inner.x + 1, inner.width - 2);
+
+    let x = inner.x + MARGIN;
+    let width = content_width(inner);
     if inner.height > 1 {
-        let position = log_position(draw_context.model, manager);
-        let text = match log_bar(&position, manager, width) {
-            Some(bar) => bar,
-            None if shows_state || manager.lost.is_some() => last_entry(&position),
-            None => {
-                shows_state = true;
-                state(draw_context, manager)
-            }
+        let position = log_position(context.model, manager);
+        let log_line = if let Some(bar) = log_bar(&position, manager, width) {
+            bar
+        } else if is_state_drawn || manager.lost.is_some() {
+            last_log_index(&position)
+        } else {
+            is_state_drawn = true;
+            state.clone()
         };
-        canvas.text((x, inner.y), width, text);
+        canvas.text((x, inner.y), width, log_line);
     }
+
     let y = inner.bottom() - 1;
-    let is_well = manager.answers() && manager.lag < LAG_NOTED && !manager.lacks_quorum() && !manager.learns;
-    match &draw_context.distribution {
-        Some(distribution) if is_well || shows_state => {
-            draw_versions(canvas, Rect::new(x, y, width, 1), draw_context, manager, distribution.secret);
-        }
-        _ if shows_state => {
-            let count = draw_context.model.cluster.secret_count();
-            canvas.text(
-                (x, y),
-                width,
-                dim(if count == 0 { "no secrets yet".to_owned() } else { format::count(count, "secret") }),
-            );
-        }
-        _ => _ = canvas.text((x, y), width, state(draw_context, manager)),
+    if let Some(distribution) = &context.distribution
+        && (is_state_drawn || is_healthy_voter(manager))
+    {
+        draw_versions(canvas, Rect::new(x, y, width, 1), context, manager, distribution.secret);
+    } else if is_state_drawn {
+        let count = context.model.cluster.secret_count();
+        let text = if count == 0 { "no secrets yet".to_owned() } else { format::count(count, "secret") };
+        canvas.text((x, y), width, dim(text));
+    } else {
+        canvas.text((x, y), width, state);
     }
 }
 
-/// How much of the cluster's log this manager has. Even one missing entry shows. `None` if no bar fits.
+fn is_healthy_voter(manager: &Manager<'_>) -> bool {
+    manager.answers() && manager.lag < LAG_NOTED && !manager.lacks_quorum() && !manager.learns
+}
+
+/// A bar that shows how much of the cluster's log this manager has. Even a single missing entry is visible. `None` if
+/// the log is unknown or the bar does not fit.
 fn log_bar(position: &LogPosition, manager: &Manager<'_>, width: u16) -> Option<Text> {
-    let (stored, last) = (position.stored?, position.last);
-    let index = format!(" {}", format::number(stored));
-    let cells = usize::from(width).saturating_sub("log ".len() + index.len());
-    if cells < LOG_CELLS_MIN {
+    let stored_index = position.stored?;
+    let index_label = format!(" {}", format::number(stored_index));
+    let bar_width = usize::from(width).saturating_sub("log ".len() + index_label.len());
+    if bar_width < MIN_LOG_BAR_WIDTH {
         return None;
     }
-    let missing = (last - stored).saturating_mul(cells as u64).div_ceil(last);
-    let missing = usize::try_from(missing).unwrap_or(cells).min(cells);
+
+    let missing_entries = position.last - stored_index;
+    let empty_width = missing_entries.saturating_mul(bar_width as u64).div_ceil(position.last);
+    let empty_width = usize::try_from(empty_width).unwrap_or(bar_width).min(bar_width);
     let tone = if manager.lost.is_some() { Tone::Dim } else { Tone::FirstTask };
-    let bar = styled(symbol::ENTRY.repeat(cells - missing), tone) + line(symbol::NOTHING.repeat(missing));
-    Some(dim("log ") + bar + dim(index))
+    let bar = styled(symbol::ENTRY.repeat(bar_width - empty_width), tone) + line(symbol::NOTHING.repeat(empty_width));
+    Some(dim("log ") + bar + dim(index_label))
 }
 
-fn last_entry(position: &LogPosition) -> Text {
+fn last_log_index(position: &LogPosition) -> Text {
     match position.stored {
-        Some(stored) => dim(format!("log {}", format::number(stored))),
+        Some(index) => dim(format!("log {}", format::number(index))),
         None => dim("log unknown"),
     }
 }
 
-/// The versions of the selected secret whose values the manager stores. The current one is lit.
+/// Draws the versions of the selected secret whose values the manager stores, with the current one highlighted.
 fn draw_versions(
     canvas: &mut Canvas<'_>,
     area: Rect,
-    draw_context: &DrawContext<'_>,
+    context: &DrawContext<'_>,
     manager: &Manager<'_>,
     secret: &Secret,
 ) {
     let Rect { x, y, width, .. } = area;
     let is_behind = manager.lost.is_some() || manager.lag >= LAG_NOTED;
-    if is_behind && log_position(draw_context.model, manager).stored.is_some_and(|stored| stored < secret.version_index)
-    {
-        canvas.text((x, y), width, warning(if width > 18 { "missing last change" } else { "outdated" }));
+    if is_behind && log_position(context.model, manager).stored.is_some_and(|index| index < secret.version_index) {
+        let long_text = "missing last change";
+        canvas.text((x, y), width, warning(if long_text.len() <= usize::from(width) { long_text } else { "outdated" }));
         return;
     }
+
     let current = format!("v{}", secret.current);
-    let end = match secret.current {
-        0 => canvas.text((x, y), width, dim("revoked")),
-        _ if manager.lost.is_some() => canvas.text((x, y), width, dim(format!(" {current} "))),
-        _ => canvas.chip((x, y), width, accent(current), Tint::Accent),
+    let current_end = if secret.current == 0 {
+        canvas.text((x, y), width, dim("revoked"))
+    } else if manager.lost.is_some() {
+        canvas.text((x, y), width, dim(format!(" {current} ")))
+    } else {
+        canvas.chip((x, y), width, accent(current), Tint::Accent)
     };
-    let mut others: Vec<u32> = secret.versions.iter().rev().map(|version| version.number).collect();
-    others.retain(|number| {
-        *number != secret.current && secrets::is_encrypted(&draw_context.model.cluster, &secret.id, *number)
-    });
-    if secret.current == 0 && others.is_empty() {
+
+    let view = &context.model.cluster;
+    let mut other_versions: Vec<u32> = secret.versions.iter().rev().map(|version| version.number).collect();
+    other_versions.retain(|number| *number != secret.current && secrets::is_encrypted(view, &secret.id, *number));
+    if secret.current == 0 && other_versions.is_empty() {
         return;
     }
-    let names = others.iter().map(|number| format!(" v{number}")).collect::<Vec<_>>().concat();
-    let counted = format!(" {} more", others.len());
-    let choices = [format!("{names} encrypted"), names, format!("{counted} encrypted"), counted];
-    let text = choices.into_iter().find(|text| text.len() <= usize::from(area.right() - end));
-    canvas.text((end, y), area.right() - end, dim(text.unwrap_or_default()));
+    let names = other_versions.iter().map(|number| format!(" v{number}")).collect::<Vec<_>>().concat();
+    let count = format!(" {} more", other_versions.len());
+    let wordings = [format!("{names} encrypted"), names, format!("{count} encrypted"), count];
+    let free_width = area.right() - current_end;
+    canvas.text(
+        (current_end, y),
+        free_width,
+        first_that_fits(wordings.map(dim), free_width.into()).unwrap_or_default(),
+    );
 }
 
-/// One box for all managers, if they do not fit side by side.
-fn draw_together(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, found: &[Manager<'_>]) -> Row {
-    let widest = found.iter().map(|manager| raft::name(manager).width()).max().unwrap_or(0);
-    let width = to_u16(widest + 2).min(area.width - 4);
-    let per_row = (area.width - 4) / width;
-    let height = (to_u16(found.len()).div_ceil(per_row) + 2).min(area.height / 2);
-    let quorum = Quorum::of(&draw_context.model.cluster);
-    let note = match quorum.tolerates() {
-        _ if !quorum.holds() => bad("no quorum"),
-        0 => warning("cannot lose any"),
-        count => dim(format!("can lose {count}")),
-    };
-    let count = plain(format::count(found.len(), "manager"));
-    let inner = canvas.boxed(Rect { height, ..area }, Border::Solid(Tone::Accent), count, note);
-    for (at, manager) in (0..per_row * inner.height).zip(found) {
-        let tile = Rect::new(inner.x + 1 + at % per_row * width, inner.y + at / per_row, width - 1, 1);
-        canvas.text((tile.x, tile.y), tile.width, raft::name(manager));
+/// Draws the names of all managers in a single box. This is used if their own boxes do not fit side by side.
+fn draw_in_one_box(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    context: &DrawContext<'_>,
+    managers: &[Manager<'_>],
+) -> ManagersLayout {
+    let available_width = area.width - 2 * BOX_INSET;
+    let widest_name = managers.iter().map(|manager| raft::name(manager).width()).max().unwrap_or(0);
+    let pitch = (to_u16(widest_name) + COLUMN_GAP).min(available_width);
+    let names_per_line = available_width / pitch;
+    let height = (to_u16(managers.len()).div_ceil(names_per_line) + 2 * BORDER).min(area.height / 2);
+
+    let title = plain(format::count(managers.len(), "manager"));
+    let note = fault_tolerance_note(Quorum::of(&context.model.cluster));
+    let inner = canvas.boxed(Rect { height, ..area }, Border::Solid(Tone::Accent), title, note);
+    for (index, manager) in (0..names_per_line * inner.height).zip(managers) {
+        let x = inner.x + MARGIN + (index % names_per_line) * pitch;
+        let name_area = Rect::new(x, inner.y + index / names_per_line, pitch - 1, 1);
+        canvas.text((name_area.x, name_area.y), name_area.width, raft::name(manager));
         let machine = Machine::Manager(&manager.node.id);
-        place(canvas, machine, tile, false);
-        if draw_context.is_selected(machine) {
-            canvas.select(tile);
+        record_position(canvas, machine, name_area, false);
+        if context.is_selected(machine) {
+            canvas.select(name_area);
         }
     }
-    Row { height, leader_x: found.iter().any(Manager::leads).then_some(area.x + area.width / 2), is_moving: false }
+
+    let leader_x = if managers.iter().any(Manager::leads) { Some(area.x + area.width / 2) } else { None };
+    ManagersLayout { height, leader_x, is_sliding: false }
+}
+
+fn fault_tolerance_note(quorum: Quorum) -> Text {
+    if !quorum.holds() {
+        return bad("no quorum");
+    }
+    match quorum.tolerates() {
+        0 => warning("cannot lose any"),
+        count => dim(format!("can lose {count}")),
+    }
 }

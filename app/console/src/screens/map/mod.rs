@@ -1,8 +1,9 @@
-//! Draws the cluster as a map: the managers above, the workers below, and the selected secret lit wherever it is.
+//! Draws the cluster as a map: the managers above, the workers below, and the selected secret highlighted wherever it
+//! is.
 //!
-//! `managers` and `workers` draw the machines, `card` one worker with its tasks, and `wires` the connections with what
-//! travels on them. `swarms` draws the synced Docker Swarms. `secrets` is the column beside the map, and `attention`
-//! and `latest` are below it.
+//! `managers` and `workers` draw the machines, `card` draws one worker with its tasks, and `wires` draws the
+//! connections and the values that travel on them. `swarms` draws the synced Docker Swarms. `secrets` is the column
+//! beside the map, and `attention` and `latest` are the sections below it.
 
 mod attention;
 mod card;
@@ -17,231 +18,341 @@ use ratatui::layout::{Margin, Rect, Size};
 use wardroom_api::v1::{Node, Rotation, RotationPhase, Secret};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::swarm;
-use wardroom_view::{format, rotations};
+use wardroom_view::{format, members, rotations};
 
 use super::Canvas;
-use super::parts::layout::columns;
+use super::parts::layout::{
+    MARGIN, blank_line_if, content_width, first_lines, free_space, split_columns, table_height,
+};
+use super::parts::text::first_that_fits;
 use super::parts::{list, tabs, tips};
 use crate::model::map::{Machine, MachinePlace};
+use crate::model::motion::{Motion, Progress};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
 use crate::rows::lists;
-use crate::rows::lists::cluster::files::{Distribution, FileState};
+use crate::rows::lists::cluster::files::{Distribution, File, FileState};
 use crate::rows::lists::cluster::{machines, memory};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::bar_with_pending;
-use crate::widgets::{Text, bad, below, dim, plain, strong, to_u16, warning};
+use crate::widgets::{Text, bad, below, dim, plain, strong};
 
-/// From this height on, the machines have air around them.
-const ROOMY: u16 = 28;
-/// With less room for the machines, only the secrets and the findings are drawn.
-const MACHINES_MIN: (u16, u16) = (34, 9);
-/// The least room that another screen has to leave for the machines, and the height that gives them air there.
-const SPARE_ROOM_MIN: Size = Size::new(80, 13);
-const SPARE_ROOMY: u16 = 19;
-/// Of more workers, other screens draw only those that have the secret.
-const SPARE_WORKERS_MAX: usize = 4;
+/// From this height on, the map has blank lines between its parts, and shows more detail.
+const MIN_SPACIOUS_HEIGHT: u16 = 28;
+/// If the machines would get less space than this, only the secrets and the findings are drawn.
+const MIN_MACHINES_SIZE: Size = Size::new(34, 9);
+/// The height that a spacious map reserves for the findings, even if there are few.
+const MIN_SPACIOUS_FINDINGS_HEIGHT: u16 = 6;
+/// The width of the title line that is kept for the names of the tabs.
+const TABS_WIDTH: u16 = 36;
 
-/// What every part of the map is drawn from.
+/// The free space that another screen must have for a map to be embedded below its content.
+const MIN_EMBEDDED_SIZE: Size = Size::new(80, 13);
+/// Like [`MIN_SPACIOUS_HEIGHT`], but for a map that is embedded in another screen.
+const MIN_SPACIOUS_EMBEDDED_HEIGHT: u16 = 19;
+/// If there are more workers than this, an embedded map shows only those that have the secret.
+const MAX_EMBEDDED_WORKERS: usize = 4;
+
+/// The data that all parts of the map need.
 struct DrawContext<'a> {
     model: &'a Model,
-    /// Where the selected secret is.
+    /// Where the files of the selected secret are. `None` if no secret is selected.
     distribution: Option<Distribution<'a>>,
     workers: Vec<&'a Node>,
     swarms: Vec<swarms::SyncedSwarm<'a>>,
-    is_roomy: bool,
+    /// Whether the map has enough lines for blank lines and optional details.
+    is_spacious: bool,
 }
 
-impl DrawContext<'_> {
-    fn is_lit(&self, node_id: &str) -> bool {
-        self.distribution.as_ref().is_some_and(|distribution| distribution.is_on(node_id))
+impl<'a> DrawContext<'a> {
+    fn is_selected_secret(&self, secret_id: &str) -> bool {
+        self.distribution.as_ref().is_some_and(|distribution| distribution.secret.id == secret_id)
+    }
+
+    fn has_selected_secret(&self, node: &Node) -> bool {
+        self.distribution.as_ref().is_some_and(|distribution| distribution.is_on(&node.id))
+    }
+
+    /// The files of the selected secret on this node. Empty if no secret is selected.
+    fn selected_files_on(&self, node_id: &str) -> &[File<'a>] {
+        match &self.distribution {
+            Some(distribution) => distribution.on(node_id),
+            None => &[],
+        }
+    }
+
+    fn is_unreachable(&self, node: &Node) -> bool {
+        members::is_node_unreachable(&self.model.cluster, node)
     }
 
     fn is_selected(&self, machine: Machine<'_>) -> bool {
         self.model.focused() == ListId::Machines && machines::selected(self.model) == Some(machine)
     }
 
-    /// The worker that has the focus, itself or in one of its tasks.
+    /// The id of the worker that the user has entered, which means that the focus is on it or on one of its tasks.
     fn entered_worker(&self) -> Option<&str> {
         match (self.model.focused(), machines::selected(self.model)?) {
             (ListId::Machines | ListId::MachineTasks, Machine::Worker(id)) => Some(id),
             _ => None,
         }
     }
+
+    /// Whether the focus is on this worker or on one of its tasks.
+    fn is_entered(&self, node: &Node) -> bool {
+        self.entered_worker() == Some(&node.id)
+    }
+
+    /// The progress of an animation, or `None` if it is not running.
+    fn animation(&self, motion: &Motion) -> Option<Progress> {
+        self.model.motions.progress(motion, self.model.now_ms)
+    }
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let distribution = memory::followed(model).map(|secret| Distribution::of(&model.cluster, secret));
-    let (workers, swarms) = (machines::workers(model), swarms::all(&model.cluster));
-    let draw_context = DrawContext { model, distribution, workers, swarms, is_roomy: area.height >= ROOMY };
-    let is_focused = model.focused() != ListId::Attention;
-    let mut area = tabs::section(canvas, area, model, headline(&draw_context, area.width), is_focused);
+    let context = DrawContext {
+        model,
+        distribution: memory::followed(model).map(|secret| Distribution::of(&model.cluster, secret)),
+        workers: machines::workers(model),
+        swarms: swarms::synced_swarms(&model.cluster),
+        is_spacious: area.height >= MIN_SPACIOUS_HEIGHT,
+    };
+    let map_has_focus = model.focused() != ListId::Attention;
+    let mut area = tabs::draw_section(canvas, area, model, headline(&context, area.width), map_has_focus);
     if model.is_first_visit() {
-        canvas.lines(area, [plain(tips::WHAT_IT_IS)]);
+        canvas.lines(area, [plain(tips::PRODUCT_SUMMARY)]);
         area = below(area, 1);
     }
-    let area = below(area, u16::from(draw_context.is_roomy));
-    let findings = attention::height(model, area).min(area.height / if is_focused { 4 } else { 2 });
-    let bottom = if draw_context.is_roomy { findings.max(6) + 1 } else { findings };
-    let above = Rect { height: area.height.saturating_sub(bottom), ..area };
-    let used = draw_map(canvas, above, &draw_context);
-    draw_below(canvas, below(area, used + u16::from(draw_context.is_roomy)), model);
+    let gap = blank_line_if(context.is_spacious);
+    let area = below(area, gap);
+
+    let max_findings_height = if map_has_focus { area.height / 4 } else { area.height / 2 };
+    let mut findings_height = attention::height(model, area).min(max_findings_height);
+    if context.is_spacious {
+        findings_height = findings_height.max(MIN_SPACIOUS_FINDINGS_HEIGHT);
+    }
+    let map_area = first_lines(area, area.height.saturating_sub(gap + findings_height));
+    let map_height = draw_secrets_and_machines(canvas, map_area, &context);
+    draw_bottom_sections(canvas, below(area, map_height + gap), model);
 }
 
-/// Draws where a secret is, below what another screen has drawn, if that has left enough room.
-pub fn draw_in_spare_room(canvas: &mut Canvas<'_>, screen: Rect, model: &Model, secret: &Secret) {
-    let area = below(canvas.unused(screen), 1);
-    if area.width < SPARE_ROOM_MIN.width || area.height < SPARE_ROOM_MIN.height {
+/// Draws a map of where a secret is, below the content of another screen, if that screen has left enough space.
+pub fn draw_in_free_space(canvas: &mut Canvas<'_>, screen_area: Rect, model: &Model, secret: &Secret) {
+    let area = free_space(canvas, screen_area);
+    if area.width < MIN_EMBEDDED_SIZE.width || area.height < MIN_EMBEDDED_SIZE.height {
         return;
     }
     let distribution = Distribution::of(&model.cluster, secret);
     let mut workers = machines::sorted_workers(model);
     let mut note = Text::default();
-    if workers.len() > SPARE_WORKERS_MAX {
-        let all = format::count(workers.len(), "worker");
+    if workers.len() > MAX_EMBEDDED_WORKERS {
+        let total = format::count(workers.len(), "worker");
         workers.retain(|node| distribution.is_on(&node.id));
-        note = dim(format!("on {} of {all}", format::number(workers.len())));
+        note = dim(format!("on {} of {total}", format::number(workers.len())));
     }
     if workers.is_empty() {
         return;
     }
-    let swarms = swarms::all(&model.cluster);
-    let draw_context =
-        DrawContext { model, distribution: Some(distribution), workers, swarms, is_roomy: area.height >= SPARE_ROOMY };
+
+    let context = DrawContext {
+        model,
+        distribution: Some(distribution),
+        workers,
+        swarms: swarms::synced_swarms(&model.cluster),
+        is_spacious: area.height >= MIN_SPACIOUS_EMBEDDED_HEIGHT,
+    };
     let inner = canvas.section(area, format!("Where {} is now", shown(&secret.name)), note, false);
-    draw_machines(canvas, inner.inner(Margin::new(1, 0)), &draw_context);
-    // Only on the map do keys and clicks lead to machines.
+    draw_machines(canvas, inner.inner(Margin::new(MARGIN, 0)), &context);
+    // The machines of an embedded map cannot be selected with keys or clicks.
     canvas.geometry.machines.clear();
 }
 
-/// Returns the height that it has used.
-fn draw_map(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>) -> u16 {
-    let [side, room] = columns(area, secrets::width(draw_context.model, area.width));
-    if room.width < MACHINES_MIN.0 || room.height < MACHINES_MIN.1 {
-        secrets::draw(canvas, area, draw_context);
+/// Draws the column of secrets on the left, and the machines on the right if they fit. Returns the height used.
+fn draw_secrets_and_machines(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> u16 {
+    let [left, right] = split_columns(area, secrets::column_width(context.model, area.width));
+    if right.width < MIN_MACHINES_SIZE.width || right.height < MIN_MACHINES_SIZE.height {
+        secrets::draw(canvas, area, context);
         return area.height;
     }
-    let drawn = draw_machines(canvas, Rect { width: room.width - 1, ..room }, draw_context);
-    let height = drawn.height.max(secrets::wanted_height(draw_context)).min(area.height);
-    let side = Rect { height, width: side.width - u16::from(draw_context.is_roomy), ..side };
-    // A tile has no room for its tasks.
-    let entered = draw_context.entered_worker().filter(|_| !drawn.has_cards);
-    match entered.and_then(|id| draw_context.model.cluster.nodes.get(id)) {
-        Some(node) => {
-            card::draw(
-                canvas,
-                Rect { x: side.x + 1, width: side.width - 2, ..side },
-                draw_context,
-                node,
-                card::FileLines::All,
-            );
-        }
-        None => secrets::draw(canvas, side, draw_context),
+    let machines = draw_machines(canvas, Rect { width: right.width - MARGIN, ..right }, context);
+    let height = machines.height.max(secrets::preferred_height(context)).min(area.height);
+    let left_width = if context.is_spacious { left.width - MARGIN } else { left.width };
+    let left = Rect { height, width: left_width, ..left };
+
+    // A worker that is drawn too small to list its tasks gets a card in place of the secrets while it has the focus.
+    if !machines.shows_tasks
+        && let Some(id) = context.entered_worker()
+        && let Some(node) = context.model.cluster.nodes.get(id)
+    {
+        let card_area = Rect { x: left.x + MARGIN, width: content_width(left), ..left };
+        card::draw(canvas, card_area, context, node, card::FileLines::All);
+    } else {
+        secrets::draw(canvas, left, context);
     }
     height
 }
 
-/// Draws the managers, and below them the workers and the Docker Swarms. The result has the height of all of them.
-fn draw_machines(canvas: &mut Canvas<'_>, room: Rect, draw_context: &DrawContext<'_>) -> workers::Drawn {
-    let row = managers::draw(canvas, room, draw_context);
-    let gap = wires::height(draw_context);
-    let for_workers = if draw_context.swarms.is_empty() { room.width } else { room.width / 2 - 1 };
-    let [for_workers, for_swarms] = columns(below(room, row.height + gap), for_workers);
-    let drawn = workers::draw(canvas, for_workers, draw_context);
-    let lower = drawn.height.max(swarms::draw(canvas, for_swarms, draw_context, &drawn));
-    if !row.is_moving {
-        wires::draw(canvas, Rect { y: room.y + row.height, height: gap, ..room }, row.leader_x, &drawn.inlets);
-    }
-    workers::Drawn { height: row.height + gap + lower, ..drawn }
+/// How the machines were drawn.
+struct MachinesLayout {
+    height: u16,
+    /// Whether the workers are cards that list their tasks.
+    shows_tasks: bool,
 }
 
-fn draw_below(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+/// Draws the managers, below them the workers and the Docker Swarms, and the connections in between.
+fn draw_machines(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> MachinesLayout {
+    let managers = managers::draw(canvas, area, context);
+    let wires_area = Rect { y: area.y + managers.height, height: wires::height(context), ..area };
+    let upper_height = managers.height + wires_area.height;
+
+    let workers_width = if context.swarms.is_empty() { area.width } else { area.width / 2 - MARGIN };
+    let [workers_area, swarms_area] = split_columns(below(area, upper_height), workers_width);
+    let workers = workers::draw(canvas, workers_area, context);
+    let swarms_height = swarms::draw(canvas, swarms_area, context, &workers);
+    if !managers.is_sliding {
+        wires::draw(canvas, wires_area, managers.leader_x, &workers.endpoints);
+    }
+    MachinesLayout { height: upper_height + workers.height.max(swarms_height), shows_tasks: workers.has_cards }
+}
+
+/// Draws the findings and the latest events. A wide screen has them side by side, and also lists a few services.
+fn draw_bottom_sections(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    const MIN_LATEST_HEIGHT: u16 = 3;
+    /// If a table of this many services fits, the services are listed unless they would need over half of the space.
+    const FEW_SERVICES: usize = 6;
+
     if area.width < WIDE {
         attention::draw(canvas, area, model);
-        let rest = below(canvas.unused(area), 1);
-        if rest.height > 2 {
-            latest::draw(canvas, rest, model);
+        let free_area = free_space(canvas, area);
+        if free_area.height >= MIN_LATEST_HEIGHT {
+            latest::draw(canvas, free_area, model);
         }
         return;
     }
-    let [left, right] = columns(area, area.width / 2);
+
+    let [left, right] = split_columns(area, area.width / 2);
     attention::draw(canvas, left, model);
-    let rest = below(canvas.unused(left), 1);
-    if (1..=usize::from(rest.height / 2).max(6)).contains(&model.cluster.services.len()) && rest.height >= 8 {
-        list::draw_static(canvas, rest, "Services", Text::default(), &lists::table(model, ListId::Services));
+    let free_area = free_space(canvas, left);
+    let max_services = usize::from(free_area.height / 2).max(FEW_SERVICES);
+    if free_area.height >= table_height(FEW_SERVICES) && (1..=max_services).contains(&model.cluster.services.len()) {
+        list::draw_static(canvas, free_area, "Services", Text::default(), &lists::table(model, ListId::Services));
     }
     latest::draw(canvas, right, model);
 }
 
-/// Notes the place of a machine that is drawn there.
-fn place(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect, shows_tasks: bool) {
+/// Records where a machine is drawn, so that the arrow keys and the mouse can select it.
+fn record_position(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect, shows_tasks: bool) {
     canvas.geometry.machines.push(MachinePlace { key: machine.key(), area, drawn: area, shows_tasks });
 }
 
-/// Says what happens to the selected secret, or where it is.
-fn headline(draw_context: &DrawContext<'_>, width: u16) -> Text {
-    let model = draw_context.model;
-    let condition = model.list(ListId::Memory).map(|list| list::condition(list, &[])).unwrap_or_default();
+/// The note in the title line. It says what is happening to the selected secret, or else where that secret is.
+fn headline(context: &DrawContext<'_>, screen_width: u16) -> Text {
+    let model = context.model;
+    let list_settings = model.list(ListId::Memory).map(|list| list::settings_note(list, &[])).unwrap_or_default();
     if model.problems_only {
-        return warning("only problems: ! shows all  ") + condition;
+        return list::problems_only_note() + list_settings;
     }
-    let Some(distribution) = &draw_context.distribution else { return condition };
+    let Some(distribution) = &context.distribution else { return list_settings };
     let name = shown(&distribution.secret.name);
-    // The names of the tabs come first, and the list shows which secret is selected.
-    let room = width.saturating_sub(36);
-    let fitting = |long: Text, short: Text| if to_u16(long.width()) <= room { long } else { short };
-    let rotation = model.cluster.rotation_of_secret(&distribution.secret.id).filter(|it| rotations::is_running(it));
-    if let Some(rotation) = rotation {
-        return rotation_headline(model, rotation, name, room.into());
+    // If space is short, the name of the secret is left out, because the list already shows which one is selected.
+    let width = usize::from(screen_width.saturating_sub(TABS_WIDTH));
+
+    if let Some(rotation) = running_rotation(model, distribution.secret) {
+        return rotation_headline(model, rotation, name, width);
     }
-    let left = distribution.in_memory().filter(|file| file.state == FileState::MustBeErased).count();
-    if left > 0 {
-        let text = bad(format!("{} must be erased", format::count(left, "file")));
-        return fitting(strong(name) + ": ".into() + text.clone(), text);
+    let erasure_count = distribution.in_memory().filter(|file| file.state == FileState::MustBeErased).count();
+    if erasure_count > 0 {
+        let short_text = bad(format!("{} must be erased", format::count(erasure_count, "file")));
+        let long_text = strong(name) + ": ".into() + short_text.clone();
+        return if long_text.width() <= width { long_text } else { short_text };
     }
-    if condition.width() > 0 {
-        return condition;
+    if list_settings.width() > 0 {
+        return list_settings;
     }
-    let is_in_swarm =
-        model.cluster.unconfirmed_copies.of(&distribution.secret.id).any(|copy| swarm::copy_of(copy).is_some());
-    let also = if is_in_swarm && distribution.worker_count() > 0 { ", and in a Docker Swarm" } else { "" };
-    let place = match distribution.in_memory().count() {
-        0 if is_in_swarm => "only in a Docker Swarm".to_owned(),
-        0 => "not on any worker".to_owned(),
-        files => {
-            let all = format::count(draw_context.workers.len(), "worker");
-            format!("in {} on {} of {all}", format::count(files, "file"), format::number(distribution.worker_count()))
-        }
-    };
-    let files = strong(name) + dim(format!(" in {}", format::count(distribution.in_memory().count(), "file")));
-    let short = dim(&place);
-    let short = if is_in_swarm { short } else { fitting(files, short) };
-    fitting(strong(name) + dim(format!(" is {place}{also}")), short)
+    location_headline(context, distribution, width)
 }
 
-/// The longest text about a running rotation that fits.
-fn rotation_headline(model: &Model, rotation: &Rotation, name: &str, room: usize) -> Text {
-    let (verb, tone) = match rotation.phase() {
-        RotationPhase::RollingBack => ("rolling back", Tone::Warning),
-        _ if rotation.paused => ("paused", Tone::Warning),
-        RotationPhase::Verifying => ("monitoring", Tone::Accent),
-        _ => ("rotating", Tone::Accent),
+fn running_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {
+    let rotation = model.cluster.rotation_of_secret(&secret.id)?;
+    if rotations::is_running(rotation) { Some(rotation) } else { None }
+}
+
+/// Says where the selected secret is, in the longest wording that fits.
+fn location_headline(context: &DrawContext<'_>, distribution: &Distribution<'_>, width: usize) -> Text {
+    let name = shown(&distribution.secret.name);
+    let mut copies = context.model.cluster.unconfirmed_copies.of(&distribution.secret.id);
+    let is_in_swarm = copies.any(|copy| swarm::copy_of(copy).is_some());
+    let file_count = distribution.in_memory().count();
+    let files = format::count(file_count, "file");
+
+    let location = if file_count > 0 {
+        let total = format::count(context.workers.len(), "worker");
+        format!("in {files} on {} of {total}", format::number(distribution.worker_count()))
+    } else if is_in_swarm {
+        "only in a Docker Swarm".to_owned()
+    } else {
+        "not on any worker".to_owned()
     };
-    let mut count = rotations::progress(&model.cluster, rotation);
-    // The task that syncs a Docker Swarm has the new version long before the Swarm's tasks.
-    for user in swarm::users(model.cluster.unconfirmed_copies.of(&rotation.secret_id)) {
-        let (version, tasks) = (user.file_record.version, u64::from(user.service.tasks));
-        count.tasks += if version == rotation.from || version == rotation.to { tasks } else { 0 };
-        count.done += if version == rotation.to { tasks } else { 0 };
+    let swarm_suffix = if is_in_swarm && distribution.worker_count() > 0 { ", and in a Docker Swarm" } else { "" };
+
+    let mut wordings = vec![strong(name) + dim(format!(" is {location}{swarm_suffix}"))];
+    // The number of files alone would be misleading if there are also copies in a Docker Swarm.
+    if !is_in_swarm {
+        wordings.push(strong(name) + dim(format!(" in {files}")));
     }
-    let versions = dim(format!("v{} {} ", rotation.from, symbol::ARROW)) + plain(format!("v{}  ", rotation.to));
-    let mut tasks = plain(format!("  {} of {}", count.done, format::count(count.tasks, "task")));
-    if count.monitored > 0 {
-        tasks = tasks + dim(format!(", {} monitored", format::number(count.monitored)));
-    }
-    let progress = |cells| bar_with_pending(count.done, count.monitored, count.tasks, cells, tone) + tasks.clone();
+    first_that_fits(wordings, width).unwrap_or_else(|| dim(location))
+}
+
+/// Shows the progress of a running rotation, in the longest wording that fits.
+fn rotation_headline(model: &Model, rotation: &Rotation, secret_name: &str, width: usize) -> Text {
+    const LONG_BAR_WIDTH: usize = 20;
+    const SHORT_BAR_WIDTH: usize = 8;
+    const MIN_BAR_WIDTH: usize = 4;
+
+    let (verb, tone) = if rotation.phase() == RotationPhase::RollingBack {
+        ("rolling back", Tone::Warning)
+    } else if rotation.paused {
+        ("paused", Tone::Warning)
+    } else if rotation.phase() == RotationPhase::Verifying {
+        ("monitoring", Tone::Accent)
+    } else {
+        ("rotating", Tone::Accent)
+    };
     let verb = plain(format!("{verb} "));
-    let named = verb.clone() + strong(name) + "  ".into() + versions.clone();
-    let choices = [named.clone() + progress(20), named + progress(8), verb.clone() + versions + progress(8)];
-    choices.into_iter().find(|text| text.width() <= room).unwrap_or_else(|| verb + progress(4))
+    let versions = dim(format!("v{} {} ", rotation.from, symbol::ARROW)) + plain(format!("v{}  ", rotation.to));
+    let full_label = verb.clone() + strong(secret_name) + "  ".into() + versions.clone();
+
+    let progress = progress_including_swarms(model, rotation);
+    let wordings = [
+        full_label.clone() + progress_bar(&progress, LONG_BAR_WIDTH, tone),
+        full_label + progress_bar(&progress, SHORT_BAR_WIDTH, tone),
+        verb.clone() + versions + progress_bar(&progress, SHORT_BAR_WIDTH, tone),
+    ];
+    first_that_fits(wordings, width).unwrap_or_else(|| verb + progress_bar(&progress, MIN_BAR_WIDTH, tone))
+}
+
+/// The progress of a rotation, with the tasks of synced Docker Swarms added. They are counted because the task that
+/// syncs a Swarm has the new version long before the Swarm's own tasks do.
+fn progress_including_swarms(model: &Model, rotation: &Rotation) -> rotations::Progress {
+    let mut progress = rotations::progress(&model.cluster, rotation);
+    for user in swarm::users(model.cluster.unconfirmed_copies.of(&rotation.secret_id)) {
+        let version = user.file_record.version;
+        let task_count = u64::from(user.service.tasks);
+        if version == rotation.from || version == rotation.to {
+            progress.tasks += task_count;
+        }
+        if version == rotation.to {
+            progress.done += task_count;
+        }
+    }
+    progress
+}
+
+/// A bar for the progress of a rotation, followed by the numbers of tasks.
+fn progress_bar(progress: &rotations::Progress, bar_width: usize, tone: Tone) -> Text {
+    let bar = bar_with_pending(progress.done, progress.monitored, progress.tasks, bar_width, tone);
+    let mut text = bar + plain(format!("  {} of {}", progress.done, format::count(progress.tasks, "task")));
+    if progress.monitored > 0 {
+        text = text + dim(format!(", {} monitored", format::number(progress.monitored)));
+    }
+    text
 }

@@ -7,145 +7,198 @@ use wardroom_api::v1::{Secret, Version, VersionState};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{Erasure, swarm};
 use wardroom_view::due::{self, Renewal};
-use wardroom_view::{Capabilities, format, rotations, secrets, sources, time};
+use wardroom_view::{Capabilities, format, secrets, sources, time};
 
-use super::DrawContext;
+use super::{DrawContext, running_rotation};
 use crate::model::{ListId, Model};
 use crate::rows::lists;
 use crate::rows::lists::cluster::files::{Distribution, File, FileState};
 use crate::rows::lists::cluster::memory;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{BLANK_LINE, HEADINGS_HEIGHT, MARGIN, first_lines, wrap_width};
 use crate::screens::parts::{list, tips};
 use crate::theme::symbol;
 use crate::widgets::{Text, bad, below, dim, plain, to_u16};
 
-const NAMES_MEASURED: usize = 60;
+/// Only this many names determine the width of the column, so that a long list does not slow down each frame.
+const MAX_NAMES_MEASURED: usize = 60;
+/// The columns of a row besides the secret's name: the margins, the gaps and the symbols for its files.
+const ROW_PADDING: usize = 9;
+const MIN_COLUMN_WIDTH: u16 = 23;
+const MAX_COLUMN_WIDTH: u16 = 44;
+/// The width of the labels in the details, such as `granted to`.
 const LABEL_WIDTH: usize = 11;
-const VERSIONS_SHOWN: usize = 3;
-/// The title, the versions, an empty line and three facts.
-const FACTS_HEIGHT: u16 = 8;
+const MAX_VERSIONS: usize = 3;
+/// The height of the selected secret's details: the title, the versions, a separating line and three fields.
+const DETAILS_HEIGHT: u16 = 8;
+/// With fewer lines than this, the details are left out.
+const MIN_DETAILS_HEIGHT: u16 = 3;
 const LEGEND_HEIGHT: u16 = 4;
 
+/// The height of the list, including the line that counts the secrets that are not listed.
 fn list_height(model: &Model) -> u16 {
-    let rows = model.list(ListId::Memory).map_or(0, |list| list.keys.len());
-    to_u16(rows.max(1)).saturating_add(1 + u16::from(memory::left_out(model) > 0))
+    let row_count = model.list(ListId::Memory).map(|list| list.keys.len()).unwrap_or_default();
+    let height = to_u16(row_count.max(1)).saturating_add(HEADINGS_HEIGHT);
+    if memory::left_out(model) > 0 { height.saturating_add(1) } else { height }
 }
 
-/// A quarter of the screen, and up to a third for long names.
-pub fn width(model: &Model, all: u16) -> u16 {
-    let keys = model.list(ListId::Memory).into_iter().flat_map(|list| list.keys.iter().take(NAMES_MEASURED));
-    let names = keys.filter_map(|id| model.cluster.secrets.get(id)).map(|secret| secret.name.len());
-    let needed = to_u16(names.max().unwrap_or(0) + 9);
-    needed.min(all / 3 + 2).max(all / 4 + 2).clamp(23, 44)
+/// The width of the column: about a quarter of the screen, and up to a third if the names are long.
+pub fn column_width(model: &Model, screen_width: u16) -> u16 {
+    let ids = model.list(ListId::Memory).map(|list| list.keys.as_slice()).unwrap_or_default();
+    let secrets = ids.iter().take(MAX_NAMES_MEASURED).filter_map(|id| model.cluster.secrets.get(id));
+    let longest_name = secrets.map(|secret| secret.name.len()).max().unwrap_or(0);
+
+    let quarter = screen_width / 4 + 2 * MARGIN;
+    let third = screen_width / 3 + 2 * MARGIN;
+    to_u16(longest_name + ROW_PADDING).clamp(quarter, third).clamp(MIN_COLUMN_WIDTH, MAX_COLUMN_WIDTH)
 }
 
-pub fn wanted_height(draw_context: &DrawContext<'_>) -> u16 {
-    if draw_context.model.is_first_visit() {
-        return tips::WELCOME_HEIGHT;
-    }
-    list_height(draw_context.model).saturating_add(if draw_context.is_roomy {
-        FACTS_HEIGHT + LEGEND_HEIGHT + 2
+pub fn preferred_height(context: &DrawContext<'_>) -> u16 {
+    if context.model.is_first_visit() {
+        tips::WELCOME_HEIGHT
+    } else if context.is_spacious {
+        list_height(context.model).saturating_add(BLANK_LINE + DETAILS_HEIGHT + BLANK_LINE + LEGEND_HEIGHT)
     } else {
-        0
-    })
+        list_height(context.model)
+    }
 }
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>) {
-    let model = draw_context.model;
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) {
+    let model = context.model;
     if model.is_first_visit() {
-        return tips::welcome(canvas, area);
+        tips::draw_welcome(canvas, area);
+        return;
     }
-    let for_facts = if draw_context.is_roomy && draw_context.distribution.is_some() { FACTS_HEIGHT + 1 } else { 0 };
-    let height = list_height(model).min(area.height.saturating_sub(for_facts));
-    let left_out = memory::left_out(model);
-    let rows = Rect { height: height.saturating_sub(u16::from(left_out > 0)), ..area };
-    list::draw_body(canvas, rows, model, ListId::Memory, &lists::table(model, ListId::Memory));
-    // The selected secret stays marked while the keys move among the machines.
-    if let Some(list) = model.list(ListId::Memory).filter(|_| model.focused() != ListId::Memory) {
+    let distribution = match &context.distribution {
+        Some(distribution) if context.is_spacious => distribution,
+        _ => return draw_list(canvas, first_lines(area, list_height(model)), model),
+    };
+
+    let max_list_height = area.height.saturating_sub(BLANK_LINE + DETAILS_HEIGHT);
+    let list_area = first_lines(area, list_height(model).min(max_list_height));
+    draw_list(canvas, list_area, model);
+
+    let free_area = below(area, list_area.height + BLANK_LINE);
+    if free_area.height >= MIN_DETAILS_HEIGHT {
+        let inner = canvas.section(free_area, shown(&distribution.secret.name), Text::default(), false);
+        canvas.lines(inner, detail_lines(model, distribution, wrap_width(inner)));
+    }
+    if free_area.height > DETAILS_HEIGHT + LEGEND_HEIGHT {
+        canvas.lines(below(free_area, free_area.height - LEGEND_HEIGHT), legend(model));
+    }
+}
+
+/// Draws the secrets that are on workers. If there are others, the last line counts them.
+fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let unlisted_count = memory::left_out(model);
+    let table_area = if unlisted_count > 0 { first_lines(area, area.height.saturating_sub(1)) } else { area };
+    list::draw_body(canvas, table_area, model, ListId::Memory, &lists::table(model, ListId::Memory));
+
+    // While the focus is elsewhere, an arrow shows which secret is selected.
+    if model.focused() != ListId::Memory
+        && let Some(list) = model.list(ListId::Memory)
+    {
         let viewport = canvas.geometry.viewport(ListId::Memory, list);
-        if let Some(line) = list.position().and_then(|at| viewport.line_of(at)) {
-            canvas.text((rows.x, rows.y + 1 + to_u16(line)), 1, dim(symbol::INTO));
+        if let Some(line) = list.position().and_then(|row| viewport.line_of(row)) {
+            canvas.text((area.x, area.y + HEADINGS_HEIGHT + to_u16(line)), 1, dim(symbol::INTO));
         }
     }
-    if left_out > 0 {
-        let text = format!("{} not on a worker", format::number(left_out));
-        canvas.lines(below(Rect { height, ..area }, rows.height), [dim(text)]);
-    }
-    let Some(distribution) = draw_context.distribution.as_ref().filter(|_| draw_context.is_roomy) else { return };
-    let rest = below(area, height + 1);
-    if rest.height > 2 {
-        let inner = canvas.section(rest, shown(&distribution.secret.name), Text::default(), false);
-        canvas.lines(inner, facts(model, distribution, inner.width.saturating_sub(2).into()));
-    }
-    if rest.height > FACTS_HEIGHT + LEGEND_HEIGHT {
-        canvas.lines(below(rest, rest.height - LEGEND_HEIGHT), legend(model));
+    if unlisted_count > 0 {
+        let text = format!("{} not on a worker", format::number(unlisted_count));
+        canvas.lines(below(area, table_area.height), [dim(text)]);
     }
 }
 
-fn facts(model: &Model, distribution: &Distribution<'_>, width: usize) -> Vec<Text> {
+/// The newest versions of the selected secret, its services, its source, and when it gets a new value.
+fn detail_lines(model: &Model, distribution: &Distribution<'_>, width: usize) -> Vec<Text> {
     let secret = distribution.secret;
-    let versions = secret.versions.iter().rev().take(VERSIONS_SHOWN);
+    let versions = secret.versions.iter().rev().take(MAX_VERSIONS);
     let mut lines: Vec<Text> = versions.map(|version| version_line(model, distribution, version, width)).collect();
-    lines.push(match secret.versions.len().saturating_sub(VERSIONS_SHOWN) {
+    lines.push(match secret.versions.len().saturating_sub(MAX_VERSIONS) {
         0 => Text::default(),
-        older => dim(format!("and {} older", format::number(older))),
+        older_count => dim(format!("and {} older", format::number(older_count))),
     });
-    let fact = |name: &str, value: String| dim(format!("{name:<LABEL_WIDTH$}")) + plain(value);
-    let readers = match model.states.readers(&secret.id) {
-        names if names.is_empty() => "no service".to_owned(),
-        names if LABEL_WIDTH + names.len() <= width => names,
-        _ => format::count(model.cluster.services_granted(&secret.id).count(), "service"),
+
+    let service_names = model.states.readers(&secret.id);
+    let services = if service_names.is_empty() {
+        "no service".to_owned()
+    } else if LABEL_WIDTH + service_names.len() <= width {
+        service_names
+    } else {
+        format::count(model.cluster.services_granted(&secret.id).count(), "service")
     };
-    lines.push(fact("granted to", readers));
-    lines.extend(sources::source_of(secret).map(|source| fact("origin", source.to_owned())));
-    lines.extend(renewal(model, secret).map(|(name, value)| fact(name, value)));
+    lines.push(labelled("granted to", &services));
+    if let Some(source) = sources::source_of(secret) {
+        lines.push(labelled("origin", source));
+    }
+    if let Some(renewal) = renewal_line(model, secret) {
+        lines.push(renewal);
+    }
     lines
 }
 
-fn renewal(model: &Model, secret: &Secret) -> Option<(&'static str, String)> {
+fn labelled(label: &str, value: &str) -> Text {
+    dim(format!("{label:<LABEL_WIDTH$}")) + plain(value)
+}
+
+/// Says how often the secret is rotated automatically, or else when it is due. `None` if it is never due.
+fn renewal_line(model: &Model, secret: &Secret) -> Option<Text> {
     Some(match due::of_secret(secret)? {
-        (_, Renewal::Automatic { every_ms }) if every_ms > 0 => ("rotates", time::every(every_ms)),
-        (at_ms, _) => ("due", time::relative(model.now_ms, at_ms)),
+        (_, Renewal::Automatic { every_ms }) if every_ms > 0 => labelled("rotates", &time::every(every_ms)),
+        (due_at_ms, _) => labelled("due", &time::relative(model.now_ms, due_at_ms)),
     })
 }
 
+/// The number and the state of a version, and its age on the right if that fits.
 fn version_line(model: &Model, distribution: &Distribution<'_>, version: &Version, width: usize) -> Text {
-    let view = &model.cluster;
-    let secret = distribution.secret;
-    let files: Vec<File<'_>> =
-        distribution.in_memory().filter(|file| file.file_record.version == version.number).copied().collect();
-    let (left, files): (Vec<File<'_>>, Vec<File<'_>>) =
-        files.into_iter().partition(|it| it.state == FileState::MustBeErased);
-    let tasks: BTreeSet<&str> = files.iter().map(|file| file.file_record.task_id.as_str()).collect();
-    let copies = view.unconfirmed_copies.of(&secret.id).filter(|copy| copy.version == version.number);
-    let in_swarm = swarm::users(copies).next().map(|user| FileState::in_swarm(view, user.file_record));
-    let in_swarm = in_swarm.map(|state| state.symbol() + plain(" in the Swarm"));
-    let rotation = view.rotation_of_secret(&secret.id).filter(|rotation| rotations::is_running(rotation));
-    let is_rolling_out = rotation.is_some_and(|rotation| rotation.to == version.number);
-    let state = match FileState::of_all(&files) {
-        Some(FileState::Unknown) => FileState::Unknown.symbol() + plain(" partly unknown"),
-        Some(state) => state.symbol() + plain(format!(" in {}", format::count(tasks.len(), "task"))),
-        None if !left.is_empty() => bad(format!("{} {} to erase", symbol::BAD, format::number(left.len()))),
-        None if in_swarm.is_some() => in_swarm.unwrap_or_default(),
-        None if version.state() == VersionState::Failed => bad(symbol::BAD) + " failed".into(),
-        None if is_rolling_out => FileState::Arriving.symbol() + plain(" rolling out"),
-        None if secrets::is_encrypted(view, &secret.id, version.number) => dim(format!("{} kept", symbol::NOTHING)),
-        None if Erasure::after_revoke(view, &secret.id, version.number).is_complete() => {
-            dim(format!("{} erased", symbol::NOTHING))
-        }
-        None => bad(symbol::BAD) + " not erased".into(),
-    };
-    let name = plain(format!("v{} ", version.number)).padded(format!("v{} ", secret.current).len());
-    let text = name + state;
+    let number_width = format!("v{} ", distribution.secret.current).len();
+    let text =
+        plain(format!("v{} ", version.number)).padded(number_width) + version_state(model, distribution, version);
     let age = time::age(model.now_ms, version.created_at_ms);
     if text.width() + age.len() < width { text.padded(width - age.len()) + dim(age) } else { text }
 }
 
+/// Says where a version is: in tasks, in files that must be erased, in a Docker Swarm, or at most on the managers.
+fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Version) -> Text {
+    let view = &model.cluster;
+    let secret = distribution.secret;
+    let files = distribution.in_memory().filter(|file| file.file_record.version == version.number);
+    let (files_to_erase, files_in_use): (Vec<File<'_>>, Vec<File<'_>>) =
+        files.copied().partition(|file| file.state == FileState::MustBeErased);
+    if let Some(state) = FileState::of_all(&files_in_use) {
+        if state == FileState::Unknown {
+            return state.symbol() + plain(" partly unknown");
+        }
+        let task_ids: BTreeSet<&str> = files_in_use.iter().map(|file| file.file_record.task_id.as_str()).collect();
+        return state.symbol() + plain(format!(" in {}", format::count(task_ids.len(), "task")));
+    }
+    if !files_to_erase.is_empty() {
+        return bad(format!("{} {} to erase", symbol::BAD, format::number(files_to_erase.len())));
+    }
+
+    let copies = view.unconfirmed_copies.of(&secret.id).filter(|copy| copy.version == version.number);
+    if let Some(user) = swarm::users(copies).next() {
+        return FileState::in_swarm(view, user.file_record).symbol() + plain(" in the Swarm");
+    }
+
+    if version.state() == VersionState::Failed {
+        bad(symbol::BAD) + " failed".into()
+    } else if running_rotation(model, secret).is_some_and(|rotation| rotation.to == version.number) {
+        FileState::Arriving.symbol() + plain(" rolling out")
+    } else if secrets::is_encrypted(view, &secret.id, version.number) {
+        dim(format!("{} kept", symbol::NOTHING))
+    } else if Erasure::after_revoke(view, &secret.id, version.number).is_complete() {
+        dim(format!("{} erased", symbol::NOTHING))
+    } else {
+        bad(symbol::BAD) + " not erased".into()
+    }
+}
+
 fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
-    // Docker sends no receipts.
-    let done = if Capabilities::of(&model.cluster).verifies_deliveries { "verified" } else { "reported by Docker" };
+    // A Docker Swarm sends no receipts, so its deliveries cannot be verified.
+    let verifies = Capabilities::of(&model.cluster).verifies_deliveries;
     [
-        (FileState::Verified, done),
+        (FileState::Verified, if verifies { "verified" } else { "reported by Docker" }),
         (FileState::Arriving, "under way"),
         (FileState::Old, "the old version"),
         (FileState::MustBeErased, "must be erased"),

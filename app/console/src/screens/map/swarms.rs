@@ -12,24 +12,33 @@ use wardroom_view::format;
 use wardroom_view::order::Natural;
 
 use super::DrawContext;
-use super::workers::Drawn;
+use super::workers::WorkersLayout;
 use crate::rows::lists::cluster::files::FileState;
 use crate::rows::lists::services::swarm::{caveat, running_task, task_state, version};
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{BORDER, BOX_INSET, MARGIN, first_lines, line_at};
+use crate::screens::parts::text::join_texts;
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Border, Text, accent, bad, dim, line, plain, strong, to_u16, warning, wrap};
 
-/// The border, one line of a service, and the line about the task.
-const HEIGHT_MIN: u16 = 4;
-/// From this width on, the single line of a service names its nodes.
-const FOR_HOSTS: usize = 60;
+/// The lines of a box that are not available for services: the border, and the line about the syncing task.
+const FRAME_HEIGHT: u16 = 2 * BORDER + 1;
+/// The height of a box with a single line for its services.
+const MIN_BOX_HEIGHT: u16 = FRAME_HEIGHT + 1;
+/// The width of the arrow from a worker to the box.
+const ARROW_WIDTH: u16 = 2;
+/// From this width on, the compact line of a service describes its tasks in words.
+const MIN_WIDTH_FOR_TASK_DETAILS: usize = 60;
 
+/// A Docker Swarm into which secrets are synced.
+#[derive(Default)]
 pub struct SyncedSwarm<'a> {
     copies: Vec<(&'a FileRecord, &'a SwarmCopy)>,
-    /// The services that sync it, by name, each with its running task.
-    synced_by: BTreeMap<&'a str, Option<&'a Task>>,
+    /// For the name of each service that syncs this Swarm: its running task, if it has one.
+    sync_tasks: BTreeMap<&'a str, Option<&'a Task>>,
 }
 
+/// One line inside a box, with a left-aligned and a right-aligned text.
 #[derive(Default)]
 struct Line {
     left: Text,
@@ -37,227 +46,279 @@ struct Line {
     tint: Option<Tint>,
 }
 
-pub fn all(view: &ClusterView) -> Vec<SyncedSwarm<'_>> {
-    let copies =
-        || view.unconfirmed_copies.values().filter_map(|file_record| Some((file_record, swarm::copy_of(file_record)?)));
-    // A copy that is not reported yet goes to the Swarm of its service's other copies.
-    let reported = copies().filter(|(_, copy)| !copy.swarm_id.is_empty());
-    let ids: BTreeMap<&String, &String> = reported.map(|(_, copy)| (&copy.service, &copy.swarm_id)).collect();
-    let mut swarms = BTreeMap::new();
-    for (file_record, copy) in copies() {
-        let id = if copy.swarm_id.is_empty() { ids.get(&copy.service).copied() } else { Some(&copy.swarm_id) };
-        let new = || SyncedSwarm { copies: Vec::new(), synced_by: BTreeMap::new() };
-        let found = swarms.entry(id.unwrap_or(&copy.service)).or_insert_with(new);
-        found.copies.push((file_record, copy));
-        found.synced_by.entry(&copy.service).or_insert_with(|| running_task(view, swarm::service_of(view, copy)?));
+/// Groups all copies that are in Docker Swarms by their Swarm.
+pub fn synced_swarms(view: &ClusterView) -> Vec<SyncedSwarm<'_>> {
+    // A copy has no Swarm id until it is reported. Until then, it counts for the Swarm of its service's other copies.
+    let reported_copies = swarm_copies(view).filter(|(_, copy)| !copy.swarm_id.is_empty());
+    let swarm_id_by_service: BTreeMap<&String, &String> =
+        reported_copies.map(|(_, copy)| (&copy.service, &copy.swarm_id)).collect();
+
+    let mut swarms: BTreeMap<&String, SyncedSwarm<'_>> = BTreeMap::new();
+    for (file_record, copy) in swarm_copies(view) {
+        let swarm_key = if copy.swarm_id.is_empty() {
+            swarm_id_by_service.get(&copy.service).copied().unwrap_or(&copy.service)
+        } else {
+            &copy.swarm_id
+        };
+        let synced = swarms.entry(swarm_key).or_default();
+        synced.copies.push((file_record, copy));
+        synced.sync_tasks.entry(&copy.service).or_insert_with(|| running_task(view, swarm::service_of(view, copy)?));
     }
     swarms.into_values().collect()
 }
 
+fn swarm_copies(view: &ClusterView) -> impl Iterator<Item = (&FileRecord, &SwarmCopy)> {
+    view.unconfirmed_copies.values().filter_map(|file_record| Some((file_record, swarm::copy_of(file_record)?)))
+}
+
 impl SyncedSwarm<'_> {
-    pub fn is_synced_on(&self, node_id: &str) -> bool {
-        self.synced_by.values().flatten().any(|task| task.node_id == node_id)
+    /// Whether a task on this node syncs the Swarm.
+    pub fn is_synced_from(&self, node_id: &str) -> bool {
+        self.sync_tasks.values().flatten().any(|task| task.node_id == node_id)
+    }
+
+    fn has_selected_secret(&self, context: &DrawContext<'_>) -> bool {
+        self.copies.iter().any(|(file_record, _)| context.is_selected_secret(&file_record.secret_id))
     }
 }
 
-/// Draws the boxes below each other. A single one is at least as high as the workers. Returns the height of all.
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, beside: &Drawn) -> u16 {
-    let shown = to_u16(draw_context.swarms.len()).min((area.height / HEIGHT_MIN).max(1));
-    let mut used = 0;
-    for (at, swarm) in (0..shown).zip(&draw_context.swarms) {
-        let room = (area.height - used) / (shown - at);
-        let place = Rect { x: area.x + 2, y: area.y + used, width: area.width - 2, height: room };
-        let left_out = if at + 1 == shown { draw_context.swarms.len() - usize::from(shown) } else { 0 };
-        let height = draw_box(canvas, place, draw_context, swarm, if shown == 1 { beside.height } else { 0 }, left_out);
-        // The values come from a worker, not from the leader.
-        let is_synced = swarm.synced_by.values().any(Option::is_some);
-        if used + 1 < beside.height && beside.rightmost.as_ref().map_or(is_synced, |id| swarm.is_synced_on(id)) {
-            let arrow = if is_lit(draw_context, swarm) { accent(symbol::TO) } else { line(symbol::TO) };
-            canvas.text((area.x, place.y + 1), 2, arrow);
+/// Draws the boxes below each other, to the right of the workers. Returns their total height.
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, workers: &WorkersLayout) -> u16 {
+    let visible_count = to_u16(context.swarms.len()).min((area.height / MIN_BOX_HEIGHT).max(1));
+    // A single box is at least as high as the workers beside it.
+    let min_height = if visible_count == 1 { workers.height } else { 0 };
+
+    let mut used_height = 0;
+    for (index, swarm) in (0..visible_count).zip(&context.swarms) {
+        let max_height = (area.height - used_height) / (visible_count - index);
+        let max_area = Rect::new(area.x + ARROW_WIDTH, area.y + used_height, area.width - ARROW_WIDTH, max_height);
+        let is_last = index + 1 == visible_count;
+        let hidden_swarm_count = if is_last { context.swarms.len() - usize::from(visible_count) } else { 0 };
+        let height = draw_box(canvas, max_area, context, swarm, min_height, hidden_swarm_count);
+
+        // The arrow starts at the workers, because a Swarm gets its values from a worker and not from the leader.
+        let is_synced_from_neighbour = match &workers.rightmost_id {
+            Some(node_id) => swarm.is_synced_from(node_id),
+            None => swarm.sync_tasks.values().any(Option::is_some),
+        };
+        if is_synced_from_neighbour && used_height + BORDER < workers.height {
+            let arrow = if swarm.has_selected_secret(context) { accent(symbol::TO) } else { line(symbol::TO) };
+            canvas.text((area.x, max_area.y + BORDER), ARROW_WIDTH, arrow);
         }
-        used += height;
+        used_height += height;
     }
-    used
+    used_height
 }
 
-fn has_selected(draw_context: &DrawContext<'_>, copy: &FileRecord) -> bool {
-    draw_context.distribution.as_ref().is_some_and(|distribution| distribution.secret.id == copy.secret_id)
-}
-
-fn is_lit(draw_context: &DrawContext<'_>, swarm: &SyncedSwarm<'_>) -> bool {
-    swarm.copies.iter().any(|(file_record, _)| has_selected(draw_context, file_record))
-}
-
+/// Draws the box of one Swarm at the top of `max_area`: its problems, its services, and the state of its sync. Returns
+/// the height of the box.
 fn draw_box(
     canvas: &mut Canvas<'_>,
-    room: Rect,
-    draw_context: &DrawContext<'_>,
+    max_area: Rect,
+    context: &DrawContext<'_>,
     swarm: &SyncedSwarm<'_>,
-    height_min: u16,
-    swarms_left_out: usize,
+    min_height: u16,
+    hidden_swarm_count: usize,
 ) -> u16 {
-    let width = room.width.saturating_sub(4);
-    let space = usize::from(room.height.saturating_sub(3));
-    let services = services(draw_context, swarm);
-    let mut lines = problems(&draw_context.model.cluster, swarm, width.into());
-    let problem_count = lines.len();
-    if lines.len() + services.iter().map(|users| 1 + users.len()).sum::<usize>() <= space {
-        lines.extend(services.iter().flat_map(|users| with_values(draw_context, users, width.into())));
-    } else {
-        lines.extend(services.iter().map(|users| in_one_line(draw_context, users, width.into())));
-    }
-    if services.is_empty() {
-        lines.push(Line { left: dim("not used by any service"), ..Line::default() });
-    }
-    let height = to_u16(lines.len()).saturating_add(3).max(height_min).min(room.height);
-    let area = Rect { height, ..room };
-    let is_current = swarm.synced_by.values().all(Option::is_some);
-    let tone = if is_lit(draw_context, swarm) { Tone::Accent } else { Tone::Line };
-    let border = if is_current { Border::Solid(tone) } else { Border::Broken(Tone::Warning) };
-    let inner = canvas.boxed(area, border, strong(DOCKER_SWARM), dim(format::count(services.len(), "service")));
+    let width = max_area.width.saturating_sub(2 * BOX_INSET);
+    let services = services_by_urgency(context, swarm);
+    let mut lines = problem_lines(&context.model.cluster, swarm, width.into());
+    let max_lines = usize::from(max_area.height.saturating_sub(FRAME_HEIGHT));
+    let lines_for_services = max_lines.saturating_sub(lines.len());
+    lines.extend(service_lines(context, &services, width.into(), lines_for_services));
+
+    let height = to_u16(lines.len()).saturating_add(FRAME_HEIGHT).max(min_height).min(max_area.height);
+    let is_up_to_date = swarm.sync_tasks.values().all(Option::is_some);
+    let tone = if swarm.has_selected_secret(context) { Tone::Accent } else { Tone::Line };
+    let border = if is_up_to_date { Border::Solid(tone) } else { Border::Broken(Tone::Warning) };
+    let note = dim(format::count(services.len(), "service"));
+    let inner = canvas.boxed(first_lines(max_area, height), border, strong(DOCKER_SWARM), note);
     if inner.height == 0 {
         return height;
     }
-    let hidden = services.len().saturating_sub(space.saturating_sub(problem_count));
-    for (y, line) in (inner.y..inner.bottom() - 1).zip(lines) {
-        let from = canvas.right((inner.x + 1, y), width, line.right);
-        canvas.text((inner.x + 1, y), from.saturating_sub(inner.x + 2), line.left);
-        if let Some(tint) = line.tint.filter(|tint| is_current || *tint == Tint::Bad) {
-            canvas.tint(Rect { y, height: 1, ..inner }, tint);
+
+    let x = inner.x + MARGIN;
+    let status_y = inner.bottom() - 1;
+    for (y, line) in (inner.y..status_y).zip(lines) {
+        let right_x = canvas.right((x, y), width, line.right);
+        canvas.text((x, y), right_x.saturating_sub(x + 1), line.left);
+        // Without a running sync task, the states may be out of date, so only problems are tinted.
+        if let Some(tint) = line.tint
+            && (is_up_to_date || tint == Tint::Bad)
+        {
+            canvas.tint(line_at(inner, y), tint);
         }
     }
-    canvas.text((inner.x + 1, inner.bottom() - 1), width, summary(swarm));
-    let legend = Text::from(" ") + FileState::Unverified.symbol() + dim(" not verified ");
-    let more = match (swarms_left_out, hidden) {
-        (0, 0) => Text::default(),
-        (0, services) => plain(format!(" +{} ", format::number(services))),
-        (swarms, _) => plain(format!(" +{} ", format::count(swarms, "Swarm"))),
-    };
-    canvas.text((inner.x + 1, inner.bottom()), width, legend);
-    canvas.right((inner.x + 1, inner.bottom()), width, more);
+    canvas.text((x, status_y), width, sync_status(swarm));
+
+    let border_y = inner.bottom();
+    let hidden_service_count = services.len().saturating_sub(lines_for_services);
+    canvas.text((x, border_y), width, Text::from(" ") + FileState::Unverified.symbol() + dim(" not verified "));
+    if hidden_swarm_count > 0 {
+        canvas.right((x, border_y), width, plain(format!(" +{} ", format::count(hidden_swarm_count, "Swarm"))));
+    } else if hidden_service_count > 0 {
+        canvas.right((x, border_y), width, plain(format!(" +{} ", format::number(hidden_service_count))));
+    }
     height
 }
 
-/// What the task does, or that there is none.
-fn summary(swarm: &SyncedSwarm<'_>) -> Text {
-    let worst = swarm.synced_by.iter().min_by_key(|(_, task)| task.map(|task| task.error.is_empty()));
-    match worst {
+/// Says what the task that syncs the Swarm is doing. Of several syncing services, one without a running task is
+/// reported first, and then one whose task has an error.
+fn sync_status(swarm: &SyncedSwarm<'_>) -> Text {
+    let most_urgent = swarm.sync_tasks.iter().min_by_key(|(_, task)| task.map(|task| task.error.is_empty()));
+    match most_urgent {
         Some((_, Some(task))) => dim(format!("{}: ", task.name)) + task_state(task),
-        Some((name, None)) => warning(format!("not synced: {name} has no running task")),
+        Some((service_name, None)) => warning(format!("not synced: {service_name} has no running task")),
         None => Text::default(),
     }
 }
 
-/// The Swarm's nodes that do not respond, the values that should be gone, and what rotations wait for.
-fn problems(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line> {
-    let hosts: BTreeSet<&String> = swarm.copies.iter().flat_map(|(_, copy)| &copy.unreachable).collect();
-    let hosts = match hosts.first() {
-        Some(_) if hosts.len() > 1 => Some(format::count(hosts.len(), "node")),
-        host => host.copied().cloned(),
-    };
-    let unreachable =
-        |name| Line { left: bad(format!("{} {name}", symbol::BAD)), right: bad("unreachable"), tint: None };
-    let left = swarm.copies.iter().filter(|(copy, _)| FileState::in_swarm(view, copy) == FileState::MustBeErased);
-    let left = left.map(|(file_record, copy)| Line {
-        left: bad(symbol::BAD) + plain(format!(" {}", shown(&file_record.secret_name))),
-        right: bad(format!("v{} {}", file_record.version, if copy.revoked { "revoked" } else { "to erase" })),
-        tint: Some(Tint::Bad),
-    });
-    hosts.map(unreachable).into_iter().chain(left).chain(waits(view, swarm, width)).collect()
+/// Lines for the Swarm's unreachable nodes, for values that should have been erased, and for what delays a rotation.
+fn problem_lines(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line> {
+    let mut lines = Vec::new();
+    let unreachable_hosts: BTreeSet<&String> = swarm.copies.iter().flat_map(|(_, copy)| &copy.unreachable).collect();
+    if let Some(&first_host) = unreachable_hosts.first() {
+        let host_count = unreachable_hosts.len();
+        let hosts = if host_count > 1 { format::count(host_count, "node") } else { first_host.clone() };
+        lines.push(Line { left: bad(format!("{} {hosts}", symbol::BAD)), right: bad("unreachable"), tint: None });
+    }
+
+    for (file_record, copy) in &swarm.copies {
+        if FileState::in_swarm(view, file_record) == FileState::MustBeErased {
+            lines.push(Line {
+                left: bad(symbol::BAD) + plain(format!(" {}", shown(&file_record.secret_name))),
+                right: bad(format!("v{} {}", file_record.version, if copy.revoked { "revoked" } else { "to erase" })),
+                tint: Some(Tint::Bad),
+            });
+        }
+    }
+    lines.extend(rotation_delay_lines(view, swarm, width));
+    lines
 }
 
-/// Why a service keeps an earlier version, without the advice that follows it. The others are only counted, because
-/// one paused node can hold up all of them.
-fn waits(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line> {
+/// Explains why a service still has an old version, without the advice that follows the reason. Only one reason is
+/// shown and the others are counted, because a single paused node can delay every service.
+fn rotation_delay_lines(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line> {
     let users = swarm::users(swarm.copies.iter().map(|(file_record, _)| *file_record));
-    let behind = users.filter(|user| FileState::in_swarm(view, user.file_record) == FileState::Old);
-    let mut problems: BTreeSet<&str> = behind.filter_map(|user| user.service.problem.split(';').next()).collect();
-    problems.remove("");
-    let Some(first) = problems.pop_first() else { return Vec::new() };
-    let text = match problems.len() {
-        0 => first.to_owned(),
-        others => format!("{first} (and {} more)", format::number(others)),
+    let outdated_users = users.filter(|user| FileState::in_swarm(view, user.file_record) == FileState::Old);
+    let mut reasons: BTreeSet<&str> =
+        outdated_users.filter_map(|user| user.service.problem.split(';').next()).collect();
+    reasons.remove("");
+
+    let Some(first_reason) = reasons.pop_first() else { return Vec::new() };
+    let text = match reasons.len() {
+        0 => first_reason.to_owned(),
+        other_count => format!("{first_reason} (and {} more)", format::number(other_count)),
     };
     wrap(&text, width).into_iter().map(|text| Line { left: warning(text), ..Line::default() }).collect()
 }
 
-/// What each of the Swarm's services has, by urgency. The values of the selected secret come first in each.
-fn services<'a>(draw_context: &DrawContext<'_>, swarm: &SyncedSwarm<'a>) -> Vec<Vec<SwarmUser<'a>>> {
+/// The Swarm's services, each as a list with one entry for every synced value that it uses. Within a service, the
+/// values of the selected secret come first.
+fn services_by_urgency<'a>(context: &DrawContext<'_>, swarm: &SyncedSwarm<'a>) -> Vec<Vec<SwarmUser<'a>>> {
+    let view = &context.model.cluster;
     let mut users: Vec<SwarmUser<'a>> =
         swarm::users(swarm.copies.iter().map(|(file_record, _)| *file_record)).collect();
     users.sort_by_key(|SwarmUser { file_record, service, .. }| {
-        (
-            Natural(&service.name),
-            !has_selected(draw_context, file_record),
-            &file_record.secret_name,
-            file_record.version,
-        )
+        let is_other_secret = !context.is_selected_secret(&file_record.secret_id);
+        (Natural(&service.name), is_other_secret, &file_record.secret_name, file_record.version)
     });
+
     let mut services: Vec<_> = users.chunk_by(|a, b| a.service.name == b.service.name).map(<[_]>::to_vec).collect();
     services.sort_by_cached_key(|users| {
-        let lacks = |state| {
-            users.iter().all(|user| FileState::in_swarm(&draw_context.model.cluster, user.file_record) != state)
-        };
-        let lit = users.iter().filter(|user| has_selected(draw_context, user.file_record)).count();
-        let is_idle = users.iter().all(|user| user.service.tasks == 0);
-        (lacks(FileState::MustBeErased), std::cmp::Reverse(lit), lacks(FileState::Old), is_idle)
+        let must_erase = has_value_in_state(view, users, FileState::MustBeErased);
+        let selected_count = users.iter().filter(|user| uses_selected_secret(context, user)).count();
+        let is_outdated = has_value_in_state(view, users, FileState::Old);
+        let has_tasks = users.iter().any(|user| user.service.tasks > 0);
+        std::cmp::Reverse((must_erase, selected_count, is_outdated, has_tasks))
     });
     services
 }
 
-fn name(draw_context: &DrawContext<'_>, user: &SwarmUser<'_>) -> Text {
-    let is_bright = draw_context.distribution.is_none() || has_selected(draw_context, user.file_record);
+fn has_value_in_state(view: &ClusterView, users: &[SwarmUser<'_>], state: FileState) -> bool {
+    users.iter().any(|user| FileState::in_swarm(view, user.file_record) == state)
+}
+
+fn uses_selected_secret(context: &DrawContext<'_>, user: &SwarmUser<'_>) -> bool {
+    context.is_selected_secret(&user.file_record.secret_id)
+}
+
+/// The lines for all services: with a line for each value if that fits into `height`, and otherwise one per service.
+fn service_lines(context: &DrawContext<'_>, services: &[Vec<SwarmUser<'_>>], width: usize, height: usize) -> Vec<Line> {
+    let detailed_height: usize = services.iter().map(|users| 1 + users.len()).sum();
+    if services.is_empty() {
+        vec![Line { left: dim("not used by any service"), ..Line::default() }]
+    } else if detailed_height <= height {
+        services.iter().flat_map(|users| detailed_service_lines(context, users, width)).collect()
+    } else {
+        services.iter().map(|users| compact_service_line(context, users, width)).collect()
+    }
+}
+
+/// The name of a service, dimmed if a secret is selected that it does not use.
+fn service_name(context: &DrawContext<'_>, user: &SwarmUser<'_>) -> Text {
+    let is_bright = context.distribution.is_none() || uses_selected_secret(context, user);
     if is_bright { plain(&user.service.name) } else { dim(&user.service.name) }
 }
 
-/// The tasks that have a synced value. Each has one version of a secret.
+/// Counts the tasks of a service. A task has only one version of each secret, so the tasks of a secret's versions are
+/// added up, and the largest sum is taken.
 fn task_count(users: &[SwarmUser<'_>]) -> String {
     let secrets = users.chunk_by(|a, b| a.file_record.secret_id == b.file_record.secret_id);
-    let tasks = secrets.map(|versions| versions.iter().map(|user| u64::from(user.service.tasks)).sum::<u64>());
-    format::count(tasks.max().unwrap_or(0), "task")
+    let sums = secrets.map(|versions| versions.iter().map(|user| u64::from(user.service.tasks)).sum::<u64>());
+    format::count(sums.max().unwrap_or(0), "task")
 }
 
-fn with_values(draw_context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Vec<Line> {
-    let view = &draw_context.model.cluster;
-    let mut lines = vec![Line { left: name(draw_context, &users[0]), right: dim(task_count(users)), tint: None }];
+/// The number of tasks that have one value, in short form: `×3`.
+fn task_multiplier(user: &SwarmUser<'_>) -> Text {
+    plain(format!("{}{}", symbol::TIMES, user.service.tasks))
+}
+
+/// A line with the name of a service, followed by a line for each value that it uses.
+fn detailed_service_lines(context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Vec<Line> {
+    let view = &context.model.cluster;
+    let mut lines = vec![Line { left: service_name(context, &users[0]), right: dim(task_count(users)), tint: None }];
     for user in users {
         let state = FileState::in_swarm(view, user.file_record);
+        let must_erase = state == FileState::MustBeErased;
         let left = Text::from(" ") + state.symbol() + plain(format!(" {}", shown(&user.file_record.secret_name)));
-        let number = plain(format!("v{}", user.file_record.version));
-        let tasks = plain(format!("{}  ", user.tasks()));
-        let right = if state == FileState::MustBeErased { caveat(view, user) + "  ".into() } else { tasks };
-        let right = if left.width() + right.width() + number.width() < width {
-            right + number
+        let version = plain(format!("v{}", user.file_record.version));
+        let remark = if must_erase { caveat(view, user) + "  ".into() } else { plain(format!("{}  ", user.tasks())) };
+        let remark_fits = left.width() + remark.width() + version.width() < width;
+        let right = if remark_fits { remark + version } else { version + task_multiplier(user) };
+
+        if must_erase || uses_selected_secret(context, user) {
+            lines.push(Line { left, right, tint: state.tint() });
         } else {
-            number + plain(format!("{}{}", symbol::TIMES, user.service.tasks))
-        };
-        lines.push(if has_selected(draw_context, user.file_record) || state == FileState::MustBeErased {
-            Line { left, right, tint: state.tint() }
-        } else {
-            Line { left: left.dimmed(), right: right.dimmed(), tint: None }
-        });
+            lines.push(Line { left: left.dimmed(), right: right.dimmed(), tint: None });
+        }
     }
     lines
 }
 
-/// The versions of the selected secret, and those that must be erased.
-fn in_one_line(draw_context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Line {
-    let view = &draw_context.model.cluster;
-    let state = |user: &SwarmUser<'_>| FileState::in_swarm(view, user.file_record);
-    let left = name(draw_context, &users[0]);
-    let lit = || users.iter().filter(|user| has_selected(draw_context, user.file_record));
-    if users.iter().any(|user| state(user) == FileState::MustBeErased && !has_selected(draw_context, user.file_record))
-    {
+/// A single line for a service. It warns about a value of another secret that must be erased, or else shows the
+/// service's versions of the selected secret, or else counts its tasks.
+fn compact_service_line(context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Line {
+    let view = &context.model.cluster;
+    let left = service_name(context, &users[0]);
+    // The values of the selected secret are sorted to the front.
+    let (selected, others) = users.split_at(users.partition_point(|user| uses_selected_secret(context, user)));
+    if has_value_in_state(view, others, FileState::MustBeErased) {
         return Line { left, right: FileState::MustBeErased.symbol() + bad(" to erase"), tint: Some(Tint::Bad) };
     }
-    let versions = |tasks: fn(&SwarmUser<'_>) -> String| {
-        let texts = lit().map(|user| version(view, user.file_record) + plain(tasks(user)));
-        texts.reduce(|all, text| all + " ".into() + text)
-    };
-    let long = versions(|user| format!(" in {}", user.tasks()));
-    let long = long.filter(|text| width >= FOR_HOSTS && left.width() + text.width() < width);
-    let right = long.or_else(|| versions(|user| format!("{}{}", symbol::TIMES, user.service.tasks)));
-    // Among many lines, only those stand out that are not done.
-    let worst = lit().map(state).filter(|state| *state != FileState::Unverified).min();
-    Line { left, right: right.unwrap_or_else(|| dim(task_count(users))), tint: worst.and_then(FileState::tint) }
+    if selected.is_empty() {
+        return Line { left, right: dim(task_count(users)), tint: None };
+    }
+
+    let long_items =
+        selected.iter().map(|user| version(view, user.file_record) + plain(format!(" in {}", user.tasks())));
+    let mut right = join_texts(long_items, " ");
+    if width < MIN_WIDTH_FOR_TASK_DETAILS || left.width() + right.width() >= width {
+        right = join_texts(selected.iter().map(|user| version(view, user.file_record) + task_multiplier(user)), " ");
+    }
+
+    // `Unverified` is the normal state in a Swarm. It gets no tint here, so that the other services stand out.
+    let states = selected.iter().map(|user| FileState::in_swarm(view, user.file_record));
+    let most_urgent = states.filter(|state| *state != FileState::Unverified).min();
+    Line { left, right, tint: most_urgent.and_then(FileState::tint) }
 }

@@ -1,111 +1,155 @@
 //! Draws the connections from the leader to the workers, and the values that travel on them.
+//!
+//! A vertical trunk leads down from the leader to a horizontal bus. From the bus, an arrow points down to each worker.
 
 use ratatui::layout::{Position, Rect};
 
 use super::DrawContext;
 use crate::model::motion::Progress;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{BORDER, MARGIN, first_lines};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Text, accent, bad, dim, line, styled, to_u16};
 
-/// The point above a worker, or above all of them, at which a connection ends.
-pub struct Inlet {
+/// The end of a connection, above one worker or above the box that contains all workers.
+pub struct Endpoint {
     pub x: u16,
-    /// Whether the selected secret goes this way.
-    pub is_lit: bool,
-    pub is_cut: bool,
-    /// A version that has just been delivered.
-    pub delivery: Option<(u32, Progress)>,
+    pub has_selected_secret: bool,
+    pub is_unreachable: bool,
+    pub delivery: Option<Delivery>,
 }
 
-/// The lines between the managers and the workers: the leader's own, the one across, and the arrows.
-pub fn height(draw_context: &DrawContext<'_>) -> u16 {
-    if draw_context.is_roomy { 4 } else { 2 }
+impl Endpoint {
+    /// Whether the connection is highlighted, because the selected secret can currently be delivered on it.
+    fn is_highlighted(&self) -> bool {
+        self.has_selected_secret && !self.is_unreachable
+    }
 }
 
-/// A line of this width with a cut in its middle.
-pub fn broken(width: u16) -> Text {
-    let dashes = |count: u16| line(symbol::BROKEN_RULE.to_string().repeat(count.into()));
-    let before = width.saturating_sub(1) / 2;
-    dashes(before) + bad(symbol::BAD) + dashes(width.saturating_sub(before + 1))
+/// The animation for a version of the selected secret that has just been delivered.
+#[derive(Clone, Copy)]
+pub struct Delivery {
+    pub version: u32,
+    pub progress: Progress,
 }
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, inlets: &[Inlet]) {
-    if inlets.is_empty() {
+/// The height of the bus and of the arrows below it.
+const BUS_AND_ARROWS_HEIGHT: u16 = 2;
+/// The height of the trunk on a spacious map. Otherwise the bus is directly below the leader.
+const TRUNK_HEIGHT: u16 = 2;
+
+/// The number of lines between the managers and the workers.
+pub fn height(context: &DrawContext<'_>) -> u16 {
+    if context.is_spacious { TRUNK_HEIGHT + BUS_AND_ARROWS_HEIGHT } else { BUS_AND_ARROWS_HEIGHT }
+}
+
+/// A dashed line of this width with a cross in its middle.
+pub fn broken_connection(width: u16) -> Text {
+    let left_width = width.saturating_sub(1) / 2;
+    let right_width = width.saturating_sub(left_width + 1);
+    dashes(left_width) + bad(symbol::BAD) + dashes(right_width)
+}
+
+fn dashes(width: u16) -> Text {
+    line(symbol::BROKEN_RULE.to_string().repeat(width.into()))
+}
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, endpoints: &[Endpoint]) {
+    if endpoints.is_empty() {
         return;
     }
-    let across_y = area.bottom() - 2;
+    let bus_y = area.bottom() - BUS_AND_ARROWS_HEIGHT;
     let Some(trunk_x) = leader_x else {
         let text = "no leader: the workers keep their secrets";
         let x = area.x + area.width.saturating_sub(to_u16(text.len())) / 2;
-        return canvas.unfaded(|canvas| _ = canvas.text((x, across_y), area.right() - x, bad(text)));
+        canvas.unfaded(|canvas| {
+            canvas.text((x, bus_y), area.right() - x, bad(text));
+        });
+        return;
     };
-    let tone = if inlets.iter().any(|inlet| inlet.is_lit && !inlet.is_cut) { Tone::Accent } else { Tone::Line };
-    canvas.text((trunk_x, area.y - 1), 1, accent(symbol::BRANCH_DOWN.to_string()));
-    for y in area.y..across_y {
-        canvas.text((trunk_x, y), 1, styled(symbol::VERTICAL, tone));
+
+    let trunk_tone = if endpoints.iter().any(Endpoint::is_highlighted) { Tone::Accent } else { Tone::Line };
+    canvas.text((trunk_x, area.y - BORDER), 1, accent(symbol::BRANCH_DOWN.to_string()));
+    for y in area.y..bus_y {
+        canvas.text((trunk_x, y), 1, styled(symbol::VERTICAL, trunk_tone));
     }
-    draw_caption(canvas, Rect { height: across_y - area.y, ..area }, trunk_x);
-    draw_across(canvas, across_y, trunk_x, inlets);
-    for inlet in inlets {
-        let end = if inlet.is_cut {
+    draw_caption(canvas, first_lines(area, bus_y - area.y), trunk_x);
+    draw_bus(canvas, bus_y, trunk_x, endpoints);
+
+    for endpoint in endpoints {
+        let arrow = if endpoint.is_unreachable {
             bad(symbol::BAD)
-        } else if inlet.is_lit {
+        } else if endpoint.has_selected_secret {
             accent(symbol::DOWN)
         } else {
             line(symbol::VERTICAL)
         };
-        canvas.text((inlet.x, across_y + 1), 1, end);
-        if let Some((version, progress)) = inlet.delivery {
-            let way = way(area, trunk_x, inlet.x);
-            let at = way[progress.of(way.len())];
-            let text = accent(format!("v{version}"));
-            let width = to_u16(text.width()) + 2;
-            canvas.chip((at.x.saturating_sub(width / 2), at.y), width, text, Tint::Accent);
+        canvas.text((endpoint.x, bus_y + 1), 1, arrow);
+        if let Some(delivery) = endpoint.delivery {
+            draw_delivery(canvas, &path_to_worker(area, trunk_x, endpoint.x), delivery);
         }
     }
 }
 
-/// Says what the connections are, on the side of the leader's line that has more room.
+/// Draws the number of the delivered version, centred on the cell of the path that the animation has reached.
+fn draw_delivery(canvas: &mut Canvas<'_>, path: &[Position], delivery: Delivery) {
+    let position = path[delivery.progress.of(path.len())];
+    let label = accent(format!("v{}", delivery.version));
+    let width = to_u16(label.width()) + 2 * MARGIN;
+    canvas.chip((position.x.saturating_sub(width / 2), position.y), width, label, Tint::Accent);
+}
+
+/// Describes the connections in words beside the trunk: on its right, unless the left has clearly more space.
 fn draw_caption(canvas: &mut Canvas<'_>, area: Rect, trunk_x: u16) {
+    /// How many more columns the left side must have before it is preferred.
+    const RIGHT_SIDE_BIAS: u16 = 3;
+
     let lines = ["mutual TLS", "only to workers whose tasks need it"];
-    let left = trunk_x.saturating_sub(area.x + 1);
-    let right = area.right().saturating_sub(trunk_x + 2);
+    let right_x = trunk_x + 1 + MARGIN;
+    let left_width = trunk_x.saturating_sub(area.x + MARGIN);
+    let right_width = area.right().saturating_sub(right_x);
     for (y, text) in (area.y..area.bottom()).zip(lines) {
-        if to_u16(text.len()) > left.max(right) {
+        if to_u16(text.len()) > left_width.max(right_width) {
             continue;
         }
-        if right + 3 >= left {
-            canvas.text((trunk_x + 2, y), right, dim(text));
+        if right_width + RIGHT_SIDE_BIAS >= left_width {
+            canvas.text((right_x, y), right_width, dim(text));
         } else {
-            canvas.right((area.x, y), left, dim(text));
+            canvas.right((area.x, y), left_width, dim(text));
         }
     }
 }
 
-fn draw_across(canvas: &mut Canvas<'_>, y: u16, trunk_x: u16, inlets: &[Inlet]) {
-    let columns = || inlets.iter().map(|inlet| inlet.x).chain([trunk_x]);
-    let (first, last) = (columns().min().unwrap_or(trunk_x), columns().max().unwrap_or(trunk_x));
-    for x in first..=last {
-        // The connections that pass this column.
-        let passing = || inlets.iter().filter(|inlet| (inlet.x.min(trunk_x)..=inlet.x.max(trunk_x)).contains(&x));
-        let is_inlet = inlets.iter().any(|inlet| inlet.x == x);
-        let is_cut = passing().all(|inlet| inlet.is_cut);
-        let symbol = if is_cut && !is_inlet && x != trunk_x {
+/// Draws the horizontal line that joins the trunk to all endpoints. It is dashed where it leads only to unreachable
+/// workers, and highlighted where it leads to a worker with the selected secret.
+fn draw_bus(canvas: &mut Canvas<'_>, y: u16, trunk_x: u16, endpoints: &[Endpoint]) {
+    let left = endpoints.iter().map(|endpoint| endpoint.x).fold(trunk_x, u16::min);
+    let right = endpoints.iter().map(|endpoint| endpoint.x).fold(trunk_x, u16::max);
+    for x in left..=right {
+        let mut served_endpoints =
+            endpoints.iter().filter(|endpoint| (endpoint.x.min(trunk_x)..=endpoint.x.max(trunk_x)).contains(&x));
+        let is_broken = served_endpoints.clone().all(|endpoint| endpoint.is_unreachable);
+        let tone = if served_endpoints.any(Endpoint::is_highlighted) { Tone::Accent } else { Tone::Line };
+
+        let has_trunk = x == trunk_x;
+        let has_endpoint = endpoints.iter().any(|endpoint| endpoint.x == x);
+        let symbol = if is_broken && !has_endpoint && !has_trunk {
             symbol::BROKEN_RULE
         } else {
-            symbol::joint(x == trunk_x, is_inlet, x > first, x < last)
+            symbol::joint(has_trunk, has_endpoint, x > left, x < right)
         };
-        let is_lit = passing().any(|inlet| inlet.is_lit && !inlet.is_cut);
-        canvas.text((x, y), 1, styled(symbol.to_string(), if is_lit { Tone::Accent } else { Tone::Line }));
+        canvas.text((x, y), 1, styled(symbol.to_string(), tone));
     }
 }
 
-/// The cells from the leader to a worker.
-fn way(area: Rect, from_x: u16, to_x: u16) -> Vec<Position> {
-    let across_y = area.bottom() - 2;
-    let down = (area.y..across_y).map(|y| Position::new(from_x, y));
-    let across = (0..=from_x.abs_diff(to_x)).map(|step| if from_x < to_x { from_x + step } else { from_x - step });
-    let across = across.map(|x| Position::new(x, across_y));
-    down.chain(across).chain([Position::new(to_x, across_y + 1)]).collect()
+/// The cells from the leader to a worker: down the trunk, along the bus, and down the arrow.
+fn path_to_worker(area: Rect, trunk_x: u16, worker_x: u16) -> Vec<Position> {
+    let bus_y = area.bottom() - BUS_AND_ARROWS_HEIGHT;
+    let mut path: Vec<Position> = (area.y..bus_y).map(|y| Position::new(trunk_x, y)).collect();
+    for distance in 0..=trunk_x.abs_diff(worker_x) {
+        let x = if trunk_x < worker_x { trunk_x + distance } else { trunk_x - distance };
+        path.push(Position::new(x, bus_y));
+    }
+    path.push(Position::new(worker_x, bus_y + 1));
+    path
 }

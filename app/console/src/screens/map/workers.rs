@@ -1,37 +1,54 @@
-//! Draws the workers with as much detail as fits: a card for each, a tile with its name, or a single symbol.
+//! Draws the workers with as much detail as fits. Each worker is a card with its tasks, a tile with its name, or a
+//! single symbol.
 
 use std::collections::BTreeMap;
 
 use ratatui::layout::{Rect, Size};
 use wardroom_api::v1::Node;
-use wardroom_view::{format, members};
+use wardroom_view::format;
 
 use super::card::FileLines;
-use super::wires::Inlet;
-use super::{DrawContext, card, place};
+use super::wires::{Delivery, Endpoint};
+use super::{DrawContext, card, record_position};
 use crate::model::map::{Machine, MachinePlace};
-use crate::model::motion::{Motion, Progress};
+use crate::model::motion::Motion;
 use crate::rows::lists::cluster::files::{self, FileState};
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{BLANK_LINE, BORDER, BOX_INSET, COLUMN_GAP, first_lines};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Border, SafeText, Text, bad, dim, good, line, plain, strong, to_u16};
 
-const CARD_WIDTH_MIN: u16 = 18;
-const CARD_WIDTH_WHOLE_NAMES: u16 = 38;
-const CARD_WIDTH_MAX: u16 = 76;
-/// A card in one of several rows needs room for two tasks.
-const CARD_HEIGHT_MIN: u16 = 5;
-const TILE_DOTS: usize = 4;
-const TILE_NAME_MAX: usize = 14;
-/// A tile, two versions, the other files and an empty line.
-const TILE_HEIGHT_MAX: u16 = 5;
+const MIN_CARD_WIDTH: u16 = 18;
+const MEDIUM_CARD_WIDTH: u16 = 28;
+/// A card of this width rarely has to shorten a name.
+const WIDE_CARD_WIDTH: u16 = 38;
+const MAX_CARD_WIDTH: u16 = 76;
+/// The limits for the height of cards in a grid. The smallest card has lines for two tasks.
+const MIN_CARD_HEIGHT: u16 = 5;
+const MAX_CARD_HEIGHT: u16 = 12;
+/// The minimum number of free columns between two cards or tiles.
+const CELL_GAP: u16 = 1;
+/// From this width for each worker on, cards that are side by side get a wider gap.
+const MIN_WIDTH_FOR_WIDE_GAP: u16 = 25;
 
-pub struct Drawn {
+/// The maximum number of symbols for files on a tile.
+const MAX_TILE_DOTS: usize = 4;
+const MAX_TILE_NAME_WIDTH: usize = 14;
+/// The columns of a tile besides its name and its dots: a marker before the name, a space after it, and the gap.
+const TILE_PADDING: usize = 3;
+/// The line of a tile with the worker's name.
+const TILE_NAME_HEIGHT: u16 = 1;
+/// The highest tile has its name, two versions, a count of the other files, and a blank line.
+const MAX_TILE_HEIGHT: u16 = 5;
+
+/// How the workers were drawn.
+pub struct WorkersLayout {
     pub height: u16,
     pub has_cards: bool,
-    pub inlets: Vec<Inlet>,
-    /// The id of the worker at the right edge, unless all are in one box.
-    pub rightmost: Option<String>,
+    /// Where the connections from the leader end.
+    pub endpoints: Vec<Endpoint>,
+    /// The id of the worker at the right edge. `None` if the workers are not side by side.
+    pub rightmost_id: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,260 +58,318 @@ enum Detail {
     Symbol,
 }
 
-/// Equal cells in rows, each with the space that follows it.
+/// A grid with one cell for each worker.
 #[derive(Clone, Copy)]
 struct Grid {
     detail: Detail,
+    /// The size of a cell, including the gap that follows it.
     cell: Size,
-    per_row: u16,
+    cells_per_row: u16,
 }
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>) -> Drawn {
-    let mut workers = draw_context.workers.clone();
+impl Grid {
+    /// A grid of cells that are one line high and have exactly this width.
+    fn with_cell_width(detail: Detail, area: Rect, cell_width: u16) -> Self {
+        Self { detail, cell: Size::new(cell_width, 1), cells_per_row: (area.width / cell_width).max(1) }
+    }
+
+    /// A grid whose cells are stretched to fill the area, within the limits for their kind of detail.
+    fn stretched(detail: Detail, area: Rect, min_cell_width: u16, worker_count: usize) -> Self {
+        let cells_per_row = (area.width / min_cell_width).max(1);
+        let mut grid = Self::with_cell_width(detail, area, area.width / cells_per_row);
+        let available_height = area.height / grid.row_count(worker_count);
+        grid.cell.height = if detail == Detail::Card {
+            available_height.clamp(MIN_CARD_HEIGHT, MAX_CARD_HEIGHT)
+        } else {
+            available_height.clamp(TILE_NAME_HEIGHT + BLANK_LINE, MAX_TILE_HEIGHT)
+        };
+        grid
+    }
+
+    fn row_count(self, worker_count: usize) -> u16 {
+        to_u16(worker_count.div_ceil(self.cells_per_row.into()))
+    }
+
+    /// The selectable part of a cell, if the grid starts at the top of `area`: a whole card, or else only one line.
+    fn cell_area(self, area: Rect, column: u16, row: u16) -> Rect {
+        let x = area.x + column * self.cell.width;
+        let y = area.y.saturating_add(row.saturating_mul(self.cell.height));
+        let height = if self.detail == Detail::Card { self.cell.height } else { 1 };
+        Rect::new(x, y, (self.cell.width - CELL_GAP).max(1), height)
+    }
+}
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> WorkersLayout {
+    let mut workers = context.workers.clone();
     if workers.is_empty() {
         let text = "There are no workers yet. Press 6, then n, to see how to add one.";
         canvas.paragraph(area, text, Tone::Dim);
-        return Drawn { height: 2, has_cards: true, inlets: Vec::new(), rightmost: None };
+        return WorkersLayout { height: 2, has_cards: true, endpoints: Vec::new(), rightmost_id: None };
     }
-    if to_u16(workers.len()).saturating_mul(CARD_WIDTH_MIN + 1) <= area.width + 1 {
-        // A worker that syncs a Docker Swarm is next to it.
-        workers.sort_by_key(|node| draw_context.swarms.iter().any(|swarm| swarm.is_synced_on(&node.id)));
-        draw_side_by_side(canvas, area, draw_context, &workers)
+    let cards_fit = to_u16(workers.len()).saturating_mul(MIN_CARD_WIDTH + CELL_GAP) <= area.width + CELL_GAP;
+    if cards_fit {
+        // Workers that sync a Docker Swarm go to the right, next to that Swarm.
+        workers.sort_by_key(|node| context.swarms.iter().any(|swarm| swarm.is_synced_from(&node.id)));
+        draw_side_by_side(canvas, area, context, &workers)
     } else {
-        draw_together(canvas, area, draw_context, workers)
+        draw_in_one_box(canvas, area, context, workers)
     }
 }
 
-fn delivery(draw_context: &DrawContext<'_>, node: &Node) -> Option<(u32, Progress)> {
-    let distribution = draw_context.distribution.as_ref()?;
+/// The running animation for a delivery of the selected secret to this worker, if there is one.
+fn delivery_animation(context: &DrawContext<'_>, node: &Node) -> Option<Delivery> {
+    let distribution = context.distribution.as_ref()?;
     let motion = Motion::Delivered { secret_id: distribution.secret.id.clone(), node_id: node.id.clone() };
-    let progress = draw_context.model.motions.progress(&motion, draw_context.model.now_ms)?;
-    let in_memory = distribution.on(&node.id).iter().filter(|file| file.is_in_memory());
-    Some((in_memory.max_by_key(|file| file.file_record.since_ms)?.file_record.version, progress))
+    let progress = context.animation(&motion)?;
+    let files_in_memory = distribution.on(&node.id).iter().filter(|file| file.is_in_memory());
+    let newest_file = files_in_memory.max_by_key(|file| file.file_record.since_ms)?;
+    Some(Delivery { version: newest_file.file_record.version, progress })
 }
 
-/// Each worker has a card and a connection of its own.
-fn draw_side_by_side(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, workers: &[&Node]) -> Drawn {
-    let count = to_u16(workers.len());
-    let gap = if area.width / count > 24 { 2 } else { 1 };
-    let width = ((area.width + gap) / count - gap).min(CARD_WIDTH_MAX);
-    let left = area.x + (area.width + gap - count * (width + gap)) / 2;
-    let wanted = workers.iter().map(|node| card::wanted_height(draw_context, node)).max().unwrap_or(0);
-    let height = wanted.saturating_add(1).min(area.height);
-    // All cards look alike.
-    let files =
-        workers.iter().map(|node| card::fitting_files(draw_context, node, height)).min().unwrap_or(FileLines::All);
-    let mut inlets = Vec::new();
-    for (at, node) in (0..count).zip(workers) {
-        let area = Rect::new(left + at * (width + gap), area.y, width, height);
-        card::draw(canvas, area, draw_context, node, files);
-        place(canvas, Machine::Worker(&node.id), area, true);
-        inlets.push(Inlet {
-            x: area.x + width / 2,
-            is_lit: draw_context.is_lit(&node.id),
-            is_cut: members::is_node_unreachable(&draw_context.model.cluster, node),
-            delivery: delivery(draw_context, node),
-        });
-    }
-    Drawn { height, has_cards: true, inlets, rightmost: workers.last().map(|node| node.id.clone()) }
-}
-
-/// All workers are in one box, the unreachable ones first, then those with the selected secret.
-fn draw_together(
+/// Draws a centred row of cards, in which each worker has its own connection to the leader.
+fn draw_side_by_side(
     canvas: &mut Canvas<'_>,
     area: Rect,
-    draw_context: &DrawContext<'_>,
+    context: &DrawContext<'_>,
+    workers: &[&Node],
+) -> WorkersLayout {
+    let count = to_u16(workers.len());
+    let gap = if area.width / count >= MIN_WIDTH_FOR_WIDE_GAP { COLUMN_GAP } else { CELL_GAP };
+    let width = ((area.width + gap) / count - gap).min(MAX_CARD_WIDTH);
+    let pitch = width + gap;
+    let row_width = count * pitch - gap;
+    let left = area.x + (area.width - row_width) / 2;
+
+    // All cards have the same height and the same level of detail.
+    let preferred_height = workers.iter().map(|node| card::preferred_height(context, node)).max().unwrap_or(0);
+    let height = preferred_height.saturating_add(BLANK_LINE).min(area.height);
+    let file_lines = workers.iter().map(|node| card::fitting_file_lines(context, node, height)).min();
+    let file_lines = file_lines.unwrap_or(FileLines::All);
+
+    let mut endpoints = Vec::new();
+    for (index, node) in (0..count).zip(workers) {
+        let card_area = Rect::new(left + index * pitch, area.y, width, height);
+        card::draw(canvas, card_area, context, node, file_lines);
+        record_position(canvas, Machine::Worker(&node.id), card_area, true);
+        endpoints.push(Endpoint {
+            x: card_area.x + width / 2,
+            has_selected_secret: context.has_selected_secret(node),
+            is_unreachable: context.is_unreachable(node),
+            delivery: delivery_animation(context, node),
+        });
+    }
+    WorkersLayout { height, has_cards: true, endpoints, rightmost_id: workers.last().map(|node| node.id.clone()) }
+}
+
+/// Draws all workers as a grid in one box: first the unreachable ones, then those with the selected secret. If they
+/// do not all fit, the box shows the page with the selected worker.
+fn draw_in_one_box(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    context: &DrawContext<'_>,
     mut workers: Vec<&Node>,
-) -> Drawn {
-    workers.sort_by_cached_key(|node| {
-        (!members::is_node_unreachable(&draw_context.model.cluster, node), !draw_context.is_lit(&node.id))
-    });
-    let is_lit = workers.iter().any(|node| draw_context.is_lit(&node.id));
-    let room = Rect { x: area.x + 2, y: area.y + 1, width: area.width - 4, height: area.height.saturating_sub(2) };
-    let grid = choose_grid(room, &workers);
-    let rows_per_page = (room.height / grid.cell.height).max(1);
-    let per_page = usize::from(grid.per_row) * usize::from(rows_per_page);
-    let selected = workers.iter().position(|node| draw_context.entered_worker() == Some(&node.id));
-    let first = selected.map_or(0, |at| at / per_page * per_page);
-    let rows = to_u16(workers.len().div_ceil(grid.per_row.into())).min(rows_per_page);
-    let height = (rows * grid.cell.height + 2).min(area.height);
+) -> WorkersLayout {
+    workers.sort_by_cached_key(|node| (!context.is_unreachable(node), !context.has_selected_secret(node)));
+    let has_selected_secret = workers.iter().any(|node| context.has_selected_secret(node));
 
-    let note = if workers.len() > per_page {
-        let last = (first + per_page).min(workers.len());
-        dim(format!("{} to {}", format::number(first + 1), format::number(last)))
-    } else {
-        dim(if is_lit { "holders of the secret first" } else { "" })
+    let grid_area = Rect {
+        x: area.x + BOX_INSET,
+        y: area.y + BORDER,
+        width: area.width - 2 * BOX_INSET,
+        height: area.height.saturating_sub(2 * BORDER),
     };
-    let border = Border::Solid(if is_lit { Tone::Accent } else { Tone::Line });
-    canvas.boxed(Rect { height, ..area }, border, strong(format::count(workers.len(), "worker")), note);
-    canvas.text(
-        (area.x + 2, area.y + height.saturating_sub(1)),
-        area.width - 4,
-        totals(draw_context, &workers, area.width - 4),
-    );
-    for (at, node) in workers.iter().enumerate() {
-        let column = to_u16(at % usize::from(grid.per_row));
-        let row = to_u16(at / usize::from(grid.per_row));
-        let cell = |row: u16| {
-            let y = room.y.saturating_add(row.saturating_mul(grid.cell.height));
-            let height = if grid.detail == Detail::Card { grid.cell.height } else { 1 };
-            Rect::new(room.x + column * grid.cell.width, y, (grid.cell.width - 1).max(1), height)
-        };
-        let mut drawn = Rect::ZERO;
-        if (first..first + per_page).contains(&at) && room.height > 0 {
-            drawn = cell(row % rows_per_page);
-            draw_cell(canvas, drawn, draw_context, node, grid.detail);
-            if grid.detail == Detail::Tile {
-                let lines = Rect { y: drawn.y + 1, height: grid.cell.height.saturating_sub(2), ..drawn };
-                draw_versions(canvas, lines, draw_context, node);
-            }
+    let grid = choose_grid(grid_area, &workers);
+    let rows_per_page = (grid_area.height / grid.cell.height).max(1);
+    let page_size = usize::from(grid.cells_per_row) * usize::from(rows_per_page);
+    let page_number = workers.iter().position(|node| context.is_entered(node)).unwrap_or(0) / page_size;
+    let page_start = page_number * page_size;
+    let page = page_start..(page_start + page_size).min(workers.len());
+    let visible_rows = grid.row_count(workers.len()).min(rows_per_page);
+    let height = (visible_rows * grid.cell.height + 2 * BORDER).min(area.height);
+
+    let note = if workers.len() > page_size {
+        dim(format!("{} to {}", format::number(page.start + 1), format::number(page.end)))
+    } else {
+        dim(if has_selected_secret { "holders of the secret first" } else { "" })
+    };
+    let border = Border::Solid(if has_selected_secret { Tone::Accent } else { Tone::Line });
+    canvas.boxed(first_lines(area, height), border, strong(format::count(workers.len(), "worker")), note);
+    let bottom_border_y = area.y + height.saturating_sub(BORDER);
+    canvas.text((grid_area.x, bottom_border_y), grid_area.width, totals_note(context, &workers, grid_area.width));
+
+    // Workers on other pages are not drawn, but their positions are recorded so that the arrow keys can reach them.
+    let has_cards = grid.detail == Detail::Card;
+    for (index, node) in workers.iter().enumerate() {
+        let column = to_u16(index % usize::from(grid.cells_per_row));
+        let row = to_u16(index / usize::from(grid.cells_per_row));
+        let mut drawn_area = Rect::ZERO;
+        if page.contains(&index) && grid_area.height > 0 {
+            drawn_area = grid.cell_area(grid_area, column, row % rows_per_page);
+            draw_cell(canvas, drawn_area, context, node, grid);
         }
-        let key = Machine::Worker(&node.id).key();
-        let shows_tasks = grid.detail == Detail::Card;
-        canvas.geometry.machines.push(MachinePlace { key, area: cell(row), drawn, shows_tasks });
+        canvas.geometry.machines.push(MachinePlace {
+            key: Machine::Worker(&node.id).key(),
+            area: grid.cell_area(grid_area, column, row),
+            drawn: drawn_area,
+            shows_tasks: has_cards,
+        });
     }
-    let delivery = workers.iter().take(per_page).find_map(|node| delivery(draw_context, node));
-    let inlet = Inlet { x: area.x + area.width / 2, is_lit, is_cut: false, delivery };
-    Drawn { height, has_cards: grid.detail == Detail::Card, inlets: vec![inlet], rightmost: None }
+
+    let delivery = workers.iter().take(page_size).find_map(|node| delivery_animation(context, node));
+    let endpoint = Endpoint { x: area.x + area.width / 2, has_selected_secret, is_unreachable: false, delivery };
+    WorkersLayout { height, has_cards, endpoints: vec![endpoint], rightmost_id: None }
 }
 
-/// The first grid in which all workers fit. If there is none, the densest one has pages.
-fn choose_grid(room: Rect, workers: &[&Node]) -> Grid {
-    let grid = |detail, width: u16, height| Grid {
-        detail,
-        cell: Size::new(width, height),
-        per_row: (room.width / width).max(1),
-    };
-    let rows = |grid: &Grid| to_u16(workers.len().div_ceil(grid.per_row.into()));
-    let cards = |width_min: u16| {
-        let mut cards = grid(Detail::Card, room.width / (room.width / width_min).max(1), 1);
-        cards.cell.height = (room.height / rows(&cards)).clamp(CARD_HEIGHT_MIN, 12);
-        cards
-    };
-    let name = workers.iter().map(|node| node.hostname.len()).max().unwrap_or(0).min(TILE_NAME_MAX);
-    let tile = to_u16(name + TILE_DOTS + 3);
-    let mut roomy_tiles = grid(Detail::Tile, room.width / (room.width / (tile + 1)).max(1), 1);
-    roomy_tiles.cell.height = (room.height / rows(&roomy_tiles)).clamp(2, TILE_HEIGHT_MAX);
-    let symbols = grid(Detail::Symbol, 1, 1);
-    let tiles = grid(Detail::Tile, tile, 1);
-    // The holders come first, so two pages of names say more than one of symbols.
-    let grids = [
-        (cards(CARD_WIDTH_WHOLE_NAMES), 1),
-        (cards(28), 1),
-        (cards(CARD_WIDTH_MIN + 1), 1),
-        (roomy_tiles, 1),
-        (tiles, 2),
-        (grid(Detail::Symbol, 2, 1), 1),
+/// The most detailed grid in which all workers fit. If there is none, returns the densest grid, which then has pages.
+fn choose_grid(area: Rect, workers: &[&Node]) -> Grid {
+    let count = workers.len();
+    let name_width = workers.iter().map(|node| node.hostname.len()).max().unwrap_or(0).min(MAX_TILE_NAME_WIDTH);
+    let tile_width = to_u16(name_width + MAX_TILE_DOTS + TILE_PADDING);
+
+    // Each candidate has its maximum number of pages. Two pages of names are more useful than one page of symbols,
+    // because the workers with the selected secret are on the first page.
+    let candidates = [
+        (Grid::stretched(Detail::Card, area, WIDE_CARD_WIDTH, count), 1),
+        (Grid::stretched(Detail::Card, area, MEDIUM_CARD_WIDTH, count), 1),
+        (Grid::stretched(Detail::Card, area, MIN_CARD_WIDTH + CELL_GAP, count), 1),
+        (Grid::stretched(Detail::Tile, area, tile_width + CELL_GAP, count), 1),
+        (Grid::with_cell_width(Detail::Tile, area, tile_width), 2),
+        (Grid::with_cell_width(Detail::Symbol, area, 1 + CELL_GAP), 1),
     ];
-    let fitting =
-        grids.into_iter().find(|(grid, pages)| rows(grid).saturating_mul(grid.cell.height) <= room.height * pages);
-    fitting.map_or(symbols, |(grid, _)| grid)
-}
-
-/// What the worker has of the selected secret.
-fn state(draw_context: &DrawContext<'_>, node: &Node) -> Option<FileState> {
-    FileState::of_all(draw_context.distribution.as_ref()?.on(&node.id)).filter(|state| *state != FileState::Erased)
-}
-
-fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, node: &Node, detail: Detail) {
-    if detail == Detail::Card {
-        return card::draw(canvas, area, draw_context, node, FileLines::None);
+    for (grid, max_pages) in candidates {
+        if grid.row_count(count).saturating_mul(grid.cell.height) <= area.height * max_pages {
+            return grid;
+        }
     }
-    let is_cut = members::is_node_unreachable(&draw_context.model.cluster, node);
-    let state = state(draw_context, node);
-    if detail == Detail::Tile {
-        draw_tile(canvas, area, draw_context, node, is_cut);
+    Grid::with_cell_width(Detail::Symbol, area, 1)
+}
+
+/// The combined state of the worker's files of the selected secret. `None` if it has none that are not erased.
+fn selected_secret_state(context: &DrawContext<'_>, node: &Node) -> Option<FileState> {
+    match FileState::of_all(context.distribution.as_ref()?.on(&node.id)) {
+        Some(FileState::Erased) => None,
+        state => state,
+    }
+}
+
+fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node, grid: Grid) {
+    if grid.detail == Detail::Card {
+        card::draw(canvas, area, context, node, FileLines::None);
+        return;
+    }
+    let state = selected_secret_state(context, node);
+    if grid.detail == Detail::Tile {
+        canvas.text((area.x, area.y), area.width, tile_text(context, node, area.width));
+        let versions_height = grid.cell.height.saturating_sub(TILE_NAME_HEIGHT + BLANK_LINE);
+        draw_versions(canvas, Rect { y: area.y + TILE_NAME_HEIGHT, height: versions_height, ..area }, context, node);
     } else {
-        let symbol = match state {
-            _ if is_cut => bad(symbol::BAD),
-            Some(state) => state.symbol(),
-            None if draw_context.distribution.is_none() => good(symbol::GOOD),
-            None => line(symbol::NOTHING),
-        };
-        canvas.text((area.x, area.y), 1, symbol);
+        canvas.text((area.x, area.y), 1, worker_symbol(context, node, state));
     }
-    let tint = match state {
-        Some(_) if is_cut => Some(Tint::Bad),
-        Some(_) if delivery(draw_context, node).is_some() => Some(Tint::Accent),
-        Some(state) if detail == Detail::Tile => state.tint(),
-        _ => None,
-    };
-    if let Some(tint) = tint {
-        canvas.tint(area, tint);
+
+    if let Some(state) = state {
+        if context.is_unreachable(node) {
+            canvas.tint(area, Tint::Bad);
+        } else if delivery_animation(context, node).is_some() {
+            canvas.tint(area, Tint::Accent);
+        } else if grid.detail == Detail::Tile
+            && let Some(tint) = state.tint()
+        {
+            canvas.tint(area, tint);
+        }
     }
-    if draw_context.entered_worker() == Some(&node.id) {
+    if context.is_entered(node) {
         canvas.select(area);
     }
 }
 
-fn draw_tile(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, node: &Node, is_cut: bool) {
-    let held = draw_context.model.states.files_of_node(&node.id);
-    let dots = match &draw_context.distribution {
-        Some(distribution) => files::state_symbols(distribution.on(&node.id), TILE_DOTS),
-        None if held.sum() > 0 => files::counted(held, false),
-        None => Text::default(),
-    };
-    let name = SafeText::new(&node.hostname).cut_middle(TILE_NAME_MAX);
-    let name = if is_cut {
-        bad(symbol::BAD) + bad(name)
-    } else if dots.width() > 0 {
-        Text::from(" ") + plain(name)
+/// The single symbol for a worker. `state` is that of its files of the selected secret.
+fn worker_symbol(context: &DrawContext<'_>, node: &Node, state: Option<FileState>) -> Text {
+    if context.is_unreachable(node) {
+        bad(symbol::BAD)
+    } else if let Some(state) = state {
+        state.symbol()
+    } else if context.distribution.is_none() {
+        good(symbol::GOOD)
     } else {
-        Text::from(" ") + dim(name)
-    };
-    let name = name.padded(usize::from(area.width).saturating_sub(TILE_DOTS));
-    canvas.text((area.x, area.y), area.width, name + if is_cut { dots.dimmed() } else { dots });
+        line(symbol::NOTHING)
+    }
 }
 
-/// Counts the files of the selected secret by version, below the tile of their worker. Names would not fit.
-fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, node: &Node) {
-    let Some(distribution) = &draw_context.distribution else { return };
-    let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
+/// The name of a worker, followed by symbols for its files: those of the selected secret, or all if none is selected.
+fn tile_text(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
+    let file_counts = context.model.states.files_of_node(&node.id);
+    let dots = match &context.distribution {
+        Some(distribution) => files::state_symbols(distribution.on(&node.id), MAX_TILE_DOTS),
+        None if file_counts.sum() > 0 => files::counted(file_counts, false),
+        None => Text::default(),
+    };
+    let name = SafeText::new(&node.hostname).cut_middle(MAX_TILE_NAME_WIDTH);
+    let name_width = usize::from(width).saturating_sub(MAX_TILE_DOTS);
+    if context.is_unreachable(node) {
+        return (bad(symbol::BAD) + bad(name)).padded(name_width) + dots.dimmed();
+    }
+    let name = if dots.width() > 0 { plain(name) } else { dim(name) };
+    (Text::from(" ") + name).padded(name_width) + dots
+}
+
+/// Counts the worker's files of the selected secret by version. A tile is too small to name their tasks.
+fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node) {
+    let Some(distribution) = &context.distribution else { return };
+    let mut count_by_version: BTreeMap<u32, usize> = BTreeMap::new();
     for file in distribution.on(&node.id).iter().filter(|file| file.is_in_memory()) {
-        *counts.entry(file.file_record.version).or_default() += 1;
+        *count_by_version.entry(file.file_record.version).or_default() += 1;
     }
     let mut lines = Vec::new();
-    for (version, count) in counts.into_iter().rev() {
+    for (version, count) in count_by_version.into_iter().rev() {
         lines.push(plain(format!("v{version}")) + dim(format!(" in {}", format::count(count, "file"))));
     }
-    lines.push(card::other_files_on(draw_context, distribution, node));
+    lines.push(card::other_files_note(context, distribution, node));
     canvas.lines(area, lines);
 }
 
-/// Counts the workers by what they have of the selected secret, also those on other pages.
-fn totals(draw_context: &DrawContext<'_>, workers: &[&Node], width: u16) -> Text {
-    let (cut, reachable): (Vec<&Node>, Vec<&Node>) =
-        workers.iter().partition(|node| members::is_node_unreachable(&draw_context.model.cluster, node));
-    let states: Vec<Option<FileState>> = reachable.iter().map(|node| state(draw_context, node)).collect();
-    let count = |state: Option<FileState>| states.iter().filter(|known| **known == state).count();
-    let stopping = draw_context
-        .distribution
-        .as_ref()
-        .map_or("", |it| files::stopping_word(&draw_context.model.cluster, &it.secret.id));
-    let mut parts = vec![(bad(symbol::BAD), cut.len(), "unreachable")];
-    for (state, word) in [
+/// The number of workers that are in the same state.
+struct Total {
+    symbol: Text,
+    count: usize,
+    label: &'static str,
+}
+
+/// Shows how many workers are in each state, including those on other pages. The labels are left out if they do not
+/// fit into `width`.
+fn totals_note(context: &DrawContext<'_>, workers: &[&Node], width: u16) -> Text {
+    let mut long_text = Text::default();
+    let mut short_text = Text::default();
+    for Total { symbol, count, label } in count_by_state(context, workers) {
+        if count > 0 {
+            let figure = Text::from(" ") + symbol + plain(format!(" {}", format::number(count)));
+            long_text = long_text + figure.clone() + dim(format!(" {label} "));
+            short_text = short_text + figure + dim(" ");
+        }
+    }
+    if long_text.width() <= usize::from(width) { long_text } else { short_text }
+}
+
+/// Counts the unreachable workers, and the others by the state of their files of the selected secret.
+fn count_by_state(context: &DrawContext<'_>, workers: &[&Node]) -> Vec<Total> {
+    let reachable_workers = workers.iter().filter(|node| !context.is_unreachable(node));
+    let states: Vec<Option<FileState>> = reachable_workers.map(|node| selected_secret_state(context, node)).collect();
+    let mut totals =
+        vec![Total { symbol: bad(symbol::BAD), count: workers.len() - states.len(), label: "unreachable" }];
+    let Some(distribution) = &context.distribution else { return totals };
+
+    for (state, label) in [
         (FileState::MustBeErased, "must erase it"),
         (FileState::Failed, "failed"),
         (FileState::Verified, "with it"),
         (FileState::Arriving, "receiving"),
         (FileState::Monitored, "monitored"),
-        (FileState::Stopping, stopping),
+        (FileState::Stopping, files::stopping_word(&context.model.cluster, &distribution.secret.id)),
         (FileState::Old, "old"),
     ] {
-        parts.push((state.symbol(), count(Some(state)), word));
+        let count = states.iter().filter(|worker_state| **worker_state == Some(state)).count();
+        totals.push(Total { symbol: state.symbol(), count, label });
     }
-    if draw_context.distribution.is_some() {
-        parts.push((line(symbol::NOTHING), count(None), "without"));
-    }
-    parts.retain(|(_, count, _)| *count > 0);
-    let text = |has_words: bool| {
-        let mut text = Text::default();
-        for (symbol, count, word) in &parts {
-            let word = if has_words { format!(" {word} ") } else { " ".to_owned() };
-            text = text + " ".into() + symbol.clone() + plain(format!(" {}", format::number(*count))) + dim(word);
-        }
-        text
-    };
-    let long = text(true);
-    if long.width() <= usize::from(width) { long } else { text(false) }
+    let count = states.iter().filter(|state| state.is_none()).count();
+    totals.push(Total { symbol: line(symbol::NOTHING), count, label: "without" });
+    totals
 }

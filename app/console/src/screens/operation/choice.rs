@@ -1,90 +1,103 @@
-//! Lays out the options of a choice: side by side, one on each row, or only the chosen one with those behind it.
+//! Lays out the options of a choice: side by side, one on each row, or only the chosen one and a few that follow it.
 
 use crate::operations::form::Field;
+use crate::screens::parts::text::join_texts;
 use crate::theme::symbol;
 use crate::widgets::{Text, accent, dim, key, plain, warning};
 
-/// The most options that get a row each, or that are shown behind the chosen one.
-const OPTIONS_MAX: usize = 8;
-/// More options fit on no line, and there may be 100,000.
-const SIDE_BY_SIDE_MAX: usize = 32;
+/// The maximum number of options that get a row each, or that are listed after the chosen one.
+const MAX_LISTED_OPTIONS: usize = 8;
+/// More options than this never fit on one line, so that layout is not even tried. A choice may have 100,000 options.
+const MAX_SIDE_BY_SIDE: usize = 32;
 const GAP: &str = "   ";
-
-/// The room that the options may take.
-#[derive(Clone, Copy)]
-pub struct Room {
-    pub width: usize,
-    pub rows: usize,
-}
 
 pub struct Options<'a> {
     pub field: &'a Field,
     pub names: &'a [String],
+    /// The index of the chosen option in `names`.
     pub chosen: usize,
     pub is_focused: bool,
 }
 
 impl Options<'_> {
-    /// Returns at least one row.
-    pub fn rows(&self, room: Room) -> Vec<Text> {
+    /// Lays out the options in the most complete form that fits. Always returns at least one row.
+    pub fn rows(&self, width: usize, max_rows: usize) -> Vec<Text> {
         if self.field.search.has_failed() {
-            return vec![self.with_others(warning("no such option"), 0..self.names.len(), room.width)];
+            return vec![self.append_options(warning("no such option"), 0..self.names.len(), width)];
         }
-        // An empty first option stands for no choice.
-        let first = usize::from(self.names.first().is_some_and(String::is_empty));
-        if self.names.len() > SIDE_BY_SIDE_MAX {
-            return vec![self.only_chosen(first, room.width)];
+        if self.names.len() > MAX_SIDE_BY_SIDE {
+            return vec![self.compact_row(width)];
         }
-        let all = (first..self.names.len()).map(|at| self.option(at));
-        let line = all.reduce(|line, option| line + GAP.into() + option).unwrap_or_default();
-        if line.width() <= room.width || self.names.len() == 1 {
-            vec![line]
-        } else if first == 0 && self.names.len() <= room.rows.min(OPTIONS_MAX) {
-            (0..self.names.len()).map(|at| self.own_row(at, room.width)).collect()
+
+        let first = self.first_real_option();
+        let side_by_side = join_texts((first..self.names.len()).map(|index| self.radio_button(index)), GAP);
+        if side_by_side.width() <= width || self.names.len() == 1 {
+            vec![side_by_side]
+        } else if first == 0 && self.names.len() <= max_rows.min(MAX_LISTED_OPTIONS) {
+            (0..self.names.len()).map(|index| self.option_row(index, width)).collect()
         } else {
-            vec![self.only_chosen(first, room.width)]
+            vec![self.compact_row(width)]
         }
     }
 
-    fn option(&self, at: usize) -> Text {
-        let name = &self.names[at];
-        if at == self.chosen {
+    /// The index of the first option to show. An empty name at index 0 stands for "nothing chosen", and is skipped.
+    fn first_real_option(&self) -> usize {
+        match self.names.first() {
+            Some(name) if name.is_empty() => 1,
+            _ => 0,
+        }
+    }
+
+    fn radio_button(&self, index: usize) -> Text {
+        let name = &self.names[index];
+        if index == self.chosen {
             accent(format!("({}) ", symbol::GOOD)) + plain(name)
         } else {
             dim(format!("( ) {name}"))
         }
     }
 
-    /// The chosen row names the keys, because up and down lead to other fields.
-    fn own_row(&self, at: usize, width: usize) -> Text {
-        let with_keys = self.option(at) + GAP.into() + key("left right") + dim(" choose");
-        if self.is_focused && at == self.chosen && with_keys.width() <= width { with_keys } else { self.option(at) }
+    /// One option on a row of its own. The chosen row names the keys that change the choice, because users would
+    /// otherwise try up and down, which move to other fields.
+    fn option_row(&self, index: usize, width: usize) -> Text {
+        if self.is_focused && index == self.chosen {
+            let with_keys = self.radio_button(index) + GAP.into() + key("left right") + dim(" choose");
+            if with_keys.width() <= width {
+                return with_keys;
+            }
+        }
+        self.radio_button(index)
     }
 
-    fn only_chosen(&self, first: usize, width: usize) -> Text {
+    /// The chosen option between arrows. With the focus, it is followed by the next options that match the search.
+    fn compact_row(&self, width: usize) -> Text {
+        let first = self.first_real_option();
         let count = self.names.len() - first;
-        let shown = match self.names.get(self.chosen) {
+        let choice = match self.names.get(self.chosen) {
             Some(name) if self.chosen >= first => {
                 key("< ") + plain(name) + key(" >") + dim(format!("  {} of {count}", self.chosen + 1 - first))
             }
             _ => key("< ") + dim(format!("choose one of {count}")) + key(" >"),
         };
-        let with_help = shown.clone() + dim("; or type a name");
+        let with_help = choice.clone() + dim("; or type a name");
         if !self.is_focused || with_help.width() > width {
-            return shown;
+            return choice;
         }
-        let is_found = |at: &usize| self.names[*at].to_lowercase().contains(self.field.search.text());
-        self.with_others(with_help, (self.chosen + 1..self.names.len()).filter(is_found), width)
+
+        let search = self.field.search.text();
+        let following = self.chosen + 1..self.names.len();
+        let matches = following.filter(|index| self.names[*index].to_lowercase().contains(search));
+        self.append_options(with_help, matches, width)
     }
 
-    /// Appends as many of these options as fit without being cut.
-    fn with_others(&self, mut line: Text, others: impl Iterator<Item = usize>, width: usize) -> Text {
-        for at in others.filter(|at| !self.names[*at].is_empty()).take(OPTIONS_MAX) {
-            let other = dim(format!("{GAP}( ) {}", self.names[at]));
-            if line.width() + other.width() > width {
+    /// Appends the options with these indexes to the line, until one does not fit.
+    fn append_options(&self, mut line: Text, indexes: impl Iterator<Item = usize>, width: usize) -> Text {
+        for index in indexes.filter(|index| !self.names[*index].is_empty()).take(MAX_LISTED_OPTIONS) {
+            let option = dim(format!("{GAP}( ) {}", self.names[index]));
+            if line.width() + option.width() > width {
                 break;
             }
-            line = line + other;
+            line = line + option;
         }
         line
     }

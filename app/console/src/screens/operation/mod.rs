@@ -1,4 +1,5 @@
-//! Draws the page of a change: its form, plan and command line.
+//! Draws the page of an operation. From top to bottom, it has the form, the plan, the field for the name that confirms
+//! the operation, and the equivalent command line.
 
 mod choice;
 mod plan;
@@ -9,7 +10,10 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::{self, PlanAction, Secret};
 use wardroom_commands::advice::Advice;
 
-use self::choice::{Options, Room};
+use self::choice::Options;
+use super::parts::layout::{
+    BLANK_LINE, COLUMN_GAP, MARGIN, blank_line_if, first_lines, line_at, width_from, wrap_width,
+};
 use super::{Canvas, map};
 use crate::effect::PathInfo;
 use crate::keymap::{self, Action};
@@ -19,63 +23,81 @@ use crate::operations::form::{Field, Input, PathUse};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, styled, to_u16, wrap};
 
-/// The rows that the options of a choice leave to the plan, if it has the focus and if not.
-const PLAN_ROWS_WHILE_CHOOSING: u16 = 8;
-const PLAN_ROWS: u16 = 18;
-/// The most command lines that are shown for a change to several objects.
-const SHELL_LINES: usize = 3;
-/// On a lower page, the plan needs the room of all command lines but one.
-const ROOMY: u16 = 30;
-/// The most and the fewest lines of details below a plan that is too long, until it is scrolled.
-const DETAILS_SHOWN: usize = 10;
-const DETAILS_MIN: usize = 4;
-/// The least width of the field for the name that confirms a change.
-const NAME_FIELD: u16 = 20;
+/// The lines that the options of a choice must leave for the plan, while the choice has the focus.
+const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 8;
+/// The lines that the options of a choice must leave for the plan, while the focus is elsewhere.
+const PLAN_HEIGHT: u16 = 18;
+const MIN_PLAN_HEIGHT: u16 = 2;
+/// From this height of the plan on, blank lines set it apart from the form, the verdict and the command line.
+const MIN_PLAN_HEIGHT_FOR_GAPS: u16 = 6;
+/// The height of the plan's verdict, which is part of the plan's title line if there is one.
+const VERDICT_HEIGHT: u16 = 1;
+/// The maximum number of command lines that are shown for an operation on several objects.
+const MAX_COMMANDS: usize = 3;
+/// A lower page shows only one command line, and leaves the other lines to the plan.
+const MIN_HEIGHT_FOR_ALL_COMMANDS: u16 = 30;
+/// The columns of a command line for the prompt at its start and the backslash at its end.
+const COMMAND_DECORATION_WIDTH: usize = 4;
+/// A plan that is too long shows at most this many lines of its details, until the user scrolls.
+const MAX_INITIAL_DETAILS: usize = 10;
+/// If fewer lines of details fit, none are shown, because they would consist of little more than their title.
+const MIN_INITIAL_DETAILS: usize = 4;
+const MIN_LABEL_WIDTH: usize = 8;
+/// The free columns between the labels of the form and its fields.
+const LABEL_GAP: u16 = 3;
+/// The minimum width of the field for the name that confirms an operation.
+const MIN_NAME_FIELD_WIDTH: u16 = 20;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
     let title = match &page.overview {
         Some(overview) if page.operation.is_ok() => overview.title.clone(),
         _ => page.page.title(),
     };
-    let is_final = page.needs_name() && page.plan.as_ref().is_some_and(|shown| destroys(&shown.plan.effects));
-    let mut note = if is_final { bad("cannot be undone") } else { Text::default() };
-    if let Some(context) = &model.options.context {
-        let gap = if is_final { "   " } else { "" };
-        note = note + styled(format!("{gap}on {context}"), model.options.colour.unwrap_or(Tone::Warning));
-    }
-    let inner = canvas.section(area, title, note, true);
-    let width = usize::from(inner.width.saturating_sub(2));
-    let shell = shell(page, &model.options.advice, width, if area.height < ROOMY { 1 } else { SHELL_LINES });
-    let asks_for_name = page.needs_name() && !page.is_refused();
-    let name = page.plan.as_ref().map(ShownPlan::name).filter(|name| asks_for_name && !name.is_empty());
-    let prompt = name.map(|name| wrap(&format!("Type {name} to confirm"), width)).unwrap_or_default();
-    let prompt_height =
-        if prompt.is_empty() { 0 } else { to_u16(prompt.len()) + 1 + u16::from(!fits_beside(&prompt, width)) };
-    let shell_height = to_u16(shell.len()) + 1 + prompt_height;
-    let plan_bottom = inner.bottom().saturating_sub(shell_height);
-    let y = fields(canvas, inner, plan_bottom, model, page);
-    // The plan gets the rows that the form leaves, and scrolls.
-    let room = plan_bottom.saturating_sub(y);
-    let spacing = u16::from(room > 5);
-    let middle = below(inner, y + spacing - inner.y);
-    let height = middle.height.saturating_sub(shell_height + spacing).max(2).min(middle.height);
-    let plan_end = what_happens(canvas, Rect { height, ..middle }, page);
-    let mut end = below(inner, plan_end + spacing - inner.y);
+    let inner = canvas.section(area, title, title_note(model, page), true);
+    let width = wrap_width(inner);
+
+    // The parts below the plan are measured first.
+    let max_commands = if area.height >= MIN_HEIGHT_FOR_ALL_COMMANDS { MAX_COMMANDS } else { 1 };
+    let commands = command_lines(page, &model.options.advice, width, max_commands);
+    let prompt = confirmation_prompt(page, width);
+    let prompt_height = confirmation_height(&prompt, width);
+    let footer_height = prompt_height + to_u16(commands.len()) + BLANK_LINE;
+
+    let plan_bottom = inner.bottom().saturating_sub(footer_height);
+    let form_bottom = draw_form(canvas, inner, plan_bottom, model, page);
+
+    // The plan gets the lines that remain, and scrolls if it needs more.
+    let gap = blank_line_if(plan_bottom.saturating_sub(form_bottom) >= MIN_PLAN_HEIGHT_FOR_GAPS);
+    let below_form = below(inner, form_bottom + gap - inner.y);
+    let plan_height = below_form.height.saturating_sub(footer_height + gap).max(MIN_PLAN_HEIGHT);
+    let plan_end = draw_plan(canvas, first_lines(below_form, plan_height), page);
+
+    let footer = below(inner, plan_end + gap - inner.y);
     if !prompt.is_empty() {
-        confirmation(canvas, end, page, &prompt);
-        end = below(end, prompt_height);
+        draw_confirmation(canvas, footer, page, &prompt);
     }
-    canvas.lines(end, shell);
+    canvas.lines(below(footer, prompt_height), commands);
     if let Some(secret) = changed_secret(model, page) {
-        map::draw_in_spare_room(canvas, area, model, secret);
+        map::draw_in_free_space(canvas, area, model, secret);
     }
 }
 
-/// The secret that the page revokes or rotates, if that is only one.
+/// Warns if the operation cannot be undone, and names the context that it runs in.
+fn title_note(model: &Model, page: &OperationPage) -> Text {
+    let is_irreversible = page.needs_name() && page.plan.as_ref().is_some_and(|plan| destroys(&plan.plan.effects));
+    let mut note = if is_irreversible { bad("cannot be undone") } else { Text::default() };
+    if let Some(context) = &model.options.context {
+        let gap = if is_irreversible { "   " } else { "" };
+        note = note + styled(format!("{gap}on {context}"), model.options.colour.unwrap_or(Tone::Warning));
+    }
+    note
+}
+
+/// The secret that the operation revokes or rotates, if it changes exactly one.
 fn changed_secret<'a>(model: &'a Model, page: &OperationPage) -> Option<&'a Secret> {
     let plan = &page.plan.as_ref()?.plan;
-    let rotated = plan.rotated.as_ref().map_or(&[][..], |rotated| &rotated.secrets);
-    match (plan.revoked.as_slice(), rotated) {
+    let rotated_ids = plan.rotated.as_ref().map(|rotated| rotated.secrets.as_slice()).unwrap_or_default();
+    match (plan.revoked.as_slice(), rotated_ids) {
         ([revoked], []) => model.cluster.secrets.get(&revoked.secret_id),
         ([], [id]) => model.cluster.secrets.get(id),
         _ => None,
@@ -86,212 +108,277 @@ fn destroys(plan: &v1::Plan) -> bool {
     plan.steps.iter().any(|step| matches!(step.action(), PlanAction::Destroy | PlanAction::WriteOff))
 }
 
-/// Draws the plan with its verdict, which is never scrolled away. Returns the row below it.
-fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
-    // Without a form, the plan is all that the page shows, so it needs no title. Its verdict then stands below it.
-    // A revocation has headings of its own.
-    let revokes = page.plan.as_ref().is_some_and(|shown| !shown.plan.revoked.is_empty());
-    let has_title = !page.page.form.fields.is_empty() && !revokes;
-    let frame = if has_title || revokes || area.height < 6 { 1 } else { 2 };
-    let mut room = usize::from(area.height.saturating_sub(frame));
-    // The last line of a revocation is needed only to say that there is more.
-    let height = if revokes { area.height.into() } else { room };
-    let width = usize::from(area.width.saturating_sub(2));
-    let mut layout = plan::what_happens(page, width, height);
-    if height > room && !layout.details.is_empty() {
-        layout = plan::what_happens(page, width, room);
+/// Draws the scrollable plan, and its verdict, which always stays in view. Returns the first line below them.
+fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
+    // The verdict is part of the title line. A page without a form needs no such title, and a revocation has its own
+    // headings. In these cases, the verdict goes below the plan.
+    let is_revocation = page.plan.as_ref().is_some_and(|plan| !plan.plan.revoked.is_empty());
+    let has_title = !page.page.form.fields.is_empty() && !is_revocation;
+    let has_gap_before_verdict = !has_title && !is_revocation && area.height >= MIN_PLAN_HEIGHT_FOR_GAPS;
+    let verdict_height = VERDICT_HEIGHT + blank_line_if(has_gap_before_verdict);
+    let scroll_height = usize::from(area.height.saturating_sub(verdict_height));
+
+    // A revocation has no verdict. It may use that line too, unless the line is needed to say that more follows.
+    let full_height = if is_revocation { area.height.into() } else { scroll_height };
+    let mut layout = plan::lay_out(page, wrap_width(area), full_height);
+    if full_height > scroll_height && !layout.details.is_empty() {
+        layout = plan::lay_out(page, wrap_width(area), scroll_height);
     }
     let plan::Layout { verdict, mut lines, details } = layout;
-    let essential = lines.len();
+    let summary_len = lines.len();
     lines.extend(details);
-    if lines.len() <= height {
-        room = height;
-    }
-    // Hundreds of names would push the verdict far away from the steps.
-    if page.top == 0 && lines.len() > room {
-        // Their title would stand over almost nothing.
-        let details = if room < essential + DETAILS_MIN { 0 } else { DETAILS_SHOWN };
-        room = room.min(essential + details);
-    }
-    let shown = lines.len().min(room);
-    let last_top = lines.len() - shown;
-    let top = page.top.min(last_top);
-    canvas.geometry.plan_last_top = Some(last_top);
-    let more = match last_top - top {
-        0 => Text::default(),
-        _ if top == 0 && essential <= shown => dim("   pgdn: the details"),
-        hidden => dim(format!("   {hidden} more: pgdn")),
+
+    let visible_count = if lines.len() <= full_height {
+        lines.len()
+    } else if page.top == 0 {
+        unscrolled_height(summary_len, scroll_height)
+    } else {
+        scroll_height
     };
-    let note = verdict + more;
-    let frame = if has_title || note.width() > 0 { frame } else { 0 };
-    let area = Rect { height: (to_u16(shown) + frame).min(area.height), ..area };
-    let text = if has_title {
+    let max_top = lines.len() - visible_count;
+    let top = page.top.min(max_top);
+    canvas.geometry.plan_last_top = Some(max_top);
+    let scroll_hint = match max_top - top {
+        0 => Text::default(),
+        _ if top == 0 && summary_len <= visible_count => dim("   pgdn: the details"),
+        hidden_count => dim(format!("   {hidden_count} more: pgdn")),
+    };
+
+    let note = verdict + scroll_hint;
+    let note_height = if has_title || note.width() > 0 { verdict_height } else { 0 };
+    let area = first_lines(area, to_u16(visible_count) + note_height);
+    let text_area = if has_title {
         canvas.section(area, plan::TITLE, note, false)
     } else {
-        canvas.lines(below(area, area.height.saturating_sub(1)), [note]);
+        canvas.lines(below(area, area.height.saturating_sub(VERDICT_HEIGHT)), [note]);
         area
     };
-    canvas.lines(text, lines.into_iter().skip(top).take(shown));
+    canvas.lines(text_area, lines.into_iter().skip(top).take(visible_count));
     area.bottom()
 }
 
-/// Returns the command lines, and the input that they need.
-fn shell(page: &OperationPage, advice: &Advice, width: usize, most: usize) -> Vec<Text> {
-    let lines = page.page.shell_lines();
+/// How many lines a plan that is too long shows before the user scrolls. The details are limited, because hundreds of
+/// names would push the verdict far away from the steps.
+fn unscrolled_height(summary_len: usize, max_height: usize) -> usize {
+    let details_fit = summary_len + MIN_INITIAL_DETAILS <= max_height;
+    let details_len = if details_fit { MAX_INITIAL_DETAILS } else { 0 };
+    max_height.min(summary_len + details_len)
+}
+
+/// The shell commands that do the same as the page, wrapped to `width`. Commands beyond `max_commands` are counted.
+fn command_lines(page: &OperationPage, advice: &Advice, width: usize, max_commands: usize) -> Vec<Text> {
     if !page.has_command_line() {
         return Vec::new();
     }
-    let more = lines.len().saturating_sub(most);
-    let more = (more > 0).then(|| dim(format!("  and {more} more")));
-    let shown = lines.take(most).flat_map(|line| continued(&advice.complete(&line), width.saturating_sub(4)));
-    shown.chain(more).collect()
+    let commands = page.page.shell_lines();
+    let hidden_count = commands.len().saturating_sub(max_commands);
+    let mut lines = Vec::new();
+    for command in commands.take(max_commands) {
+        lines.extend(wrap_command(&advice.complete(&command), width.saturating_sub(COMMAND_DECORATION_WIDTH)));
+    }
+    if hidden_count > 0 {
+        lines.push(dim(format!("  and {hidden_count} more")));
+    }
+    lines
 }
 
-/// Breaks a command line as a shell continues it. A word that is wider than a line goes on in the first column.
-fn continued(command: &str, width: usize) -> Vec<Text> {
+/// Wraps a command with backslashes, so that it can be pasted into a shell. An argument that is wider than a line
+/// continues without indentation, because spaces would split it in two.
+fn wrap_command(command: &str, width: usize) -> Vec<Text> {
     let mut lines = Vec::new();
-    let wrapped = wrap(command, width);
-    for (at, words) in wrapped.iter().enumerate() {
-        let mut start = if at == 0 { "$ " } else { "  " };
-        let characters: Vec<char> = words.chars().collect();
+    let segments = wrap(command, width);
+    for (index, segment) in segments.iter().enumerate() {
+        let is_last_segment = index + 1 == segments.len();
+        let mut prefix = if index == 0 { "$ " } else { "  " };
+        let characters: Vec<char> = segment.chars().collect();
         let mut pieces = characters.chunks(width.max(1)).peekable();
         while let Some(piece) = pieces.next() {
-            let end = match pieces.peek() {
+            let suffix = match pieces.peek() {
                 Some(_) => "\\",
-                None if at + 1 < wrapped.len() => " \\",
-                None => "",
+                None if is_last_segment => "",
+                None => " \\",
             };
-            lines.push(dim(format!("{}{}{end}", std::mem::take(&mut start), String::from_iter(piece))));
+            lines.push(dim(format!("{prefix}{}{suffix}", String::from_iter(piece))));
+            prefix = "";
         }
     }
     lines
 }
 
-/// Draws the form, which shares the rows above `plan_bottom` with the plan. Returns the row below it.
-fn fields(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, page: &OperationPage) -> u16 {
+/// Draws the form, which shares the lines above `plan_bottom` with the plan. Returns the first line below the form.
+fn draw_form(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, page: &OperationPage) -> u16 {
     let form = &page.page.form;
-    let visible = form.visible();
-    let labels = visible.iter().map(|at| form.fields[*at].label.len()).max().unwrap_or(0).max(8);
-    let x = area.x + 1 + to_u16(labels) + 3;
-    let width = area.right().saturating_sub(x + 1);
+    let fields: Vec<&Field> = form.visible().iter().map(|index| &form.fields[*index]).collect();
+    let label_width = fields.iter().map(|field| field.label.len()).max().unwrap_or(0).max(MIN_LABEL_WIDTH);
+    let label_x = area.x + MARGIN;
+    let input_x = label_x + to_u16(label_width) + LABEL_GAP;
+    let width = width_from(area, input_x);
+
     let mut y = area.y;
-    for (place, at) in visible.iter().enumerate() {
+    for (position, field) in fields.iter().enumerate() {
         if y >= area.bottom() {
             return y;
         }
-        let field = &form.fields[*at];
-        let focused = form.focus == place;
-        canvas.text((area.x + 1, y), width, if focused { strong(field.label) } else { plain(field.label) });
-        let plan_rows = if focused { PLAN_ROWS_WHILE_CHOOSING } else { PLAN_ROWS };
-        let spare = plan_bottom.saturating_sub(y + to_u16(visible.len() - place - 1) + plan_rows);
-        let rows = match &field.input {
-            Input::Choice { options, chosen } => {
-                let options = Options { field, names: options, chosen: *chosen, is_focused: focused };
-                options.rows(Room { width: width.into(), rows: spare.into() })
+        let is_focused = form.focus == position;
+        canvas.text((label_x, y), width, if is_focused { strong(field.label) } else { plain(field.label) });
+
+        let mut focused_row = 0;
+        let rows = if let Input::Choice { options, chosen } = &field.input {
+            let later_field_count = to_u16(fields.len() - position - 1);
+            let plan_height = if is_focused { PLAN_HEIGHT_WHILE_CHOOSING } else { PLAN_HEIGHT };
+            let max_rows = plan_bottom.saturating_sub(y + later_field_count + plan_height);
+            let options = Options { field, names: options, chosen: *chosen, is_focused };
+            let rows = options.rows(width.into(), max_rows.into());
+            if rows.len() > 1 {
+                focused_row = to_u16(*chosen);
             }
-            _ => vec![hint(model, page, field, focused)],
+            rows
+        } else {
+            vec![field_hint(model, page, field, is_focused)]
         };
-        if focused {
-            let row = match field.input {
-                Input::Choice { chosen, .. } if rows.len() > 1 => to_u16(chosen),
-                _ => 0,
-            };
-            canvas.select(Rect { y: y + row, height: 1, ..area });
+        if is_focused {
+            canvas.select(line_at(area, y + focused_row));
         }
         for row in rows {
-            input(canvas, (x, y), width, field, row, focused);
+            draw_input(canvas, (input_x, y), width, field, row, is_focused);
             y += 1;
         }
     }
+
     if let Some((level, text)) = &page.note {
         y = canvas.paragraph(below(area, y - area.y), text, level.tone()).y;
-    } else if let Some(offer) = offer_to_run(model, page).filter(|_| y < area.bottom()) {
-        canvas.text((area.x + 1, y), width, offer);
-        canvas.select(Rect { y, height: 1, ..area });
+    } else if let Some(button) = run_button(model, page)
+        && y < area.bottom()
+    {
+        canvas.text((label_x, y), width, button);
+        canvas.select(line_at(area, y));
         y += 1;
     }
     y
 }
 
-/// Whether the field for the name has room on the last line of its prompt.
-fn fits_beside(prompt: &[String], width: usize) -> bool {
-    matches!(prompt, [only] if plain(only).width() * 2 <= width)
+/// The lines that ask the user to type a name to confirm the operation. Empty if no name is needed.
+fn confirmation_prompt(page: &OperationPage, width: usize) -> Vec<String> {
+    let Some(plan) = &page.plan else { return Vec::new() };
+    if !page.needs_name() || page.is_refused() || plan.name().is_empty() {
+        return Vec::new();
+    }
+    wrap(&format!("Type {} to confirm", plan.name()), width)
 }
 
-/// Draws the field for the name that confirms the change. The name is never cut, because the user has to type it.
-fn confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, prompt: &[String]) {
+/// The height of the prompt, its field and the blank line after them, or 0 if there is no prompt.
+fn confirmation_height(prompt: &[String], width: usize) -> u16 {
+    if prompt.is_empty() {
+        return 0;
+    }
+    let height = to_u16(prompt.len()) + BLANK_LINE;
+    if field_fits_beside(prompt, width) { height } else { height + 1 }
+}
+
+/// Whether the prompt is a single line that leaves at least half of the width for the field.
+fn field_fits_beside(prompt: &[String], width: usize) -> bool {
+    matches!(prompt, [only_line] if plain(only_line).width() * 2 <= width)
+}
+
+/// Draws the prompt and the field for the name that confirms the operation. The name in the prompt is never cut,
+/// because the user has to type it.
+fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, prompt: &[String]) {
     canvas.lines(area, prompt.iter().map(strong));
-    let is_beside = fits_beside(prompt, usize::from(area.width.saturating_sub(2)));
-    let (x, y) = if is_beside {
-        (area.x + 3 + to_u16(plain(&prompt[0]).width()), area.y)
+    let (x, y) = if field_fits_beside(prompt, wrap_width(area)) {
+        (area.x + MARGIN + to_u16(plain(&prompt[0]).width()) + COLUMN_GAP, area.y)
     } else {
-        (area.x + 1, area.y + to_u16(prompt.len()))
+        (area.x + MARGIN, area.y + to_u16(prompt.len()))
     };
     if y >= area.bottom() {
         return;
     }
-    let focused = page.name_to_confirm().is_some();
-    let width = area.right().saturating_sub(x + 1);
-    if focused {
-        let name = page.name_to_confirm().unwrap_or_default();
-        let wanted = to_u16(name.len().max(page.confirmation.text().len()) + 2).max(NAME_FIELD);
-        canvas.select(Rect { x, y, width: wanted.min(width), height: 1 });
+
+    let width = width_from(area, x);
+    let focused_name = page.name_to_confirm();
+    if let Some(name) = focused_name {
+        canvas.select(Rect { x, y, width: name_field_width(page, name).min(width), height: 1 });
     }
-    canvas.input((x, y), width, &page.confirmation, focused);
-    let name = page.plan.as_ref().map_or("", ShownPlan::name);
-    let typed = page.confirmation.text().trim();
-    if !name.starts_with(typed) {
-        let behind = to_u16(name.len().max(page.confirmation.text().len()) + 2).max(NAME_FIELD) + 1;
-        canvas.text((x + behind.min(width), y), width.saturating_sub(behind), bad(format!("{} no match", symbol::BAD)));
+    canvas.input((x, y), width, &page.confirmation, focused_name.is_some());
+
+    let expected_name = page.plan.as_ref().map(ShownPlan::name).unwrap_or_default();
+    if !expected_name.starts_with(page.confirmation.text().trim()) {
+        let offset = name_field_width(page, expected_name) + 1;
+        canvas.text((x + offset.min(width), y), width.saturating_sub(offset), bad(format!("{} no match", symbol::BAD)));
     }
 }
 
-/// The row that has the focus after the last field, so that the user sees where it has gone.
-fn offer_to_run(model: &Model, page: &OperationPage) -> Option<Text> {
+/// The width of the confirmation field. Both the expected name and the typed text fit, with space for the cursor.
+fn name_field_width(page: &OperationPage, expected_name: &str) -> u16 {
+    const CURSOR_SPACE: usize = 2;
+
+    let longest_text = expected_name.len().max(page.confirmation.text().len());
+    to_u16(longest_text + CURSOR_SPACE).max(MIN_NAME_FIELD_WIDTH)
+}
+
+/// The row that offers to run the operation. It appears when the focus has moved past the last field, so that the user
+/// can see where the focus is.
+fn run_button(model: &Model, page: &OperationPage) -> Option<Text> {
     let form = &page.page.form;
     if form.fields.is_empty() || form.focus < form.visible().len() || page.needs_name() {
         return None;
     }
-    let (pressed, _, label) = keymap::bar(model).into_iter().find(|(_, action, _)| *action == Action::Run)?;
-    Some(key(pressed.name()) + strong(format!(" {label}")))
+    let (run_key, _, label) = keymap::bar(model).into_iter().find(|(_, action, _)| *action == Action::Run)?;
+    Some(key(run_key.name()) + strong(format!(" {label}")))
 }
 
-/// The text beside a field: what it contains, without showing a value, or else how to fill it.
-fn hint(model: &Model, page: &OperationPage, field: &Field, focused: bool) -> Text {
-    let found = match &field.input {
+/// The text for a field that is not a choice. It describes what the field contains, or else how to fill it in. A secret
+/// value is never shown.
+fn field_hint(model: &Model, page: &OperationPage, field: &Field, is_focused: bool) -> Text {
+    match &field.input {
         Input::Hidden(secret) if !secret.is_empty() => {
-            // While the user types, a secret part may still look like the public one.
-            let public_part = field.public_part().filter(|_| !focused).map(|part| format!("{part}  "));
-            return plain(public_part.unwrap_or_default()) + plain(secret.shown(model.now_ms));
+            // While the user is still typing, a secret part of the text could be mistaken for the public one.
+            let public_part = match field.public_part() {
+                Some(part) if !is_focused => format!("{part}  "),
+                _ => String::new(),
+            };
+            plain(public_part) + plain(secret.shown(model.now_ms))
         }
-        Input::Hidden(_) if field.hint.is_empty() => return dim("(typed or pasted, never shown)"),
-        Input::Hidden(_) => return dim(format!("({})", field.hint)),
-        Input::Line(line) if field.path.is_some() && !line.text().is_empty() => page.found_at(line.text().trim()),
-        _ => None,
-    };
-    match found {
-        Some(PathInfo { file: Ok(_), .. }) if field.path == Some(PathUse::New) => {
-            bad(symbol::BAD) + plain(" already exists")
+        Input::Hidden(_) if field.hint.is_empty() => dim("(typed or pasted, never shown)"),
+        Input::Hidden(_) => dim(format!("({})", field.hint)),
+        Input::Line(input) if !input.text().is_empty() => {
+            if let Some(hint) = path_hint(page, field, input.text().trim()) {
+                hint
+            } else if field.is_edited {
+                // Next to what the user has typed, an example would look like a part of the input.
+                Text::default()
+            } else {
+                dim(&field.hint)
+            }
         }
-        Some(PathInfo { file: Ok(description), .. }) => good(symbol::GOOD) + plain(format!(" {description}")),
-        Some(PathInfo { names, .. }) if !names.is_empty() => key("tab") + dim(format!(" {}", names.join("  "))),
-        // Beside what the user has typed, an example would look like a part of it.
-        _ if field.is_edited && matches!(&field.input, Input::Line(line) if !line.text().is_empty()) => Text::default(),
         _ => dim(&field.hint),
     }
 }
 
-/// Draws one row of a field. `text` stands beside typed input, and in place of any other.
-fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field, text: Text, focused: bool) {
+/// Describes the file at the path that the user has typed, or lists the completions of that path. `None` if the field
+/// does not take a path, or if nothing is known about it.
+fn path_hint(page: &OperationPage, field: &Field, path: &str) -> Option<Text> {
+    let must_be_new = *field.path.as_ref()? == PathUse::New;
+    let PathInfo { file, names } = page.found_at(path)?;
+    match file {
+        Ok(_) if must_be_new => Some(bad(symbol::BAD) + plain(" already exists")),
+        Ok(description) => Some(good(symbol::GOOD) + plain(format!(" {description}"))),
+        Err(_) if names.is_empty() => None,
+        Err(_) => Some(key("tab") + dim(format!(" {}", names.join("  ")))),
+    }
+}
+
+/// Draws one row of a field. For a text field, `text` follows the input. For a hidden field or a choice, `text` is all
+/// that is drawn.
+fn draw_input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field, text: Text, is_focused: bool) {
     match &field.input {
-        Input::Line(line) | Input::Number(line) => {
-            let room = if field.hint.is_empty() { width } else { width * 2 / 3 };
-            let end = canvas.input((x, y), room, line, focused);
-            canvas.text((end + 2, y), (x + width).saturating_sub(end + 2), text);
+        Input::Line(input) | Input::Number(input) => {
+            let input_width = if field.hint.is_empty() { width } else { width * 2 / 3 };
+            let hint_x = canvas.input((x, y), input_width, input, is_focused) + COLUMN_GAP;
+            canvas.text((hint_x, y), (x + width).saturating_sub(hint_x), text);
         }
-        Input::Switch(on) => {
-            let mark = if *on { accent("[x] ") } else { dim("[ ] ") };
-            canvas.text((x, y), width, mark + plain(&field.hint));
+        Input::Switch(is_on) => {
+            let checkbox = if *is_on { accent("[x] ") } else { dim("[ ] ") };
+            canvas.text((x, y), width, checkbox + plain(&field.hint));
         }
         Input::Hidden(_) | Input::Choice { .. } => {
             canvas.text((x, y), width, text);

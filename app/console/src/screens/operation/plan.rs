@@ -1,4 +1,4 @@
-//! Lays out the plan of a change: its verdict, its warnings, and the objects by what happens to them.
+//! Lays out the plan of an operation: its verdict, its warnings, and the objects, grouped by what happens to them.
 
 use std::collections::BTreeMap;
 
@@ -10,156 +10,194 @@ use wardroom_view::plan_text::{PlanLine, Route, RouteChange, Verb, summary};
 use super::{routes, versions};
 use crate::model::operation::OperationPage;
 use crate::operations::ConsoleChange;
+use crate::screens::parts::layout::MARKER_WIDTH;
+use crate::screens::parts::text::{horizontal_rule, join_texts, wrap_styled};
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Text, bad, dim, good, key, line, plain, strong, styled, warning, wrap};
+use crate::widgets::{Text, bad, dim, good, key, plain, strong, styled, warning};
 
-/// The widest column for the subject of a step, unless a third of the screen is more.
-const SUBJECT: usize = 26;
-/// The column of the headings.
-pub const HEADING: usize = 12;
-/// The room for `12 more: pgdn` behind the verdict.
-const SCROLL_NOTE: usize = 16;
-/// Of more files, only the number is shown.
-const MARKS_MAX: usize = 8;
-/// A longer drawing of grants comes after the steps.
-const ROUTES_FIRST: usize = 6;
+/// The maximum width of the column with the subjects of the steps. On a wide screen, the limit is a third of the width.
+const MAX_SUBJECT_WIDTH: usize = 26;
+/// The width of the column with the headings, such as `DESTROYS`.
+pub const HEADING_WIDTH: usize = 12;
+/// The free columns after each column of the steps.
+const STEP_COLUMN_GAP: usize = 3;
+/// The columns of the title line that hold neither the title nor the verdict: spaces and a short rule.
+const TITLE_SPACING: usize = 8;
+/// The width that a hint such as `12 more: pgdn` needs after the verdict.
+const SCROLL_HINT_WIDTH: usize = 16;
+/// A step shows a cross for each affected file, unless there are more files than this.
+const MAX_FILE_MARKS: usize = 8;
+/// A diagram of grants comes before the steps only if it has at most this many lines.
+const MAX_LEADING_ROUTES_HEIGHT: usize = 6;
 
 pub const TITLE: &str = "What will happen";
 
+/// Lines that belong together. Blank lines separate the parts of a plan, as far as there is space.
+type Part = Vec<Text>;
+
 #[derive(Default)]
 pub struct Layout {
-    /// The fact that decides, if it fits beside the title.
+    /// The most important fact about the plan. Empty if it does not fit beside the title, and is in `lines` instead.
     pub verdict: Text,
-    /// First what else matters, then what happens to the objects.
+    /// The warnings, followed by what happens to the objects.
     pub lines: Vec<Text>,
-    /// The steps and the names that `lines` only sum up.
+    /// The steps and the names that `lines` only sums up.
     pub details: Vec<Text>,
 }
 
-impl From<Vec<Text>> for Layout {
-    fn from(lines: Vec<Text>) -> Self {
-        Self { lines, ..Self::default() }
+/// Lays out the plan for an area of this size, or explains why there is no plan.
+pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
+    if let Some(lines) = input_problem(page, width) {
+        return Layout { lines, ..Layout::default() };
     }
-}
-
-/// The parts of the plan are set apart as far as they still fit into `height` lines.
-pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> Layout {
-    if let Err(error) = &page.operation {
-        let reason = error.to_string();
-        // An edited text with a mistake is wrong. Any other form is only not complete yet.
-        let edited = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
-        let mark = if edited { bad(symbol::BAD) } else { warning(symbol::WAITING) };
-        let lines = reason.lines().flat_map(|line| marked(&mark, line, width));
-        let again = edited.then(|| key("e") + dim(" reopens the editor"));
-        return lines.chain(again).collect::<Vec<_>>().into();
+    if page.is_plan_outdated && page.plan_waits() {
+        return Layout { lines: vec![dim("the plan appears when you leave this field")], ..Layout::default() };
     }
-    if let Some((_, mistake)) = page.taken_path().filter(|_| page.sent.is_none()) {
-        return marked(&bad(symbol::BAD), &mistake, width).into();
-    }
-    if let Some(problem) = page.page.passphrase_problem().filter(|_| page.sent.is_none()) {
-        return marked(&warning(symbol::WAITING), &problem, width).into();
-    }
-    let waits = page.is_plan_outdated && page.plan_waits();
-    let (Some(shown), Some(overview), false) = (&page.plan, &page.overview, waits) else {
-        let waiting = if waits { "the plan appears when you leave this field" } else { "preparing the plan ..." };
-        return vec![dim(waiting)].into();
+    let (Some(plan), Some(overview)) = (&page.plan, &page.overview) else {
+        return Layout { lines: vec![dim("preparing the plan ...")], ..Layout::default() };
     };
-    let all: Vec<&PlanLine> = overview.text.lines.iter().filter(|line| !line.subject.is_empty()).collect();
-    let is_too_long = step_lines(all.clone(), loss_heading(page), width).len() > height;
-    let steps = summary::of(&all, is_too_long);
+
+    // A line with a subject is a step. A line without one is the result of a check.
+    let all_steps: Vec<&PlanLine> = overview.text.lines.iter().filter(|line| !line.subject.is_empty()).collect();
+    let is_too_long = step_lines(all_steps.clone(), loss_heading(page), width).len() > height;
+    let steps = summary::of(&all_steps, is_too_long);
     let mut details = Vec::new();
     if !steps.details.is_empty() {
         details.extend([Text::default(), strong("In detail")]);
         details.extend(step_lines(steps.details.iter().collect(), loss_heading(page), width));
     }
-    details.extend(names(&steps.counted, width));
-    let (verdict, mut parts) = if shown.plan.revoked.is_empty() {
-        change(page, overview, steps.shown.iter().collect(), width, height)
+    details.extend(counted_names(&steps.counted, width));
+
+    let main_steps = steps.shown.iter().collect();
+    let (verdict, mut parts) = if plan.plan.revoked.is_empty() {
+        let mut parts = change_parts(page, overview, main_steps, width, height);
+        (place_verdict(page, overview, &mut parts, width, height), parts)
     } else {
-        (Text::default(), revocation(&shown.plan, overview, steps.shown.iter().collect(), width))
+        (Text::default(), revocation_parts(&plan.plan, overview, main_steps, width))
     };
-    parts.push(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned().collect());
-    parts.retain(|part| !part.is_empty());
-    let mut spare = height.saturating_sub(parts.iter().map(Vec::len).sum());
+    let operation_details = page.operation.as_ref().map(|operation| operation.details.as_slice()).unwrap_or_default();
+    parts.push(operation_details.iter().chain(&page.printed).cloned().collect());
+    Layout { verdict, lines: join_parts(parts, height), details }
+}
+
+/// Explains what is wrong with the form, or what it still lacks. `None` if the form is complete.
+fn input_problem(page: &OperationPage, width: usize) -> Option<Vec<Text>> {
+    if let Err(error) = &page.operation {
+        // An error in an edited text is a mistake. In any other form, it only means that the form is not complete yet.
+        let is_edited = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
+        let marker = if is_edited { bad(symbol::BAD) } else { warning(symbol::WAITING) };
+        let mut lines: Vec<Text> = error.to_string().lines().flat_map(|line| bullet(&marker, line, width)).collect();
+        if is_edited {
+            lines.push(key("e") + dim(" reopens the editor"));
+        }
+        return Some(lines);
+    }
+    if page.sent.is_some() {
+        return None;
+    }
+    if let Some((_, problem)) = page.taken_path() {
+        return Some(bullet(&bad(symbol::BAD), &problem, width));
+    }
+    let problem = page.page.passphrase_problem()?;
+    Some(bullet(&warning(symbol::WAITING), &problem, width))
+}
+
+fn total_height(parts: &[Part]) -> usize {
+    parts.iter().map(Vec::len).sum()
+}
+
+/// Joins the parts, with a blank line between them for as long as the result still fits into `height`.
+fn join_parts(parts: Vec<Part>, height: usize) -> Vec<Text> {
+    let mut spare_lines = height.saturating_sub(total_height(&parts));
     let mut lines = Vec::new();
     for part in parts {
-        if !lines.is_empty() && spare > 0 {
+        if !part.is_empty() && !lines.is_empty() && spare_lines > 0 {
             lines.push(Text::default());
-            spare -= 1;
+            spare_lines -= 1;
         }
         lines.extend(part);
     }
-    Layout { verdict, lines, details }
+    lines
 }
 
-/// The verdict of any change but a revocation, and the parts of its plan.
-fn change(
+/// The parts of any plan except a revocation. The first part has the results of the checks, and may be empty.
+fn change_parts(
     page: &OperationPage,
     overview: &Overview,
     steps: Vec<&PlanLine>,
     width: usize,
     height: usize,
-) -> (Text, Vec<Vec<Text>>) {
+) -> Vec<Part> {
     let text = &overview.text;
-    let others = text.lines.iter().filter(|check| check.subject.is_empty() && check.text != text.verdict);
-    let mut parts = vec![others.flat_map(|check| marked(&mark(check.level), &check.text, width)).collect()];
-    if let Some(change) = page.plan.as_ref().and_then(|shown| shown.versions.as_ref()) {
+    let checks = text.lines.iter().filter(|line| line.subject.is_empty() && line.text != text.verdict);
+    let mut parts = vec![checks.flat_map(|check| check_lines(check, width)).collect()];
+    if let Some(change) = page.plan.as_ref().and_then(|plan| plan.versions.as_ref()) {
         parts.push(versions::lines(change, width));
     }
-    let mut routes = routes::lines(&overview.routes, width);
-    let totals = totals(&steps, loss_heading(page));
+
+    let totals = totals_line(&steps, loss_heading(page));
     let steps = step_lines(steps, loss_heading(page), width);
-    if steps.len() > height {
-        parts.push(Vec::from_iter(totals));
+    if let Some(totals) = totals
+        && steps.len() > height
+    {
+        parts.push(vec![totals]);
     }
-    let room = height.saturating_sub(parts.iter().map(Vec::len).sum::<usize>() + steps.len());
-    if routes.len() > room {
-        let changed: Vec<Route> =
-            overview.routes.iter().filter(|it| it.change != RouteChange::Stays).cloned().collect();
-        routes = routes::lines(&changed, width);
+
+    // If the diagram of all grants does not fit, it shows only the grants that change.
+    let free_height = height.saturating_sub(total_height(&parts) + steps.len());
+    let mut routes = routes::lines(&overview.routes, width);
+    if routes.len() > free_height {
+        let changed_routes: Vec<Route> =
+            overview.routes.iter().filter(|route| route.change != RouteChange::Stays).cloned().collect();
+        routes = routes::lines(&changed_routes, width);
     }
-    let fits = routes.len() <= room;
-    parts.extend(if routes.len() <= ROUTES_FIRST && fits { [routes, steps] } else { [steps, routes] });
-    let is_checked = page.plan.as_ref().is_some_and(|shown| shown.plan.is_checked);
-    let (symbol, words) = match text.level {
-        CheckLevel::Ok if page.operation.as_ref().is_ok_and(|operation| !operation.changes) => {
-            (mark(CheckLevel::Ok), "this changes nothing in the cluster")
-        }
-        // Only what has been checked is good.
-        CheckLevel::Ok if !is_checked => (mark(CheckLevel::Unspecified), text.verdict.as_str()),
-        CheckLevel::Ok if page.needs_name() => (mark(CheckLevel::Unspecified), "nothing prevents it"),
-        level => (mark(level), text.verdict.as_str()),
-    };
-    let verdict = symbol.clone() + plain(format!(" {words}"));
-    let scrolls = parts.iter().map(Vec::len).sum::<usize>() > height;
-    if verdict.width() + TITLE.len() + 8 + if scrolls { SCROLL_NOTE } else { 0 } <= width {
-        return (verdict, parts);
+    if routes.len() <= free_height.min(MAX_LEADING_ROUTES_HEIGHT) {
+        parts.extend([routes, steps]);
+    } else {
+        parts.extend([steps, routes]);
     }
-    parts[0].splice(..0, marked(&symbol, words, width));
-    (Text::default(), parts)
+    parts
 }
 
-/// What prevents a revocation, what it does, and what it leaves.
-fn revocation(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, width: usize) -> Vec<Vec<Text>> {
+/// Returns the verdict if it fits beside the title. Otherwise inserts it at the start of the first part, so that it is
+/// never cut, and returns an empty text.
+fn place_verdict(page: &OperationPage, overview: &Overview, parts: &mut [Part], width: usize, height: usize) -> Text {
+    let (level, sentence) = verdict(page, overview);
+    let verdict = level_marker(level) + plain(format!(" {sentence}"));
+    let scroll_hint_width = if total_height(parts) > height { SCROLL_HINT_WIDTH } else { 0 };
+    if TITLE.len() + TITLE_SPACING + verdict.width() + scroll_hint_width <= width {
+        return verdict;
+    }
+    parts[0].splice(..0, bullet(&level_marker(level), sentence, width));
+    Text::default()
+}
+
+/// The level and the sentence of the verdict. A plan without problems is only marked as good if the cluster has checked
+/// it, and if it is not so dangerous that the user must type a name.
+fn verdict<'a>(page: &OperationPage, overview: &'a Overview) -> (CheckLevel, &'a str) {
+    let text = &overview.text;
+    let changes_nothing = page.operation.as_ref().is_ok_and(|operation| !operation.changes);
+    let is_checked = page.plan.as_ref().is_some_and(|plan| plan.plan.is_checked);
+    match text.level {
+        CheckLevel::Ok if changes_nothing => (CheckLevel::Ok, "this changes nothing in the cluster"),
+        CheckLevel::Ok if !is_checked => (CheckLevel::Unspecified, &text.verdict),
+        CheckLevel::Ok if page.needs_name() => (CheckLevel::Unspecified, "nothing prevents it"),
+        level => (level, &text.verdict),
+    }
+}
+
+/// The parts of a revocation's plan: what it does, and what it leaves behind. If the revocation is blocked, the plan
+/// has only the reasons for that.
+fn revocation_parts(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, width: usize) -> Vec<Part> {
     let checks = overview.text.lines.iter().filter(|line| line.subject.is_empty());
     let (refusals, warnings): (Vec<&PlanLine>, Vec<&PlanLine>) =
         checks.partition(|check| check.level == CheckLevel::Blocked);
     if !refusals.is_empty() {
-        return vec![refusals.iter().flat_map(|check| marked(&mark(check.level), &check.text, width)).collect()];
+        return vec![refusals.iter().flat_map(|check| check_lines(check, width)).collect()];
     }
-    let title = strong("What will remain ");
-    let mut remains = vec![title.clone() + line(symbol::RULE.to_string().repeat(width.saturating_sub(title.width())))];
-    let indent = plan.remains.iter().map(|it| plain(&it.what).width() + 5).max().unwrap_or(0).min(width / 2);
-    remains.extend(warnings.iter().flat_map(|check| marked(&mark(check.level), &check.text, width)));
-    for remainder in &plan.remains {
-        let what = warning(symbol::WARNING) + plain(format!(" {} ", remainder.what));
-        remains.extend(beside(what, indent, wrap(&remainder.advice, width - indent).into_iter().map(dim).collect()));
-    }
-    if remains.len() == 1 {
-        remains.push(good(symbol::GOOD) + dim(" no known backup or running program has the value"));
-    }
+
     let takes_from_services = steps.iter().any(|step| step.verb == Verb::TakesFrom);
-    let mut parts = vec![step_lines(steps, "STOPS", width), remains];
+    let mut parts = vec![step_lines(steps, "STOPS", width), remainder_part(plan, &warnings, width)];
     if takes_from_services {
         let advice = dim("To replace the value without an outage, rotate it instead: ");
         parts.push(vec![advice + key("esc") + dim(", then ") + key("r")]);
@@ -167,52 +205,86 @@ fn revocation(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, width: us
     parts
 }
 
-/// The objects that the plan only counts.
-fn names(lines: &[PlanLine], width: usize) -> Vec<Text> {
-    let mut all = Vec::new();
-    for counted in lines.iter().filter(|line| !line.names.is_empty()) {
-        all.extend([Text::default(), plain(&counted.subject) + dim(":")]);
-        all.extend(by_first_word(&summary::short_names(counted), width));
+/// Lists what a revocation leaves behind, such as backups that contain the value, each with advice.
+fn remainder_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> Part {
+    let mut items: Vec<Text> = warnings.iter().flat_map(|check| check_lines(check, width)).collect();
+    let widest_remainder = plan.remains.iter().map(|remainder| plain(&remainder.what).width()).max().unwrap_or(0);
+    let indent = (usize::from(MARKER_WIDTH) + widest_remainder + STEP_COLUMN_GAP).min(width / 2);
+    for remainder in &plan.remains {
+        let head = warning(symbol::WARNING) + plain(format!(" {} ", remainder.what));
+        items.extend(hanging_indent(head, indent, wrap_styled(&remainder.advice, width - indent, Tone::Dim)));
     }
-    all
+    if items.is_empty() {
+        items.push(good(symbol::GOOD) + dim(" no known backup or running program has the value"));
+    }
+
+    let title = strong("What will remain ");
+    let rule = horizontal_rule(width.saturating_sub(title.width()), Tone::Line);
+    let mut part = vec![title + rule];
+    part.extend(items);
+    part
 }
 
-/// A row for each stack or other prefix, if the names have few of them.
-fn by_first_word(names: &[&str], width: usize) -> Vec<Text> {
-    let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for name in names {
-        let (prefix, rest) = name.split_at(name.find(['_', '.']).map_or(0, |at| at + 1));
-        groups.entry(prefix).or_default().push(rest);
-    }
-    let indent = column(groups.keys().map(|prefix| prefix.len()), SUBJECT);
-    if groups.len() * 2 > names.len() || indent * 2 > width {
-        return wrap(&names.join(", "), width).into_iter().map(dim).collect();
-    }
+/// Lists the names of the objects that the steps only count, with a heading for each step.
+fn counted_names(steps: &[PlanLine], width: usize) -> Vec<Text> {
     let mut lines = Vec::new();
-    for (prefix, rests) in groups {
-        let rests = wrap(&rests.join(", "), width - indent).into_iter().map(dim);
-        lines.extend(beside(plain(prefix), indent, rests.collect()));
+    for step in steps.iter().filter(|step| !step.names.is_empty()) {
+        lines.extend([Text::default(), plain(&step.subject) + dim(":")]);
+        lines.extend(names_by_prefix(&summary::short_names(step), width));
     }
     lines
 }
 
-fn marked(mark: &Text, text: &str, width: usize) -> Vec<Text> {
-    beside(mark.clone(), 2, wrap(text, width.saturating_sub(2)).into_iter().map(plain).collect())
+/// Lists names in one paragraph for each prefix, such as that of a stack. If few names share a prefix, or the prefixes
+/// are too wide, all names form a single paragraph.
+fn names_by_prefix(names: &[&str], width: usize) -> Vec<Text> {
+    let mut suffixes_by_prefix: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for name in names {
+        let prefix_len = match name.find(['_', '.']) {
+            Some(separator) => separator + 1,
+            None => 0,
+        };
+        let (prefix, suffix) = name.split_at(prefix_len);
+        suffixes_by_prefix.entry(prefix).or_default().push(suffix);
+    }
+
+    let indent = column_width(suffixes_by_prefix.keys().map(|prefix| prefix.len()), MAX_SUBJECT_WIDTH);
+    if suffixes_by_prefix.len() * 2 > names.len() || indent * 2 > width {
+        return wrap_styled(&names.join(", "), width, Tone::Dim);
+    }
+    let mut lines = Vec::new();
+    for (prefix, suffixes) in suffixes_by_prefix {
+        let paragraph = wrap_styled(&suffixes.join(", "), width - indent, Tone::Dim);
+        lines.extend(hanging_indent(plain(prefix), indent, paragraph));
+    }
+    lines
 }
 
-/// Puts lines to the right of `head`, from the column `indent` on. A wider head gets a line of its own.
-fn beside(mut head: Text, indent: usize, rest: Vec<Text>) -> Vec<Text> {
+/// The text of a check or a step, after the marker for its level.
+fn check_lines(check: &PlanLine, width: usize) -> Vec<Text> {
+    bullet(&level_marker(check.level), &check.text, width)
+}
+
+/// Wraps a text as an item of a list, with the marker before its first line.
+fn bullet(marker: &Text, text: &str, width: usize) -> Vec<Text> {
+    let indent = usize::from(MARKER_WIDTH);
+    hanging_indent(marker.clone(), indent, wrap_styled(text, width.saturating_sub(indent), Tone::Plain))
+}
+
+/// Indents the lines of `body`, and puts `head` before the first of them. A head that is wider than the indentation
+/// gets a line of its own.
+fn hanging_indent(mut head: Text, indent: usize, body: Vec<Text>) -> Vec<Text> {
     let mut lines = Vec::new();
     if head.width() > indent {
         lines.push(std::mem::take(&mut head));
     }
-    for text in rest {
+    for text in body {
         lines.push(std::mem::take(&mut head).padded(indent) + text);
     }
     lines
 }
 
-fn mark(level: CheckLevel) -> Text {
+fn level_marker(level: CheckLevel) -> Text {
     match level {
         CheckLevel::Blocked => bad(symbol::BAD),
         CheckLevel::Warn => warning(symbol::WARNING),
@@ -221,7 +293,8 @@ fn mark(level: CheckLevel) -> Text {
     }
 }
 
-/// The heading of the objects that lose something. Not every such loss stops them.
+/// The heading for steps with [`Verb::Stops`]. It depends on the command, because an object that loses a secret, a
+/// config or a node does not necessarily stop.
 fn loss_heading(page: &OperationPage) -> &'static str {
     match page.operation.as_ref().map(|operation| operation.command.noun) {
         Ok("demo") => "BREAKS",
@@ -230,68 +303,76 @@ fn loss_heading(page: &OperationPage) -> &'static str {
     }
 }
 
-/// The number of objects under each heading, for a plan that is too long to be seen at once.
-fn totals(steps: &[&PlanLine], loss_heading: &'static str) -> Option<Text> {
-    let mut counts: BTreeMap<Verb, usize> = BTreeMap::new();
+/// Counts the objects under each heading, for a plan that is too long to be seen at once. `None` if it has no headings.
+fn totals_line(steps: &[&PlanLine], loss_heading: &'static str) -> Option<Text> {
+    let mut count_by_verb: BTreeMap<Verb, usize> = BTreeMap::new();
     for step in steps.iter().filter(|step| step.verb != Verb::None) {
-        *counts.entry(step.verb).or_default() += step.names.len().max(1);
+        *count_by_verb.entry(step.verb).or_default() += step.names.len().max(1);
     }
-    let texts =
-        counts.into_iter().map(|(verb, count)| heading(verb, loss_heading) + strong(format!(" {}", number(count))));
-    Some(dim("IN ALL").padded(HEADING) + texts.reduce(|all, text| all + "   ".into() + text)?)
+    if count_by_verb.is_empty() {
+        return None;
+    }
+    let totals = count_by_verb
+        .into_iter()
+        .map(|(verb, count)| verb_heading(verb, loss_heading) + strong(format!(" {}", number(count))));
+    Some(dim("IN ALL").padded(HEADING_WIDTH) + join_texts(totals, "   "))
 }
 
-/// The steps by verb, with the most harmful first and what stays last.
+/// Lays out the steps in four columns: heading, subject, amount and description. The steps are grouped by verb, from
+/// the most harmful one to what stays unchanged. Only the first step of a group shows the heading.
 fn step_lines(mut steps: Vec<&PlanLine>, loss_heading: &'static str, width: usize) -> Vec<Text> {
     steps.sort_by_key(|step| step.verb);
-    let headings = if steps.iter().all(|step| step.verb == Verb::None) { 0 } else { HEADING };
-    let widest = SUBJECT.max(width / 3);
-    let subjects = column(steps.iter().map(|step| subject(step).width()), widest);
-    let amounts = column(steps.iter().map(|step| plain(&step.amount).width()), widest);
-    let indent = headings + subjects + amounts;
+    let max_width = MAX_SUBJECT_WIDTH.max(width / 3);
+    let subject_x = if steps.iter().all(|step| step.verb == Verb::None) { 0 } else { HEADING_WIDTH };
+    let amount_x = subject_x + column_width(steps.iter().map(|step| step_subject(step).width()), max_width);
+    let description_x = amount_x + column_width(steps.iter().map(|step| plain(&step.amount).width()), max_width);
+
     let mut lines = Vec::new();
     for group in steps.chunk_by(|a, b| a.verb == b.verb) {
-        let mut title = heading(group[0].verb, loss_heading);
+        let mut heading = verb_heading(group[0].verb, loss_heading);
         for step in group {
-            let mut head = std::mem::take(&mut title).padded(headings) + subject(step);
-            if subject(step).width() > widest {
+            let subject = step_subject(step);
+            let needs_own_line = subject.width() > max_width;
+            let mut head = std::mem::take(&mut heading).padded(subject_x) + subject;
+            if needs_own_line {
                 lines.push(std::mem::take(&mut head));
             }
-            head = head.padded(headings + subjects) + plain(&step.amount);
-            lines.extend(beside(head, indent, description(step, width.saturating_sub(indent))));
+            head = head.padded(amount_x) + plain(&step.amount);
+            let description = step_description(step, width.saturating_sub(description_x));
+            lines.extend(hanging_indent(head, description_x, description));
         }
     }
     lines
 }
 
-/// The width of a column with such cells, and of the gap behind it.
-fn column(widths: impl Iterator<Item = usize>, most: usize) -> usize {
-    match widths.max() {
+/// The width of a column whose cells have these widths, including the gap after it. An empty column has no width.
+fn column_width(cell_widths: impl Iterator<Item = usize>, max_width: usize) -> usize {
+    match cell_widths.max() {
         None | Some(0) => 0,
-        Some(widest) => widest.min(most) + 3,
+        Some(widest) => widest.min(max_width) + STEP_COLUMN_GAP,
     }
 }
 
-/// Below a heading, the name says what matters, and the rest only explains it.
-fn description(step: &PlanLine, width: usize) -> Vec<Text> {
-    let tone = match (step.level, step.verb) {
-        (CheckLevel::Ok, Verb::None | Verb::Blocked) => Tone::Plain,
-        (CheckLevel::Ok, _) => Tone::Dim,
-        (level, _) => return marked(&mark(level), &step.text, width),
-    };
-    wrap(&step.text, width).into_iter().map(|line| styled(line, tone)).collect()
+/// The wrapped text of a step. It is dim if the step's heading and subject already say what matters.
+fn step_description(step: &PlanLine, width: usize) -> Vec<Text> {
+    if step.level != CheckLevel::Ok {
+        return check_lines(step, width);
+    }
+    let tone = if matches!(step.verb, Verb::None | Verb::Blocked) { Tone::Plain } else { Tone::Dim };
+    wrap_styled(&step.text, width, tone)
 }
 
-fn subject(step: &PlanLine) -> Text {
+/// The name of the step's object, after a cross for each of its affected files.
+fn step_subject(step: &PlanLine) -> Text {
     let name = styled(&step.subject, if step.verb == Verb::Keeps { Tone::Plain } else { Tone::Strong });
     match step.files {
-        files @ 1..=MARKS_MAX => bad(symbol::BAD.repeat(files) + " ") + name,
+        count @ 1..=MAX_FILE_MARKS => bad(symbol::BAD.repeat(count) + " ") + name,
         _ => name,
     }
 }
 
-fn heading(verb: Verb, loss_heading: &'static str) -> Text {
-    let (word, tone) = match verb {
+fn verb_heading(verb: Verb, loss_heading: &'static str) -> Text {
+    let (label, tone) = match verb {
         Verb::None => ("", Tone::Plain),
         Verb::Blocked => ("BLOCKED", Tone::Bad),
         Verb::Destroys => ("DESTROYS", Tone::Bad),
@@ -307,5 +388,5 @@ fn heading(verb: Verb, loss_heading: &'static str) -> Text {
         Verb::Changes => ("CHANGES", Tone::Accent),
         Verb::Keeps => ("KEEPS", Tone::Heading),
     };
-    styled(word, tone)
+    styled(label, tone)
 }

@@ -1,43 +1,50 @@
-//! Draws the versions of a secret before and after a rotation: a key for a stored value, and a dot for each file.
+//! Lays out the versions of a secret before and after a rotation, with a key symbol for each stored value and a dot for
+//! each file.
 
 use wardroom_view::format::count;
 
-use super::plan::HEADING;
+use super::plan::HEADING_WIDTH;
 use crate::operations::VersionChange;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, dim, heading, plain, strong, styled};
 
-/// Of more files, only the number is shown.
-const DOTS_MAX: usize = 8;
+/// If there are more files than this, they share a single dot.
+const MAX_DOTS: usize = 8;
 
-/// One line for now and one for afterwards. Nothing if they do not fit.
+/// One line for the state before the rotation, and one for the state after it. Empty if they do not fit.
 pub fn lines(change: &VersionChange, width: usize) -> Vec<Text> {
-    let old = format!("v{}", change.old);
-    let now = plain(format!("{} ", symbol::KEY)) + strong(&old) + files(change.files, symbol::GOOD, Tone::Plain);
-    let new = accent(format!("    {} ", symbol::KEY)) + strong(format!("v{}", change.new));
-    let delivered = files(change.files - change.unreachable_files, symbol::GOOD, Tone::Accent);
-    let afterwards = old_afterwards(change, &old) + new + delivered;
-    let lines = vec![heading("NOW").padded(HEADING) + now, heading("AFTERWARDS").padded(HEADING) + afterwards];
+    let old_name = format!("v{}", change.old);
+    let before =
+        plain(format!("{} ", symbol::KEY)) + strong(&old_name) + files(change.files, symbol::GOOD, Tone::Plain);
+
+    let new_version = accent(format!("    {} ", symbol::KEY)) + strong(format!("v{}", change.new));
+    let new_files = files(change.files - change.unreachable_files, symbol::GOOD, Tone::Accent);
+    let after = old_version_afterwards(change, &old_name) + new_version + new_files;
+
+    let lines =
+        vec![heading("NOW").padded(HEADING_WIDTH) + before, heading("AFTERWARDS").padded(HEADING_WIDTH) + after];
     if lines.iter().all(|line| line.width() <= width) { lines } else { Vec::new() }
 }
 
-fn old_afterwards(change: &VersionChange, names: &str) -> Text {
+/// Says whether the old version is destroyed or kept, and how many of its files remain on unreachable workers.
+fn old_version_afterwards(change: &VersionChange, name: &str) -> Text {
     // A rotation destroys the old version only once every task has the new one.
-    let stored = if change.destroys_old && change.unreachable_files == 0 {
-        bad(format!("{} {names} destroyed", symbol::DESTROYED_KEY))
+    let state = if change.destroys_old && change.unreachable_files == 0 {
+        bad(format!("{} {name} destroyed", symbol::DESTROYED_KEY))
     } else {
-        plain(format!("{} ", symbol::KEY)) + strong(names) + dim(" kept")
+        plain(format!("{} ", symbol::KEY)) + strong(name) + dim(" kept")
     };
     match change.unreachable_files {
-        0 => stored,
-        left => stored + files(left, symbol::BAD, Tone::Bad) + dim(" left"),
+        0 => state,
+        file_count => state + files(file_count, symbol::BAD, Tone::Bad) + dim(" left"),
     }
 }
 
-fn files(number: usize, symbol: &str, tone: Tone) -> Text {
-    match number {
+/// A symbol for each file, followed by their number.
+fn files(file_count: usize, symbol: &str, tone: Tone) -> Text {
+    match file_count {
         0 => dim("  no file"),
-        1..=DOTS_MAX => styled(format!("  {} ", symbol.repeat(number)), tone) + dim(count(number, "file")),
-        _ => styled(format!("  {symbol} "), tone) + dim(count(number, "file")),
+        1..=MAX_DOTS => styled(format!("  {} ", symbol.repeat(file_count)), tone) + dim(count(file_count, "file")),
+        _ => styled(format!("  {symbol} "), tone) + dim(count(file_count, "file")),
     }
 }

@@ -1,17 +1,18 @@
-//! Draws the facts about the selected row.
+//! Draws the details of the selected row.
 
 use ratatui::layout::Rect;
 
+use super::layout::{BLANK_LINE, TITLE_HEIGHT, wrap_width};
 use crate::rows::details::Details;
 use crate::screens::Canvas;
 use crate::widgets::{Text, below, dim, to_u16};
 
-/// Returns the area below.
+/// Draws the details as a section with a title. Returns the area below it.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, details: &Details) -> Rect {
     let note = if details.has_technical() { dim("d shows more") } else { Text::default() };
     let inner = canvas.section(area, &details.title, note, false);
-    let lines = details.lines(inner.width.saturating_sub(2).into());
-    let used = to_u16(lines.len()).saturating_add(2);
+    let lines = details.lines(wrap_width(inner));
+    let used_height = to_u16(lines.len()).saturating_add(TITLE_HEIGHT + BLANK_LINE);
     canvas.lines(inner, lines);
-    below(area, used)
+    below(area, used_height)
 }

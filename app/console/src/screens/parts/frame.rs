@@ -8,36 +8,57 @@ use wardroom_view::attention::Severity;
 use wardroom_view::managers::Quorum;
 use wardroom_view::{format, members, time};
 
+use super::layout::{BLANK_LINE, COLUMN_GAP, MARGIN, MARKER_WIDTH, line_at, scroll_offset, width_from};
+use super::text::join_texts;
 use super::tips;
 use crate::input::Key;
 use crate::keymap;
 use crate::keymap::Action;
 use crate::model::navigation::Tab;
 use crate::model::operation::Changed;
-use crate::model::overlay::{Overlay, TextPage};
+use crate::model::overlay::{Command, Overlay, TextPage};
 use crate::model::size::WIDE;
 use crate::model::{Level, Link, Model, TABS};
 use crate::screens::{Canvas, lesson};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, dim, good, key, plain, strong, styled, to_u16, warning, wrap};
 
-/// The most lines of the screen that a message may use.
-const NOTICE_LINES: usize = 4;
+/// The line of the terminal that has the tab bar.
+const TAB_BAR_Y: u16 = 1;
+/// The maximum number of lines for the message in the footer.
+const MAX_NOTICE_LINES: usize = 4;
+/// The first column of the input line's text, after the margin and the prompt character.
+const INPUT_X: u16 = MARGIN + 1;
+/// The help texts of suggestions are aligned after this column, unless a suggestion reaches beyond it.
+const SUGGESTIONS_END_X: u16 = 34;
+/// The lines at the top of the terminal that suggestions never cover.
+const LINES_ABOVE_SUGGESTIONS: u16 = 3;
 
-pub fn header(canvas: &mut Canvas<'_>, model: &Model) {
+/// Draws the first two lines: the title on the left, the status of the cluster on the right, and the tab bar below.
+pub fn draw_header(canvas: &mut Canvas<'_>, model: &Model) {
     let area = canvas.area();
-    let wide = area.width >= WIDE;
-    let facts = facts(model, wide);
-    let gap = if wide { "   " } else { "  " };
-    let joined = facts.into_iter().reduce(|all, fact| all + gap.into() + fact).unwrap_or_default();
-    let from = canvas.right((1, 0), area.width - 2, joined);
-    let name =
+    let is_wide = area.width >= WIDE;
+    let gap = if is_wide { "   " } else { "  " };
+    let status = join_texts(status_items(model, is_wide), gap);
+    let status_x = canvas.right((MARGIN, 0), area.width - 2 * MARGIN, status);
+
+    let title = header_title(model, canvas.theme.is_ascii, is_wide);
+    canvas.text((MARGIN, 0), status_x.saturating_sub(2 * MARGIN), title);
+    if model.lock.is_none() {
+        draw_tab_bar(canvas, model);
+    }
+}
+
+/// The left part of the header: the program, the cluster, the context and the user.
+fn header_title(model: &Model, is_ascii: bool, is_wide: bool) -> Text {
+    let cluster_name =
         if model.cluster.cluster.is_some() { members::cluster_name(&model.cluster) } else { model.address.clone() };
-    let name = lesson::heading(model).unwrap_or(name);
-    let anchor = if canvas.theme.is_ascii { "" } else { "⚓ " };
+    let name = lesson::header_label(model).unwrap_or(cluster_name);
+    let anchor = if is_ascii { "" } else { "⚓ " };
     let identity = model.identity();
-    // On a narrow screen, who you are matters more than the program's name.
-    let program = if identity.is_some() && !wide { Text::default() } else { strong("wardroom") + "  ".into() };
+    // On a narrow screen, the user's identity matters more than the program's name.
+    let program = if identity.is_some() && !is_wide { Text::default() } else { strong("wardroom") + "  ".into() };
+
     let mut title = accent(anchor) + program + accent(name);
     if let Some(context) = &model.options.context {
         title = title + styled(format!(" ({context})"), model.options.colour.unwrap_or(Tone::Dim));
@@ -48,107 +69,137 @@ pub fn header(canvas: &mut Canvas<'_>, model: &Model) {
     if let Some(identity) = identity {
         title = title + dim(format!("  {identity}"));
     }
-    canvas.text((1, 0), from.saturating_sub(2), title);
-    if model.lock.is_none() {
-        tabs(canvas, model);
-    }
+    title
 }
 
-/// Facts for the header, the least important first. The last one shows how current the view is.
-fn facts(model: &Model, wide: bool) -> Vec<Text> {
+/// The items in the right part of the header, from left to right. The last one says how current the data is.
+fn status_items(model: &Model, is_wide: bool) -> Vec<Text> {
     if model.lock.is_some() {
         return vec![bad(format!("{} locked", symbol::BAD))];
     }
     if matches!(model.link, Link::Connecting(_)) {
         return vec![warning("connecting")];
     }
-    let view = &model.cluster;
-    let quorum = Quorum::of(view);
-    let count = |have: usize, all: usize, noun: &str| {
-        if wide { format!(" {have} of {}", format::count(all, noun)) } else { format!(" {have}/{all} {noun}s") }
-    };
-    let managers = if view.has_lost_quorum() {
-        bad(format!("{} no quorum,{}", symbol::BAD, count(quorum.answering, quorum.members, "manager")))
-    } else if !quorum.has_leader && quorum.unheard == 0 {
-        bad(format!("{} no leader,", symbol::BAD)) + plain(count(quorum.answering, quorum.members, "manager"))
-    } else if quorum.answering + quorum.unheard < quorum.members {
-        warning(symbol::WARNING) + plain(count(quorum.answering, quorum.members, "manager"))
-    } else {
-        good(symbol::GOOD) + plain(count(quorum.members, quorum.members, "manager"))
-    };
-    let workers = || members::workers(view);
-    let ready = workers().filter(|node| node.state() == NodeState::Ready).count();
-    let all = workers().count();
-    let mark = if ready == all { good(symbol::GOOD) } else { bad(symbol::BAD) };
-    let workers = mark + plain(count(ready, all, "worker"));
-    // Only a leader hears from the workers.
-    let workers = if model.old_since_ms().is_some() { workers.dimmed() } else { workers };
-    // In a small cluster the managers run all tasks.
-    let mut facts = if all == 0 { vec![managers] } else { vec![managers, workers] };
+
+    let mut items = vec![manager_status(model, is_wide)];
+    if let Some(workers) = worker_status(model, is_wide) {
+        items.push(workers);
+    }
     for (severity, symbol, tone) in
         [(Severity::Failure, symbol::BAD, Tone::Bad), (Severity::Warning, symbol::WARNING, Tone::Warning)]
     {
-        let findings: usize = model.problems.iter().filter(|it| it.severity == severity).map(|it| it.findings).sum();
-        if findings > 0 {
-            facts.push(styled(format!("{symbol} {}", format::number(findings)), tone));
+        let problems = model.problems.iter().filter(|problem| problem.severity == severity);
+        let finding_count: usize = problems.map(|problem| problem.findings).sum();
+        if finding_count > 0 {
+            items.push(styled(format!("{symbol} {}", format::number(finding_count)), tone));
         }
     }
-    // Without a connection, nobody knows whether the managers and workers are reachable.
+    // Without a connection, the console cannot know whether the managers and workers are still reachable.
     if matches!(model.link, Link::Stale { .. }) {
-        facts = facts.into_iter().map(Text::dimmed).collect();
+        items = items.into_iter().map(Text::dimmed).collect();
     }
+
     if model.is_in_slow_motion() {
-        facts.push(accent(if wide { "slow motion" } else { "slow" }));
-    } else if wide {
-        facts.push(dim(format!("{} UTC", time::minute(model.now_ms))));
+        items.push(accent(if is_wide { "slow motion" } else { "slow" }));
+    } else if is_wide {
+        items.push(dim(format!("{} UTC", time::minute(model.now_ms))));
     }
-    facts.push(match model.old_since_ms() {
-        None => good("live"),
-        Some(since) => {
-            let age = time::counted(model.now_ms.saturating_sub(since));
-            warning(if wide {
-                format!("change {}, {age} old", format::number(view.index))
-            } else {
-                format!("#{}, {age} old", view.index)
-            })
-        }
-    });
-    facts
+    items.push(data_age(model, is_wide));
+    items
 }
 
-/// The columns of each tab.
-fn tab_places(width: u16) -> Vec<Range<u16>> {
+/// How many managers are reachable, and whether they have a quorum and a leader.
+fn manager_status(model: &Model, is_wide: bool) -> Text {
+    let quorum = Quorum::of(&model.cluster);
+    let reachable = count_of_total(quorum.answering, quorum.members, "manager", is_wide);
+    if model.cluster.has_lost_quorum() {
+        bad(format!("{} no quorum,{reachable}", symbol::BAD))
+    } else if !quorum.has_leader && quorum.unheard == 0 {
+        bad(format!("{} no leader,", symbol::BAD)) + plain(reachable)
+    } else if quorum.answering + quorum.unheard < quorum.members {
+        warning(symbol::WARNING) + plain(reachable)
+    } else {
+        good(symbol::GOOD) + plain(count_of_total(quorum.members, quorum.members, "manager", is_wide))
+    }
+}
+
+/// How many workers are ready. `None` if there are no workers, as in a small cluster whose managers run all tasks.
+fn worker_status(model: &Model, is_wide: bool) -> Option<Text> {
+    let total = members::workers(&model.cluster).count();
+    if total == 0 {
+        return None;
+    }
+    let ready = members::workers(&model.cluster).filter(|node| node.state() == NodeState::Ready).count();
+    let marker = if ready == total { good(symbol::GOOD) } else { bad(symbol::BAD) };
+    let status = marker + plain(count_of_total(ready, total, "worker", is_wide));
+    // Workers report only to a leader, so their states are unreliable while the data is stale.
+    Some(if model.old_since_ms().is_some() { status.dimmed() } else { status })
+}
+
+/// Formats a count as ` 2 of 3 workers`, or as ` 2/3 workers` on a narrow screen.
+fn count_of_total(count: usize, total: usize, noun: &str, is_wide: bool) -> String {
+    if is_wide { format!(" {count} of {}", format::count(total, noun)) } else { format!(" {count}/{total} {noun}s") }
+}
+
+/// Returns `live`, or the Raft index and the age of stale data.
+fn data_age(model: &Model, is_wide: bool) -> Text {
+    let Some(since_ms) = model.old_since_ms() else { return good("live") };
+    let age = time::counted(model.now_ms.saturating_sub(since_ms));
+    if is_wide {
+        warning(format!("change {}, {age} old", format::number(model.cluster.index)))
+    } else {
+        warning(format!("#{}, {age} old", model.cluster.index))
+    }
+}
+
+/// The columns that each tab of the tab bar occupies, in a terminal of this width.
+fn tab_columns(width: u16) -> Vec<Range<u16>> {
+    /// The digit of a tab and the space after it.
+    const DIGIT_WIDTH: u16 = 2;
+
     let gap = if width >= WIDE { 2 } else { 1 };
-    let mut x = 1;
-    let places = TABS.iter().map(|tab| {
-        let place = x..x + to_u16(tab.name.len()) + 2;
-        x = place.end + gap;
-        place
-    });
-    places.collect()
+    let mut ranges = Vec::with_capacity(TABS.len());
+    let mut x = MARGIN;
+    for tab in &TABS {
+        let end = x + DIGIT_WIDTH + to_u16(tab.name.len());
+        ranges.push(x..end);
+        x = end + gap;
+    }
+    ranges
 }
 
-pub fn tab_at(width: u16, at: Position) -> Option<usize> {
-    let hit = |place: &Range<u16>| place.contains(&at.x);
-    (at.y == 1).then(|| tab_places(width).iter().position(hit)).flatten()
+/// The index of the tab at this position of a terminal that is `width` columns wide.
+pub fn tab_at(width: u16, position: Position) -> Option<usize> {
+    if position.y != TAB_BAR_Y {
+        return None;
+    }
+    tab_columns(width).iter().position(|columns| columns.contains(&position.x))
 }
 
-fn tabs(canvas: &mut Canvas<'_>, model: &Model) {
+fn draw_tab_bar(canvas: &mut Canvas<'_>, model: &Model) {
     let width = canvas.area().width;
-    let here = model.screen().tab();
-    let mut end = 0;
-    for (at, (Tab { name, .. }, place)) in TABS.iter().zip(tab_places(width)).enumerate() {
-        let digit = (at + 1).to_string();
-        let text = if at == here { key(digit) + " ".into() + strong(*name) } else { dim(format!("{digit} {name}")) };
-        end = canvas.text((place.start, 1), place.end - place.start, text);
+    let current_tab = model.screen().tab();
+    let mut tabs_end = 0;
+    for (index, (Tab { name, .. }, columns)) in TABS.iter().zip(tab_columns(width)).enumerate() {
+        let digit = (index + 1).to_string();
+        let label =
+            if index == current_tab { key(digit) + " ".into() + strong(*name) } else { dim(format!("{digit} {name}")) };
+        tabs_end = canvas.text((columns.start, TAB_BAR_Y), columns.end - columns.start, label);
     }
-    let keys = dim(": command  / filter  ? help");
-    if end + to_u16(keys.width()) + 3 <= width {
-        canvas.right((end, 1), width - end - 1, keys);
+
+    let key_hints = dim(": command  / filter  ? help");
+    if tabs_end + COLUMN_GAP + to_u16(key_hints.width()) + MARGIN <= width {
+        canvas.right((tabs_end, TAB_BAR_Y), width - tabs_end - MARGIN, key_hints);
     }
 }
 
-fn mark(level: Level) -> Text {
+/// A message in the footer, with the symbol before it.
+struct Notice {
+    marker: Text,
+    text: String,
+}
+
+fn level_marker(level: Level) -> Text {
     match level {
         Level::Info => dim(symbol::NOTHING),
         Level::Good => good(symbol::GOOD),
@@ -157,186 +208,260 @@ fn mark(level: Level) -> Text {
     }
 }
 
-/// The latest result. A failure takes precedence over a success.
-fn notice(model: &Model) -> Option<(Text, String)> {
-    // On the page of the next change, an earlier result would read as the result of that one.
-    let is_current = |at_ms: i64| model.operation.is_none() || at_ms >= model.opened_ms;
-    let message = model.message().filter(|message| is_current(message.at_ms));
-    let last_change = model.last_change.as_ref().filter(|it| it.is_shown(model.now_ms));
-    let last_change = last_change.filter(|it| match it.level {
-        None => true,
-        Some(Level::Bad) => is_current(it.since_ms),
-        Some(_) => it.since_ms >= model.opened_ms,
-    });
-    // The page of a new key says by itself what comes next.
-    let last_change = last_change.filter(|_| !matches!(model.overlay, Some(Overlay::Shown(_))));
-    if let Some(last_change) = last_change
-        && message.is_none_or(|message| message.level < Level::Warn && message.at_ms <= last_change.since_ms)
-    {
-        return Some((last_change.level.map_or_else(|| accent(symbol::UNDER_WAY), mark), last_change.text.clone()));
-    }
-    if let Some(message) = message {
-        let times = if message.times > 1 { format!(" ({} times)", message.times) } else { String::new() };
-        return Some((mark(message.level), format!("{}{times}", message.text)));
+/// Chooses the message for the footer. In order of precedence, that is the latest result, a lost connection, a missing
+/// leader, or a tip in the demo.
+fn footer_notice(model: &Model) -> Option<Notice> {
+    if let Some(result) = result_notice(model) {
+        return Some(result);
     }
     if let Link::Stale { since_ms, reason } = &model.link {
-        let since = time::clock(*since_ms);
-        return Some((warning(symbol::WARNING), format!("data as of {since}, reconnecting: {reason}")));
+        let text = format!("data as of {}, reconnecting: {reason}", time::clock(*since_ms));
+        return Some(Notice { marker: warning(symbol::WARNING), text });
     }
-    let Some(since) = model.leadership.gone_since_ms else {
-        return tips::of_demo(model).map(|tip| (accent(symbol::INTO), tip.to_owned()));
-    };
-    let length = time::counted(model.now_ms.saturating_sub(since));
-    if model.cluster.has_lost_quorum() {
-        let text = format!("no quorum for {length}: a majority of the managers must be running");
-        return Some((bad(symbol::BAD), text));
+    if let Some(since_ms) = model.leadership.gone_since_ms {
+        return Some(no_leader_notice(model, since_ms));
     }
-    let text = format!("no leader for {length}: nothing can be changed until a manager is elected");
-    Some((warning(symbol::WARNING), text))
+    let tip = tips::demo_tip(model)?;
+    Some(Notice { marker: accent(symbol::INTO), text: tip.to_owned() })
 }
 
-/// Draws the lines below the screen. Returns the row where they begin.
-pub fn footer(canvas: &mut Canvas<'_>, model: &Model) -> u16 {
-    let area = canvas.area();
-    let last = area.height - 1;
-    keys(canvas, last, model);
-    let room = usize::from(area.width.saturating_sub(4));
-    let Some((mark, text)) = notice(model) else { return last.saturating_sub(1) };
-    let mut lines = wrap(&text, room);
-    if lines.len() > NOTICE_LINES {
-        lines[NOTICE_LINES - 1] = format!("{} :messages shows the rest", symbol::MORE);
+/// The state of the last change or the latest message, whichever is newer. A message about a warning or a failure takes
+/// precedence even if it is older.
+fn result_notice(model: &Model) -> Option<Notice> {
+    let message = match model.message() {
+        Some(message) if !predates_open_operation(model, message.at_ms) => Some(message),
+        _ => None,
+    };
+
+    if let Some(change) = &model.last_change
+        && shows_last_change(model)
+        && message.is_none_or(|message| message.level < Level::Warn && message.at_ms <= change.since_ms)
+    {
+        let marker = match change.level {
+            Some(level) => level_marker(level),
+            None => accent(symbol::UNDER_WAY),
+        };
+        return Some(Notice { marker, text: change.text.clone() });
     }
-    let count = lines.len().min(NOTICE_LINES);
-    let top = last.saturating_sub(to_u16(count));
-    canvas.text((1, top), 1, mark);
-    for (y, line) in (top..last).zip(lines) {
-        canvas.text((3, y), area.width - 4, line);
+
+    let message = message?;
+    let repetitions = if message.times > 1 { format!(" ({} times)", message.times) } else { String::new() };
+    Some(Notice { marker: level_marker(message.level), text: format!("{}{repetitions}", message.text) })
+}
+
+/// Whether the page of an operation is open, and was opened after this time. The footer hides results from before
+/// then, because they would look like the result of the open operation.
+fn predates_open_operation(model: &Model, at_ms: i64) -> bool {
+    model.operation.is_some() && at_ms < model.opened_ms
+}
+
+/// Whether the state of the last change is still relevant on the current screen.
+fn shows_last_change(model: &Model) -> bool {
+    let Some(change) = &model.last_change else { return false };
+    // The page that reveals a new key has its own instructions for the next step.
+    if !change.is_shown(model.now_ms) || matches!(model.overlay, Some(Overlay::Shown(_))) {
+        return false;
+    }
+    match change.level {
+        // The change is still in progress.
+        None => true,
+        Some(Level::Bad) => !predates_open_operation(model, change.since_ms),
+        Some(_) => change.since_ms >= model.opened_ms,
+    }
+}
+
+fn no_leader_notice(model: &Model, since_ms: i64) -> Notice {
+    let duration = time::counted(model.now_ms.saturating_sub(since_ms));
+    if model.cluster.has_lost_quorum() {
+        let text = format!("no quorum for {duration}: a majority of the managers must be running");
+        return Notice { marker: bad(symbol::BAD), text };
+    }
+    let text = format!("no leader for {duration}: nothing can be changed until a manager is elected");
+    Notice { marker: warning(symbol::WARNING), text }
+}
+
+/// Draws the key bar on the last line, and the current message above it. Returns the first line of the footer.
+pub fn draw_footer(canvas: &mut Canvas<'_>, model: &Model) -> u16 {
+    let area = canvas.area();
+    let key_bar_y = area.height - 1;
+    draw_key_bar(canvas, key_bar_y, model);
+    let Some(notice) = footer_notice(model) else { return key_bar_y.saturating_sub(BLANK_LINE) };
+
+    let text_x = MARGIN + MARKER_WIDTH;
+    let text_width = width_from(area, text_x);
+    let mut lines = wrap(&notice.text, text_width.into());
+    if lines.len() > MAX_NOTICE_LINES {
+        lines.truncate(MAX_NOTICE_LINES - 1);
+        lines.push(format!("{} :messages shows the rest", symbol::MORE));
+    }
+
+    let top = key_bar_y.saturating_sub(to_u16(lines.len()));
+    canvas.text((MARGIN, top), 1, notice.marker);
+    for (y, line) in (top..key_bar_y).zip(lines) {
+        canvas.text((text_x, y), text_width, line);
     }
     top
 }
 
-/// Draws the keys that work now, as many as fit, and the position of the selection.
-fn keys(canvas: &mut Canvas<'_>, y: u16, model: &Model) {
+/// Draws as many of the available keys as fit, and on the right the position of the selection.
+fn draw_key_bar(canvas: &mut Canvas<'_>, y: u16, model: &Model) {
     let width = canvas.area().width;
-    canvas.right((1, y), width - 2, dim(position(model)));
+    canvas.right((MARGIN, y), width - 2 * MARGIN, dim(key_bar_status(model)));
     for label in key_labels(model, width) {
         canvas.text((label.x, y), label.width, label.text);
     }
 }
 
-/// A key on the last line.
+/// A key with its description, and its position in the key bar.
 struct KeyLabel {
     key: Key,
+    action: Action,
+    priority: Priority,
     text: Text,
     x: u16,
     width: u16,
 }
 
-/// Which keys stay on the last line if it has no room for all. The first ones stay longest.
+/// Decides which keys stay in the key bar if not all of them fit. Keys of the last variant are dropped first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
-    /// These lead to everything else, so they are shown however little room there is.
+    /// These keys lead to all other actions, so they are never dropped.
     Always,
-    /// Nobody would guess these.
+    /// Users are unlikely to guess these keys.
     High,
     Normal,
-    /// Everybody tries `enter` on a row.
+    /// Users try these keys without a hint, such as `enter` on a row.
     Low,
 }
 
-fn priority(action: Action, word: &str, width: u16) -> Priority {
+fn key_priority(action: Action, label: &str, terminal_width: u16) -> Priority {
     match action {
         Action::Menu | Action::Help => Priority::Always,
         Action::Leak | Action::NextTab => Priority::High,
-        Action::Open if word == "open" && width < WIDE => Priority::Low,
+        Action::Open if label == "open" && terminal_width < WIDE => Priority::Low,
         _ => Priority::Normal,
     }
 }
 
-fn key_labels(model: &Model, width: u16) -> Vec<KeyLabel> {
-    let taken = to_u16(dim(position(model)).width());
-    let gap = if width >= WIDE { 3 } else { 2 };
-    let text = |(pressed, _, word): &(Key, Action, &str)| key(pressed.name()) + plain(format!(" {word}"));
-    let priority = |(_, action, word): &(Key, Action, &str)| priority(*action, word, width);
-    let mut offers = keymap::bar(model);
-    offers.sort_by_key(|offer| (priority(offer) == Priority::Always, offer.1 == Action::NextTab));
-    let needed = |offers: &[_]| offers.iter().map(|offer| to_u16(text(offer).width()) + gap).sum::<u16>();
-    while needed(&offers) > width.saturating_sub(taken.saturating_add(3)) {
-        // Of equally important keys, this finds the last one.
-        match offers.iter().map(priority).enumerate().max_by_key(|(_, priority)| *priority) {
-            Some((at, priority)) if priority > Priority::Always => _ = offers.remove(at),
-            _ => break,
+/// Lays out the key bar from left to right, without the keys that do not fit.
+fn key_labels(model: &Model, terminal_width: u16) -> Vec<KeyLabel> {
+    let mut labels = Vec::new();
+    for (bound_key, action, description) in keymap::bar(model) {
+        let text = key(bound_key.name()) + plain(format!(" {description}"));
+        let priority = key_priority(action, description, terminal_width);
+        labels.push(KeyLabel { key: bound_key, action, priority, x: 0, width: to_u16(text.width()), text });
+    }
+    // The key for the next tab goes to the end, followed only by the keys that are always shown.
+    labels.sort_by_key(|label| (label.priority == Priority::Always, label.action == Action::NextTab));
+
+    let gap = if terminal_width >= WIDE { 3 } else { 2 };
+    let status_width = to_u16(dim(key_bar_status(model)).width());
+    let available_width = terminal_width.saturating_sub(status_width.saturating_add(COLUMN_GAP + MARGIN));
+    drop_least_important_keys(&mut labels, gap, available_width);
+
+    let mut x = MARGIN;
+    for label in &mut labels {
+        label.x = x;
+        x += label.width + gap;
+    }
+    labels
+}
+
+/// Removes keys until the remaining ones fit, each with a gap after it.
+fn drop_least_important_keys(labels: &mut Vec<KeyLabel>, gap: u16, available_width: u16) {
+    while labels.iter().map(|label| label.width + gap).sum::<u16>() > available_width {
+        // Among keys of equal priority, `max_by_key` finds the rightmost one.
+        let least_important = labels.iter().enumerate().max_by_key(|(_, label)| label.priority);
+        let Some((index, label)) = least_important else { break };
+        if label.priority == Priority::Always {
+            break;
         }
+        labels.remove(index);
     }
-    let mut x = 1_u16;
-    let mut places = Vec::new();
-    for offer in &offers {
-        let text = text(offer);
-        let width = to_u16(text.width());
-        places.push(KeyLabel { key: offer.0, text, x, width });
-        x += width + gap;
-    }
-    places
 }
 
-pub fn key_at(model: &Model, at: Position) -> Option<Key> {
+/// The key whose label in the key bar is at this position of the terminal.
+pub fn key_at(model: &Model, position: Position) -> Option<Key> {
     let Size { width, height } = model.terminal;
-    let mut labels = key_labels(model, width).into_iter().filter(|_| at.y + 1 == height);
-    labels.find(|label| (label.x..label.x + label.width).contains(&at.x)).map(|label| label.key)
+    if position.y + 1 != height {
+        return None;
+    }
+    let labels = key_labels(model, width);
+    let label = labels.iter().find(|label| (label.x..label.x + label.width).contains(&position.x))?;
+    Some(label.key)
 }
 
-fn position(model: &Model) -> String {
-    if model.lock.is_some() || matches!(model.overlay, Some(Overlay::Shown(_) | Overlay::Columns(_) | Overlay::Menu(_)))
-    {
+/// The text at the right end of the key bar: the position in the list or page, or the state of the open operation.
+fn key_bar_status(model: &Model) -> String {
+    if model.lock.is_some() {
         return String::new();
     }
-    if let Some(Overlay::Page(page)) = &model.overlay {
-        return page.position();
+    match &model.overlay {
+        Some(Overlay::Shown(_) | Overlay::Columns(_) | Overlay::Menu(_)) => return String::new(),
+        Some(Overlay::Page(page)) => return page.position(),
+        Some(Overlay::Command(_) | Overlay::Filter(..)) | None => {}
     }
+
     if let Some(page) = &model.operation {
+        if page.sent.is_some() {
+            return "sent".to_owned();
+        }
         let state = match page.changed {
-            _ if page.sent.is_some() => "sent",
             Changed::Unknown => "outcome unknown",
             Changed::Partly => "partly done",
             Changed::Nothing => "nothing has changed yet",
         };
         return state.to_owned();
     }
-    let list = model.list(model.focused());
-    let at = list.and_then(|list| Some((format::number(list.position()? + 1), list.count())));
-    at.map_or_else(String::new, |(at, all)| format!("{at} of {all}"))
+
+    if let Some(list) = model.list(model.focused())
+        && let Some(index) = list.position()
+    {
+        return format!("{} of {}", format::number(index + 1), list.count());
+    }
+    String::new()
 }
 
-/// Draws the line that is being typed above the keys, with its suggestions above it.
-pub fn line(canvas: &mut Canvas<'_>, bottom: u16, model: &Model) {
+/// Draws the filter or command that the user is typing, directly above the key bar. `footer_y` is the first line of
+/// the footer.
+pub fn draw_input_line(canvas: &mut Canvas<'_>, footer_y: u16, model: &Model) {
     let area = canvas.area();
-    let whole = |y, height| Rect { y, height, ..area };
-    let y = area.height - 2;
+    let key_bar_y = area.height - 1;
+    let input_y = key_bar_y - 1;
+    let input_width = width_from(area, INPUT_X);
     match &model.overlay {
         Some(Overlay::Filter(_, input) | Overlay::Page(TextPage { typed: Some(input), .. })) => {
-            canvas.clear(whole(y, 1));
-            canvas.text((1, y), 1, key("/"));
-            canvas.input((2, y), area.width - 3, input, true);
+            canvas.clear(line_at(area, input_y));
+            canvas.text((MARGIN, input_y), 1, key("/"));
+            canvas.input((INPUT_X, input_y), input_width, input, true);
         }
         Some(Overlay::Command(command)) => {
-            let count = to_u16(command.suggestions.len());
-            let count = count.min(y.saturating_sub(3) * 3 / 4);
-            let top = (y - count).min(bottom);
-            canvas.clear(whole(top.saturating_sub(1), y + 2 - top));
-            // The best match is next to the line that is being typed.
-            let shown = usize::from(count);
-            let first = command.selected.map_or(0, |at| (at + 1).saturating_sub(shown));
-            let suggestions = command.suggestions.iter().enumerate().skip(first);
-            for (y, (at, found)) in (y - count..y).rev().zip(suggestions) {
-                let end = canvas.text((2, y), area.width - 4, found.line.as_str());
-                canvas.text((end.max(34) + 2, y), (area.width - 2).saturating_sub(end.max(34) + 2), dim(&found.help));
-                if command.selected == Some(at) {
-                    canvas.select(whole(y, 1));
-                }
-            }
-            canvas.text((1, y), 1, key(":"));
-            canvas.input((2, y), area.width - 3, &command.input, true);
+            let max_suggestions = input_y.saturating_sub(LINES_ABOVE_SUGGESTIONS) * 3 / 4;
+            let count = to_u16(command.suggestions.len()).min(max_suggestions);
+            let suggestions = Rect { y: input_y - count, height: count, ..area };
+            let covered_y = suggestions.y.min(footer_y);
+            let covered_height = key_bar_y - covered_y;
+            canvas.clear(Rect { y: covered_y.saturating_sub(BLANK_LINE), height: BLANK_LINE + covered_height, ..area });
+
+            draw_suggestions(canvas, suggestions, command);
+            canvas.text((MARGIN, input_y), 1, key(":"));
+            canvas.input((INPUT_X, input_y), input_width, &command.input, true);
         }
         _ => {}
+    }
+}
+
+/// Draws the suggestions from the bottom up, so that the best match is next to the input line.
+fn draw_suggestions(canvas: &mut Canvas<'_>, area: Rect, command: &Command) {
+    let right = area.width - INPUT_X;
+    let first = scroll_offset(command.selected, area.height.into());
+    let suggestions = command.suggestions.iter().enumerate().skip(first);
+    for (y, (index, suggestion)) in (area.y..area.bottom()).rev().zip(suggestions) {
+        let end = canvas.text((INPUT_X, y), right - INPUT_X, suggestion.line.as_str());
+        let help_x = end.max(SUGGESTIONS_END_X) + COLUMN_GAP;
+        canvas.text((help_x, y), right.saturating_sub(help_x), dim(&suggestion.help));
+        if command.selected == Some(index) {
+            canvas.select(line_at(area, y));
+        }
     }
 }

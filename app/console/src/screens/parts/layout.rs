@@ -1,110 +1,192 @@
-//! Divides an area into parts, and draws the title line of an object.
+//! Provides the measures and the layout arithmetic that all screens share.
 
 use ratatui::layout::Rect;
 
 use crate::screens::Canvas;
-use crate::theme::symbol;
-use crate::widgets::{Text, below, dim, strong, to_u16};
+use crate::theme::{Tint, Tone};
+use crate::widgets::{Text, below, styled, to_u16};
 
-/// From this height, empty lines separate the parts of a screen even if a list then shows fewer rows.
-const HIGH: u16 = 30;
+/// The free column between an edge of an area and its text.
+pub const MARGIN: u16 = 1;
+/// The thickness of the border on one side of a box.
+pub const BORDER: u16 = 1;
+/// The columns from the outer edge of a box to the text inside it.
+pub const BOX_INSET: u16 = BORDER + MARGIN;
+/// The columns that a status symbol and the space after it take before a text.
+pub const MARKER_WIDTH: u16 = 2;
+/// The usual number of free columns between two texts on the same line.
+pub const COLUMN_GAP: u16 = 2;
+
+/// The height of the empty line that separates two parts of a screen.
+pub const BLANK_LINE: u16 = 1;
+/// The height of the title of a section.
+pub const TITLE_HEIGHT: u16 = 1;
+/// The height of the column headings of a table.
+pub const HEADINGS_HEIGHT: u16 = 1;
+/// The lines above the first row of a table: the title of its section, and its column headings.
+pub const TABLE_HEADER_HEIGHT: u16 = TITLE_HEIGHT + HEADINGS_HEIGHT;
+
+/// From this height on, blank lines separate the parts of a screen even if a list then shows fewer rows.
+const MIN_HEIGHT_FOR_FIXED_GAPS: u16 = 30;
+
+/// The height of an optional blank line: 1 if the condition holds, and otherwise 0.
+pub fn blank_line_if(condition: bool) -> u16 {
+    if condition { BLANK_LINE } else { 0 }
+}
+
+/// The width of the area without its left and right margins.
+pub fn content_width(area: Rect) -> u16 {
+    area.width.saturating_sub(2 * MARGIN)
+}
+
+/// The width at which text must be wrapped to fit between the margins of the area.
+pub fn wrap_width(area: Rect) -> usize {
+    content_width(area).into()
+}
+
+/// The number of columns from `x` to the right margin of the area.
+pub fn width_from(area: Rect, x: u16) -> u16 {
+    area.right().saturating_sub(x + MARGIN)
+}
+
+/// The height of a section that contains a table with column headings and `row_count` rows.
+pub fn table_height(row_count: usize) -> u16 {
+    to_u16(row_count).saturating_add(TABLE_HEADER_HEIGHT)
+}
+
+/// The first `count` lines of the area, or the whole area if it has fewer.
+pub fn first_lines(area: Rect, count: u16) -> Rect {
+    Rect { height: count.min(area.height), ..area }
+}
+
+/// A single line at `y` that spans the columns of the area.
+pub fn line_at(area: Rect, y: u16) -> Rect {
+    Rect { y, height: 1, ..area }
+}
+
+/// The area below a part of this height and the blank line after it. A part of height 0 gets no blank line.
+pub fn below_part(area: Rect, part_height: u16) -> Rect {
+    below(area, part_height + blank_line_if(part_height > 0))
+}
+
+/// The part of the area below everything that has been drawn in it so far, after one blank line.
+pub fn free_space(canvas: &Canvas<'_>, area: Rect) -> Rect {
+    below(canvas.unused(area), BLANK_LINE)
+}
+
+/// The smallest number of rows to skip so that the selected row is among the next `visible_count` rows.
+pub fn scroll_offset(selected: Option<usize>, visible_count: usize) -> usize {
+    match selected {
+        Some(index) => (index + 1).saturating_sub(visible_count),
+        None => 0,
+    }
+}
+
+/// How many of `total` rows can be listed in `height` lines. If not all rows fit, one line is reserved for a note such
+/// as `and 5 more`.
+pub fn rows_that_fit(total: usize, height: usize) -> usize {
+    if total > height { height.saturating_sub(1) } else { total }
+}
 
 /// The number of lines that a part of a screen asks for.
 #[derive(Clone, Copy, Debug)]
 pub struct Height {
     required: u16,
-    wanted: u16,
+    preferred: u16,
 }
 
 impl Height {
-    /// A part never gets more than `wanted`, even if `required` is larger.
-    pub fn new(required: u16, wanted: u16) -> Self {
-        Self { required, wanted }
+    /// A part never gets more than `preferred` lines, even if `required` is larger.
+    pub fn new(required: u16, preferred: u16) -> Self {
+        Self { required, preferred }
+    }
+
+    /// A part that needs all of its lines, and has no use for more.
+    pub fn exact(lines: u16) -> Self {
+        Self::new(lines, lines)
     }
 }
 
-/// Stacks parts vertically. Every part gets its required rows before any
-/// part gets more. Empty lines separate the parts if there is room for all, and always on a high screen.
+/// Divides an area into parts, from top to bottom. Blank lines separate the parts if all of them still get their
+/// preferred height, and always on a high screen.
 pub fn stack<const N: usize>(area: Rect, parts: [Height; N]) -> [Rect; N] {
-    let whole: u16 = parts.iter().fold(0, |sum, part| sum.saturating_add(part.wanted));
-    let shown = parts.iter().filter(|part| part.wanted > 0).count();
-    let gaps = to_u16(shown.saturating_sub(1));
-    let spacing = u16::from(whole.saturating_add(gaps) <= area.height || area.height >= HIGH);
-    let room = area.height - spacing * gaps;
-    let mut heights = parts.map(|part| part.required.min(part.wanted));
-    let mut left = room;
-    for height in &mut heights {
-        *height = (*height).min(left);
-        left -= *height;
-    }
-    while left > 0 {
-        let before = left;
-        for (height, part) in heights.iter_mut().zip(parts) {
-            if *height < part.wanted && left > 0 {
-                *height += 1;
-                left -= 1;
-            }
-        }
-        if left == before {
-            break;
-        }
-    }
+    let preferred_total: u16 = parts.iter().fold(0, |sum, part| sum.saturating_add(part.preferred));
+    let visible_count = parts.iter().filter(|part| part.preferred > 0).count();
+    let gap_count = to_u16(visible_count.saturating_sub(1));
+    let everything_fits = preferred_total.saturating_add(gap_count) <= area.height;
+    let gap = blank_line_if(everything_fits || area.height >= MIN_HEIGHT_FOR_FIXED_GAPS);
+
     let mut y = area.y;
-    heights.map(|height| {
+    distribute_lines(area.height - gap * gap_count, parts).map(|height| {
         let part = Rect { y, height, ..area };
-        y += height + if height > 0 { spacing } else { 0 };
+        if height > 0 {
+            y += height + gap;
+        }
         part
     })
 }
 
-/// Splits an area into two parts side by side.
-pub fn columns(area: Rect, left: u16) -> [Rect; 2] {
-    let left = left.min(area.width);
-    let first = Rect { width: left, ..area };
-    let second = Rect { x: area.x + left, width: area.width - left, ..area };
-    [first, second]
+/// Returns the height of each part. First each part gets its required lines, in order. Then the remaining lines are
+/// handed out in turns, until none are left or every part has its preferred height.
+fn distribute_lines<const N: usize>(mut free_lines: u16, parts: [Height; N]) -> [u16; N] {
+    let mut heights = [0; N];
+    for (height, part) in heights.iter_mut().zip(parts) {
+        *height = part.required.min(part.preferred).min(free_lines);
+        free_lines -= *height;
+    }
+
+    while free_lines > 0 {
+        let free_before_turn = free_lines;
+        for (height, part) in heights.iter_mut().zip(parts) {
+            if *height < part.preferred && free_lines > 0 {
+                *height += 1;
+                free_lines -= 1;
+            }
+        }
+        if free_lines == free_before_turn {
+            break;
+        }
+    }
+    heights
 }
 
-/// Writes short texts one after the other, on as many lines as they need. Returns the number of lines.
-pub fn flow(canvas: &mut Canvas<'_>, area: Rect, items: impl IntoIterator<Item = Text>) -> u16 {
-    let mut x = area.x + 1;
+/// Splits an area into two parts side by side.
+pub fn split_columns(area: Rect, left_width: u16) -> [Rect; 2] {
+    let left_width = left_width.min(area.width);
+    let left = Rect { width: left_width, ..area };
+    let right = Rect { x: area.x + left_width, width: area.width - left_width, ..area };
+    [left, right]
+}
+
+/// Draws short texts one after the other, and starts a new line when the next one does not fit. Returns the number of
+/// lines used.
+pub fn draw_flowing(canvas: &mut Canvas<'_>, area: Rect, items: impl IntoIterator<Item = Text>) -> u16 {
+    const ITEM_GAP: u16 = 3;
+
+    let left = area.x + MARGIN;
+    let right = area.right().saturating_sub(MARGIN);
+    let mut x = left;
     let mut y = area.y;
-    let right = area.right().saturating_sub(1);
     for item in items {
         let width = to_u16(item.width());
-        if x > area.x + 1 && x.saturating_add(width) > right {
-            x = area.x + 1;
+        if x > left && x.saturating_add(width) > right {
+            x = left;
             y += 1;
         }
         if y >= area.bottom() {
             return area.height;
         }
-        x = canvas.text((x, y), right.saturating_sub(x), item) + 3;
+        x = canvas.text((x, y), right.saturating_sub(x), item) + ITEM_GAP;
     }
     y + 1 - area.y
 }
 
-/// Draws the name of an object, its most important facts and the way back. The last facts are left out if they do not
-/// fit.
-pub fn subject(canvas: &mut Canvas<'_>, area: Rect, tab: &str, name: &str, mut facts: Text) -> Rect {
-    let into = symbol::INTO;
-    let title = dim(format!("{tab} {into} ")) + strong(name) + "   ".into();
-    let back = dim("esc back");
-    let room = area.width.saturating_sub(12);
-    while title.width() + facts.width() > usize::from(room)
-        && let Some((text, _)) = facts.0.last_mut()
-        && let Some(end) = text.as_str().rfind(", ")
-    {
-        *text = text.part(0, end);
-    }
-    canvas.text((area.x + 1, area.y), room, title + facts);
-    canvas.right((area.x, area.y), area.width.saturating_sub(1), back);
-    let spacing = if area.height > 22 { 2 } else { 1 };
-    below(area, spacing)
-}
-
-pub fn gone(canvas: &mut Canvas<'_>, area: Rect, what: &str) {
-    canvas.text((area.x + 1, area.y), area.width, dim(format!("this {what} was removed; esc goes back")));
+/// Draws the symbol of the selected cell of a grid, on a tinted background. Brackets around the symbol show the
+/// selection on terminals without background colours.
+pub fn draw_selected_cell(canvas: &mut Canvas<'_>, (x, y): (u16, u16), symbol: Text, bracket_tone: Tone) {
+    let cell = Rect::new(x - 1, y, 3, 1);
+    canvas.text((cell.x, y), cell.width, styled("[", bracket_tone) + symbol + styled("]", bracket_tone));
+    canvas.tint(cell, Tint::Accent);
 }
 
 #[cfg(test)]
@@ -113,7 +195,7 @@ mod tests {
 
     #[test]
     fn every_part_gets_its_required_rows_before_any_part_gets_more() {
-        let heights = |height, wanted| stack(Rect::new(0, 2, 80, height), wanted).map(|part| (part.y, part.height));
+        let heights = |height, parts| stack(Rect::new(0, 2, 80, height), parts).map(|part| (part.y, part.height));
         assert_eq!(heights(20, [Height::new(3, 5), Height::new(2, 4)]), [(2, 5), (8, 4)]);
         assert_eq!(heights(8, [Height::new(3, 50), Height::new(2, 4)]), [(2, 5), (7, 3)]);
         assert_eq!(heights(4, [Height::new(3, 5), Height::new(3, 4)]), [(2, 3), (5, 1)]);

@@ -1,8 +1,12 @@
-//! Draws lists, and filters and sorts their rows. All lists of the console use this code.
+//! Draws the lists of all screens: their titles, their visible rows, and their marks and selection.
 
 use ratatui::layout::{Rect, Size};
 use wardroom_view::{format, time};
 
+use super::layout::{
+    BLANK_LINE, HEADINGS_HEIGHT, MARGIN, TITLE_HEIGHT, blank_line_if, content_width, first_lines, line_at,
+    table_height, wrap_width,
+};
 use super::tabs;
 use crate::model::geometry::NO_ROW;
 use crate::model::{FOLD, Folded, List, ListId, Model, Sort, SortOrder};
@@ -13,219 +17,284 @@ use crate::rows::{Fold, Table, Tree};
 use crate::screens::Canvas;
 use crate::theme::symbol;
 use crate::widgets::text::hint;
-use crate::widgets::{Column, Text, below, dim, line, strong, table, to_u16, warning};
+use crate::widgets::{Column, Text, accent, below, dim, line, strong, table, to_u16, warning};
 
-/// The height that the whole list needs, with its title and headings.
-pub fn height(model: &Model, id: ListId) -> u16 {
-    let rows = model.list(id).map_or(0, |list| list.keys.len().max(1));
-    to_u16(rows).saturating_add(2)
+/// A table that is drawn with [`draw_static`] may use this many lines even if that is more than half of its area.
+const MIN_STATIC_TABLE_HEIGHT: u16 = 8;
+
+/// The height that the whole list needs if each row takes one line, including the title and the column headings.
+pub fn full_height(model: &Model, id: ListId) -> u16 {
+    let row_count = match model.list(id) {
+        // An empty list needs one line to say so.
+        Some(list) => list.keys.len().max(1),
+        None => 0,
+    };
+    table_height(row_count)
 }
 
-/// The same with the headings of its groups and its wrapped lines, as far as they fit into the area.
+/// The height that the list needs, including group headings and wrapped lines. Rows are only counted until the area is
+/// full, so this is cheap even for a very long list.
 pub fn height_within(model: &Model, id: ListId, area: Rect) -> u16 {
     let Some(list) = model.list(id) else { return 0 };
     let table = lists::table(model, id);
-    let lines = lines_from(list, &table, 0, area.as_size()).len().max(1);
-    to_u16(lines).saturating_add(1 + u16::from(table.is_headed()))
+    let line_count = lines_from(list, &table, 0, area.as_size()).len().max(1);
+    to_u16(line_count).saturating_add(TITLE_HEIGHT + headings_height(&table))
+}
+
+fn headings_height(table: &Table<'_>) -> u16 {
+    if table.is_headed() { HEADINGS_HEIGHT } else { 0 }
 }
 
 pub fn is_focused(model: &Model, id: ListId) -> bool {
     model.focused() == id
 }
 
-pub fn condition(list: &List, columns: &[Column]) -> Text {
-    let marked = format::number(list.marked.len());
-    let mut text = match list.marked.len() {
-        0 => Text::default(),
-        // A list with folds has no filter.
-        _ if !list.prefixes.is_empty() => dim(format!("{marked} marked  ")),
-        all => match list.keys.iter().flat_map(|key| list.marks_of(key)).count() {
-            shown if shown == all => dim(format!("{marked} marked  ")),
-            shown => warning(format!("{marked} marked, {} of them shown  ", format::number(shown))),
-        },
-    };
+/// Describes the marks, the filter and the sort order of a list. Empty if the user has set none of them.
+pub fn settings_note(list: &List, columns: &[Column]) -> Text {
+    let mut note = marks_note(list);
     if !list.filter.is_empty() {
-        let shown = list.count();
-        let all = format::number(list.total);
-        text = text + warning(format!("{shown} of {all} match '{}'", list.filter.text()));
+        let total = format::number(list.total);
+        note = note + warning(format!("{} of {total} match '{}'", list.count(), list.filter.text()));
     }
     if let Some(SortOrder { by, is_reversed }) = list.sort {
         let arrow = if is_reversed { symbol::ASCENDING } else { symbol::DESCENDING };
-        let by = match by {
+        let criterion = match by {
             Sort::Name => "name".to_owned(),
             Sort::Age => "age".to_owned(),
-            Sort::Column(at) => columns.get(at).map_or_else(String::new, |column| column.title.to_lowercase()),
+            Sort::Column(index) => columns.get(index).map(|column| column.title.to_lowercase()).unwrap_or_default(),
         };
-        text = text + dim(format!("  by {by} {arrow}"));
+        note = note + dim(format!("  by {criterion} {arrow}"));
     }
-    text
+    note
 }
 
-/// Draws a section with the visible rows. With an empty title, the lists of the digit are the title. A title without
-/// room for a row would say nothing.
+/// Counts the marked rows, and warns if a filter hides some of them.
+fn marks_note(list: &List) -> Text {
+    if list.marked.is_empty() {
+        return Text::default();
+    }
+    let marked = format::number(list.marked.len());
+    // A list that is folded by prefix has no filter, so none of its marked rows can be hidden.
+    if list.prefixes.is_empty() {
+        let visible_count = list.keys.iter().flat_map(|key| list.marks_of(key)).count();
+        if visible_count != list.marked.len() {
+            return warning(format!("{marked} marked, {} of them shown  ", format::number(visible_count)));
+        }
+    }
+    dim(format!("{marked} marked  "))
+}
+
+/// The reminder that rows without a problem are hidden.
+pub fn problems_only_note() -> Text {
+    warning("only problems: ! shows all  ")
+}
+
+/// Whether the list still lacks secrets that the cluster left out of its first snapshot, and that are being loaded.
+fn is_loading(model: &Model, id: ListId) -> bool {
+    model.cluster.left_out.all > 0 && search::in_order(model, id).is_some()
+}
+
+/// Draws a list as a section with a title and its visible rows. If `title` is empty, the names of the screen's tabs are
+/// the title. Draws nothing if the area has no space for a row.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, note: Text) {
     draw_spaced(canvas, area, model, id, title, note, 0);
 }
 
-/// The same with `gap` empty lines below the title.
+/// Like [`draw`], but leaves `gap` blank lines below the title.
 pub fn draw_spaced(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, note: Text, gap: u16) {
-    let Some(list) = model.list(id).filter(|_| area.height > 1) else { return };
-    let table = lists::table(model, id);
-    let condition = condition(list, &table.columns);
-    let head = gap + u16::from(table.is_headed());
-    // Headings without a row would say nothing either.
-    if area.height <= 1 + head && !list.keys.is_empty() {
+    let Some(list) = model.list(id) else { return };
+    if area.height <= TITLE_HEIGHT {
         return;
     }
-    let is_longer = !title.is_empty() && list.keys.len() + usize::from(1 + head) > usize::from(area.height);
-    // Those that the first summary leaves out are on their way.
-    let is_partial = model.cluster.left_out.all > 0 && search::in_order(model, id).is_some();
-    let note = match () {
-        () if id == ListId::Secrets && is_partial => {
-            let read = model.secrets.all.len();
-            let all = model.cluster.secret_count();
-            dim(format!("{} of {} loaded  ", format::number(read), format::number(all))) + condition
-        }
-        () if model.problems_only => warning("only problems: ! shows all  ") + condition,
-        () if condition.width() > 0 => condition,
-        () if note.width() == 0 && is_longer => dim(format!("{} total", format::number(list.total))),
-        () => note,
-    };
-    let focused = is_focused(model, id);
-    let inner = if title.is_empty() {
-        tabs::section(canvas, area, model, note, focused)
+    let table = lists::table(model, id);
+    let header_height = TITLE_HEIGHT + gap + headings_height(&table);
+    if area.height <= header_height && !list.keys.is_empty() {
+        return;
+    }
+
+    // The caller's note is replaced by anything that explains why rows are missing.
+    let settings = settings_note(list, &table.columns);
+    let overflows = list.keys.len() + usize::from(header_height) > usize::from(area.height);
+    let note = if id == ListId::Secrets && is_loading(model, id) {
+        let loaded = format::number(model.secrets.all.len());
+        dim(format!("{loaded} of {} loaded  ", format::number(model.cluster.secret_count()))) + settings
+    } else if model.problems_only {
+        problems_only_note() + settings
+    } else if settings.width() > 0 {
+        settings
+    } else if note.width() == 0 && overflows && !title.is_empty() {
+        dim(format!("{} total", format::number(list.total)))
     } else {
-        canvas.section(area, title, note, focused)
+        note
+    };
+
+    let has_focus = is_focused(model, id);
+    let inner = if title.is_empty() {
+        tabs::draw_section(canvas, area, model, note, has_focus)
+    } else {
+        canvas.section(area, title, note, has_focus)
     };
     draw_body(canvas, below(inner, gap), model, id, &table);
 }
 
-/// Draws the headings of the columns, and the visible rows.
-pub fn draw_body(canvas: &mut Canvas<'_>, inner: Rect, model: &Model, id: ListId, table: &Table<'_>) {
+/// Draws a list without a title: the column headings and the visible rows.
+pub fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, table: &Table<'_>) {
     let Some(list) = model.list(id) else { return };
-    let is_partial = model.cluster.left_out.all > 0 && search::in_order(model, id).is_some();
     if list.keys.is_empty() {
-        let text = if is_partial {
-            "loading secrets"
-        } else if !list.filter.is_empty() {
-            "no row matches the filter; esc clears it"
-        } else if model.problems_only {
-            "no problems; ! shows all rows"
-        } else {
-            table.empty
-        };
-        return canvas.lines(inner, [hint(text)]);
+        canvas.lines(area, [hint(empty_list_message(model, id, list, table))]);
+        return;
     }
-    let head = u16::from(table.is_headed()).min(inner.height);
-    let height = inner.height - head;
-    let at = list.position();
-    let offset = canvas.geometry.viewport(id, list).scroll_to(at, list.keys.len(), usize::from(height));
-    let lines = lines(list, table, offset, Size { height, ..inner.as_size() });
-    let tree = table.tree.as_ref().filter(|_| is_in_own_order(model, list));
-    let rows: Vec<Vec<Text>> = lines.iter().map(|line| cells(list, table, tree, line, inner.width)).collect();
-    let mut hidden = model.hidden_columns.get(&id).cloned().unwrap_or_default();
-    hidden.extend(tree.map(|tree| tree.column.to_owned()));
+
+    let rows_area = below(area, headings_height(table));
+    let viewport = canvas.geometry.viewport(id, list);
+    let first_row = viewport.scroll_to(list.position(), list.keys.len(), rows_area.height.into());
+    let lines = visible_lines(list, table, first_row, rows_area.as_size());
+
+    // A tree replaces the column that names the parent of each row.
+    let tree = if is_in_default_order(model, list) { table.tree.as_ref() } else { None };
+    let mut hidden_columns = model.hidden_columns.get(&id).cloned().unwrap_or_default();
+    if let Some(tree) = tree {
+        hidden_columns.push(tree.column.to_owned());
+    }
+
+    let rows: Vec<Vec<Text>> = lines.iter().map(|line| line_cells(list, table, tree, line, area.width)).collect();
     let options = table::Options {
         previous_widths: &list.viewport.columns.widths,
         skip: list.skipped_columns,
-        hidden: &hidden,
+        hidden: &hidden_columns,
         is_linked: table.is_linked,
     };
-    let layout = table::draw_with(canvas, inner, &table.columns, &rows, options);
-    canvas.geometry.viewport(id, list).columns = layout;
-    let below = Rect { y: inner.y + head, height, ..inner };
-    canvas.geometry.viewport(id, list).set_lines(below, lines.iter().map(Line::row));
-    for (y, line) in (below.y..below.bottom()).zip(&lines) {
-        let key = match line {
-            Line::Row(at) => &list.keys[*at],
-            Line::Continued(row, _) => {
-                if at == Some(*row) && is_focused(model, id) {
-                    canvas.highlight(Rect { y, height: 1, ..below });
-                }
-                continue;
-            }
-            Line::Heading(heading) => {
-                canvas.text((inner.x + 1, y), inner.width.saturating_sub(2), strong(heading));
-                continue;
-            }
-        };
-        if list.marks_of(key).next().is_some() {
-            canvas.text((inner.x, y), 1, crate::widgets::accent(symbol::MARK));
-        }
-        if let Some(folded) = list.folded.filter(|_| key == FOLD) {
-            let text = fold_text(model, list, table, folded);
-            canvas.text((inner.x + 1, y), inner.width.saturating_sub(2), dim(text));
-        }
-    }
-    select(canvas, below, id, list, is_focused(model, id));
+    let column_layout = table::draw_with(canvas, area, &table.columns, &rows, options);
+    let viewport = canvas.geometry.viewport(id, list);
+    viewport.columns = column_layout;
+    viewport.set_lines(rows_area, lines.iter().map(Line::row));
+
+    draw_decorations(canvas, rows_area, model, id, table, &lines);
+    highlight_selected(canvas, rows_area, id, list, is_focused(model, id));
 }
 
+fn empty_list_message(model: &Model, id: ListId, list: &List, table: &Table<'_>) -> &'static str {
+    if is_loading(model, id) {
+        "loading secrets"
+    } else if !list.filter.is_empty() {
+        "no row matches the filter; esc clears it"
+    } else if model.problems_only {
+        "no problems; ! shows all rows"
+    } else {
+        table.empty
+    }
+}
+
+/// Draws what is not a cell of the table: marks, the text of the fold row, group headings, and the highlight on the
+/// wrapped lines of the selected row.
+fn draw_decorations(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, table: &Table<'_>, lines: &[Line]) {
+    let Some(list) = model.list(id) else { return };
+    let selected_row = list.position();
+    for (y, line) in (area.y..area.bottom()).zip(lines) {
+        match line {
+            Line::Row(row) => {
+                let key = &list.keys[*row];
+                if list.marks_of(key).next().is_some() {
+                    canvas.text((area.x, y), 1, accent(symbol::MARK));
+                }
+                if key == FOLD
+                    && let Some(folded) = list.folded
+                {
+                    canvas.text((area.x + MARGIN, y), content_width(area), dim(fold_text(model, list, table, folded)));
+                }
+            }
+            Line::Continued(row, _) => {
+                if selected_row == Some(*row) && is_focused(model, id) {
+                    canvas.highlight(line_at(area, y));
+                }
+            }
+            Line::Heading(heading) => {
+                canvas.text((area.x + MARGIN, y), content_width(area), strong(heading));
+            }
+        }
+    }
+}
+
+/// One line of a list on the screen.
 enum Line {
+    /// The first line of the row with this index.
     Row(usize),
-    /// A further line of the row's last cell.
+    /// A further line of the row with this index, with the wrapped text of its last cell.
     Continued(usize, Text),
+    /// The heading of a group of rows.
     Heading(String),
 }
 
 impl Line {
+    /// The index of the row that the line belongs to, or [`NO_ROW`].
     fn row(&self) -> usize {
         match self {
-            Self::Row(at) | Self::Continued(at, _) => *at,
+            Self::Row(row) | Self::Continued(row, _) => *row,
             Self::Heading(_) => NO_ROW,
         }
     }
 }
 
-fn is_in_own_order(model: &Model, list: &List) -> bool {
+fn is_in_default_order(model: &Model, list: &List) -> bool {
     list.sort.is_none() && list.filter.is_empty() && !model.problems_only
 }
 
-/// The lines from the row `first` on. They begin later if headings or long rows would push the selected row out.
-fn lines(list: &List, table: &Table<'_>, first: usize, size: Size) -> Vec<Line> {
+/// The lines that fit into `size`, starting at `first_row`. If group headings or wrapped lines would push the selected
+/// row out of view, the lines start at a later row.
+fn visible_lines(list: &List, table: &Table<'_>, first_row: usize, size: Size) -> Vec<Line> {
     let height = usize::from(size.height);
-    let selected = list.position().unwrap_or(first).max(first);
+    let selected_row = list.position().unwrap_or(first_row).max(first_row);
     let mut lines = Vec::new();
-    for first in first..=selected {
-        lines = lines_from(list, table, first, size);
-        let end = lines.iter().rposition(|line| line.row() == selected);
-        if end.is_some_and(|end| end < height) {
+    for start_row in first_row..=selected_row {
+        lines = lines_from(list, table, start_row, size);
+        let last_selected_line = lines.iter().rposition(|line| line.row() == selected_row);
+        if last_selected_line.is_some_and(|index| index < height) {
             break;
         }
     }
     lines.truncate(height);
+    // A heading is useless without a row below it.
     lines.pop_if(|last| matches!(last, Line::Heading(_)));
     lines
 }
 
-/// The lines of the rows from `first` on, with a heading before each group. The last row may end below the area.
-fn lines_from(list: &List, table: &Table<'_>, first: usize, size: Size) -> Vec<Line> {
+/// The lines of the rows from `first_row` on, with a heading before each group, until `size` is full. The lines of the
+/// last row may exceed the height.
+fn lines_from(list: &List, table: &Table<'_>, first_row: usize, size: Size) -> Vec<Line> {
+    let shows_groups = list.sort.is_none() && size.height > 1;
     let mut lines = Vec::new();
-    let mut group = None;
-    for (at, key) in list.keys.iter().enumerate().skip(first) {
+    let mut previous_group = None;
+    for (row, key) in list.keys.iter().enumerate().skip(first_row) {
         if lines.len() >= usize::from(size.height) {
             break;
         }
-        let own = table.group_of(key).filter(|_| list.sort.is_none() && size.height > 1);
-        if own != group {
-            lines.extend(own.clone().map(Line::Heading));
-            group = own;
-        }
-        lines.push(Line::Row(at));
-        if let Some(room) = room_of_last_cell(table, size.width)
-            && let Some(last) = table.cells(key).last()
+
+        let group = if shows_groups { table.group_of(key) } else { None };
+        if let Some(heading) = &group
+            && group != previous_group
         {
-            lines.extend(wrapped(last, room).into_iter().skip(1).map(|text| Line::Continued(at, text)));
+            lines.push(Line::Heading(heading.clone()));
+        }
+        previous_group = group;
+
+        lines.push(Line::Row(row));
+        if let Some(width) = last_cell_wrap_width(table, size.width)
+            && let Some(last_cell) = table.cells(key).last()
+        {
+            lines.extend(wrapped(last_cell, width).into_iter().skip(1).map(|text| Line::Continued(row, text)));
         }
     }
     lines
 }
 
-/// The width at which the last cell is wrapped, in a table that does so.
-fn room_of_last_cell(table: &Table<'_>, width: u16) -> Option<usize> {
-    Some(width.saturating_sub(table.wraps_after? + 2).into())
+/// The width at which the last cell of each row is wrapped. `None` if the table cuts that cell instead.
+fn last_cell_wrap_width(table: &Table<'_>, table_width: u16) -> Option<usize> {
+    let other_columns_width = table.wraps_after?;
+    Some(table_width.saturating_sub(other_columns_width + 2 * MARGIN).into())
 }
 
-fn cells(list: &List, table: &Table<'_>, tree: Option<&Tree<'_>>, line: &Line, width: u16) -> Vec<Text> {
+/// The table cells of one line. A group heading has none, because it is drawn across all columns afterwards.
+fn line_cells(list: &List, table: &Table<'_>, tree: Option<&Tree<'_>>, line: &Line, table_width: u16) -> Vec<Text> {
     match line {
         Line::Heading(_) => Vec::new(),
         Line::Continued(_, text) => {
@@ -233,101 +302,114 @@ fn cells(list: &List, table: &Table<'_>, tree: Option<&Tree<'_>>, line: &Line, w
             cells.push(text.clone());
             cells
         }
-        Line::Row(at) => {
-            let mut cells = table.cells(&list.keys[*at]);
-            if let (Some(room), Some(last)) = (room_of_last_cell(table, width), cells.last_mut()) {
-                *last = wrapped(last, room).into_iter().next().unwrap_or_default();
+        Line::Row(row) => {
+            let mut cells = table.cells(&list.keys[*row]);
+            if let Some(width) = last_cell_wrap_width(table, table_width)
+                && let Some(last_cell) = cells.last_mut()
+            {
+                *last_cell = wrapped(last_cell, width).into_iter().next().unwrap_or_default();
             }
-            if let (Some(branch), Some(first)) = (tree.and_then(|tree| branch(list, tree, *at)), cells.first_mut()) {
-                *first = branch + std::mem::take(first);
+            if let Some(tree) = tree
+                && let Some(branch) = tree_branch(list, tree, *row)
+                && let Some(first_cell) = cells.first_mut()
+            {
+                *first_cell = branch + std::mem::take(first_cell);
             }
             cells
         }
     }
 }
 
-/// The branch before a row that belongs to a group.
-fn branch(list: &List, tree: &Tree<'_>, at: usize) -> Option<Text> {
-    let parent_of = |at: usize| (tree.parent)(list.keys.get(at)?);
-    let parent = parent_of(at)?;
-    Some(line(if parent_of(at + 1) == Some(parent) { symbol::BRANCH } else { symbol::LAST_BRANCH }))
+/// The branch symbol that is drawn before a row. `None` if the row has no parent.
+fn tree_branch(list: &List, tree: &Tree<'_>, row: usize) -> Option<Text> {
+    let parent = (tree.parent)(list.keys.get(row)?)?;
+    let next_parent = list.keys.get(row + 1).and_then(|key| (tree.parent)(key));
+    let has_next_sibling = next_parent == Some(parent);
+    Some(line(if has_next_sibling { symbol::BRANCH } else { symbol::LAST_BRANCH }))
 }
 
 /// Describes the folded rows: `12 ended tasks (latest 12:04:11): enter shows them`.
 fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> String {
     let Fold { noun, is_past } = table.fold;
-    // Only what has ended is missing in the list, not what runs well.
-    let nothing = if is_past && list.keys.first().is_some_and(|key| key == FOLD) { table.empty } else { "" };
-    let spacing = if nothing.is_empty() { "" } else { "; " };
+    // A list that has only rows from the past counts as empty, so the text starts with the message for an empty list.
+    let has_only_past_rows = is_past && list.keys.first().is_some_and(|key| key == FOLD);
+    let empty_message = if has_only_past_rows { table.empty } else { "" };
+    let separator = if empty_message.is_empty() { "" } else { "; " };
+
     let count = format::count(folded.count, noun);
-    let since = match folded.newest_ms {
+    let latest = match folded.newest_ms {
         0 => String::new(),
         at_ms if folded.count == 1 => format!(" ({})", time::clock_or_day(model.now_ms, at_ms)),
         at_ms => format!(" (latest {})", time::clock_or_day(model.now_ms, at_ms)),
     };
     let verb = if list.unfolded { "hides" } else { "shows" };
     let pronoun = if folded.count == 1 { "it" } else { "them" };
-    format!("{nothing}{spacing}{count}{since}: enter {verb} {pronoun}")
+    format!("{empty_message}{separator}{count}{latest}: enter {verb} {pronoun}")
 }
 
-/// Draws the first rows of a table that takes no keys, as far as they fit into half of the area. Returns the area
-/// below.
+/// Draws a table that has no selection and does not scroll, in at most the upper half of the area. Returns the area
+/// below the table, which is empty if not even one row fits.
 pub fn draw_static(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> Rect {
-    let half = Rect { height: (area.height / 2).max(8).min(area.height), ..area };
-    match draw_filling(canvas, half, title, note, table) {
+    let upper_half = first_lines(area, (area.height / 2).max(MIN_STATIC_TABLE_HEIGHT));
+    match draw_static_filling(canvas, upper_half, title, note, table) {
         0 => below(area, area.height),
-        used => below(area, used + 1),
+        used_height => below(area, used_height + BLANK_LINE),
     }
 }
 
-/// The same as far as they fit into the whole area. Returns the number of lines.
-pub fn draw_filling(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> u16 {
-    let rows = table.rows().into_iter().filter(|row| !row.is_old);
-    let keys: Vec<String> = rows.map(|row| row.key.into_owned()).collect();
-    draw_rows(canvas, area, title, note, table, &keys)
-}
-
-/// The same for some rows of the table.
-pub fn draw_rows(
-    canvas: &mut Canvas<'_>,
-    area: Rect,
-    title: &str,
-    note: Text,
-    table: &Table<'_>,
-    rows: &[String],
-) -> u16 {
-    let headed = u16::from(table.is_headed() && !rows.is_empty());
-    // A title or headings without a row would say nothing.
-    if area.height < 2 + headed {
+/// Like [`draw_static`], but may fill the whole area. Rows from the past, such as ended tasks, are left out. Returns
+/// the number of lines used, which is 0 if not even one row fits.
+pub fn draw_static_filling(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> u16 {
+    let keys = current_row_keys(table);
+    let headings_height = if keys.is_empty() { 0 } else { headings_height(table) };
+    let header_height = TITLE_HEIGHT + headings_height;
+    if area.height <= header_height {
         return 0;
     }
-    let height = to_u16(rows.len().max(1)).saturating_add(1 + headed).min(area.height);
-    let inner = canvas.section(Rect { height, ..area }, title, note, false);
-    if rows.is_empty() {
+
+    let section = first_lines(area, to_u16(keys.len().max(1)).saturating_add(header_height));
+    let inner = canvas.section(section, title, note, false);
+    if keys.is_empty() {
         canvas.lines(inner, [hint(table.empty)]);
     } else {
-        let shown = usize::from(inner.height.saturating_sub(headed));
-        let cells: Vec<Vec<Text>> = rows.iter().take(shown).map(|key| table.cells(key)).collect();
-        table::draw(canvas, inner, &table.columns, &cells);
+        let visible_count = usize::from(inner.height.saturating_sub(headings_height));
+        let rows: Vec<Vec<Text>> = keys.iter().take(visible_count).map(|key| table.cells(key)).collect();
+        table::draw(canvas, inner, &table.columns, &rows);
     }
-    height
+    section.height
 }
 
-/// Highlights the selected row, if it is visible.
-pub fn select(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List, focused: bool) {
+/// The keys of the table's rows, without the rows from the past, such as ended tasks.
+pub fn current_row_keys(table: &Table<'_>) -> Vec<String> {
+    table.rows().into_iter().filter(|row| !row.is_old).map(|row| row.key.into_owned()).collect()
+}
+
+/// Highlights the selected row, if the list has the focus and the row is visible.
+pub fn highlight_selected(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List, has_focus: bool) {
     let viewport = canvas.geometry.viewport(id, list);
-    let Some(line) = list.position().filter(|_| focused).and_then(|at| viewport.line_of(at)) else { return };
-    let y = area.y.saturating_add(to_u16(line));
-    canvas.select(Rect { y, height: 1, ..area });
+    if has_focus
+        && let Some(row) = list.position()
+        && let Some(line) = viewport.line_of(row)
+    {
+        canvas.select(line_at(area, area.y.saturating_add(to_u16(line))));
+    }
 }
 
 /// Draws the only list of a screen, and its remarks below it.
 pub fn draw_alone(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    /// The lines that a list with remarks may use for group headings and wrapped rows.
+    const EXTRA_LINES: u16 = 3;
+
     let id = model.focused();
-    let Some(remarks) = lists::of(id).remarks else { return draw(canvas, area, model, id, "", Text::default()) };
-    let remarks = remarks(model, area.width.saturating_sub(2).into());
-    let height = height(model, id).saturating_add(3).min(area.height.saturating_sub(to_u16(remarks.len())));
+    let Some(build_remarks) = lists::of(id).remarks else {
+        draw(canvas, area, model, id, "", Text::default());
+        return;
+    };
+    let remarks = build_remarks(model, wrap_width(area));
+    let remarks_height = to_u16(remarks.len());
+
+    let height = full_height(model, id).saturating_add(EXTRA_LINES).min(area.height.saturating_sub(remarks_height));
     draw(canvas, Rect { height, ..area }, model, id, "", Text::default());
-    let rest = canvas.unused(area);
-    canvas.lines(below(rest, u16::from(rest.height > to_u16(remarks.len()))), remarks);
+    let free_area = canvas.unused(area);
+    canvas.lines(below(free_area, blank_line_if(free_area.height > remarks_height)), remarks);
 }

@@ -1,134 +1,161 @@
-//! Draws a long list as strips: one sign for each row, in groups with a name. A strip shows hundreds of rows in one
-//! line. The selection moves from sign to sign.
+//! Draws a long list compactly: each row is a single symbol, and the rows of a named group form a strip. One line can
+//! thus show hundreds of rows. The selection moves from symbol to symbol.
 
 use std::ops::Range;
 
 use ratatui::layout::Rect;
-use wardroom_view::format;
 
+use super::layout::{COLUMN_GAP, HEADINGS_HEIGHT, MARGIN, line_at, width_from};
 use crate::model::{List, ListId};
 use crate::screens::Canvas;
-use crate::widgets::{SafeText, Text, below, dim, heading, to_u16};
+use crate::widgets::{SafeText, Text, below, heading, to_u16};
 
-/// Room for a sentence beside the signs.
-const NOTE: u16 = 42;
-const NAME_MAX: usize = 20;
+/// The columns that are reserved for the note after a strip, if the screen is wide enough.
+const NOTE_WIDTH: u16 = 42;
+/// The limits for the width of the column with the names of the groups.
+const MIN_NAME_WIDTH: usize = 8;
+const MAX_NAME_WIDTH: usize = 20;
+/// The columns of a line that hold neither the name nor symbols: the margins and the gaps.
+const SPACING_WIDTH: u16 = 5;
 
-/// One line of signs.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Strip {
-    group: String,
-    /// Whether it is the first line of its group.
-    first: bool,
+/// Consecutive rows of a list that have a name in common.
+pub struct Group {
+    name: String,
     rows: Range<usize>,
 }
 
+/// One line of symbols.
+#[derive(Debug, PartialEq, Eq)]
+struct Strip {
+    group_name: String,
+    is_first_of_group: bool,
+    rows: Range<usize>,
+}
+
+/// The layout of a list as strips.
 pub struct Strips {
     id: ListId,
     lines: Vec<Strip>,
-    /// The width of the groups' names.
-    name: u16,
-    /// How many rows one sign stands for.
-    scale: usize,
+    name_width: u16,
 }
 
-/// What is drawn for the rows.
+/// Defines how the rows look. Each function takes the key of a row.
 pub struct StripStyle<'a> {
     pub title: &'a str,
     pub legend: Text,
     pub symbol: &'a dyn Fn(&str) -> Text,
-    /// How much a row needs attention: 0 for not at all, up to `worst`. Of several rows, the worst is shown.
-    pub rank: &'a dyn Fn(&str) -> u8,
-    pub worst: u8,
-    /// The sentence beside a strip, about one of its rows: the selected one, or the worst that needs attention.
+    /// How urgently a row needs attention, from 0 for not at all up to `max_urgency`.
+    pub urgency: &'a dyn Fn(&str) -> u8,
+    pub max_urgency: u8,
+    /// The note after a strip. It describes the strip's selected row, or else its most urgent one.
     pub note: &'a dyn Fn(&str) -> Text,
-    /// Whether the number of rows stands at the end of each group.
-    pub counts: bool,
+}
+
+impl StripStyle<'_> {
+    /// The first of the most urgent rows. `None` if no row needs attention.
+    fn most_urgent<'k>(&self, keys: &'k [String]) -> Option<&'k String> {
+        for urgency in (1..=self.max_urgency).rev() {
+            if let Some(key) = keys.iter().find(|key| (self.urgency)(key) == urgency) {
+                return Some(key);
+            }
+        }
+        None
+    }
 }
 
 impl Strips {
-    pub fn new(id: ListId, groups: &[Group], width: u16, scale: usize) -> Self {
-        let widest = groups.iter().map(|(name, _)| SafeText::new(name).width()).max().unwrap_or(0).clamp(8, NAME_MAX);
-        let name = to_u16(widest);
-        let left = width.saturating_sub(name + 5).max(1);
-        let room = usize::from(if left > 2 * NOTE { left - NOTE } else { left });
-        Self { id, lines: strips(groups, room * scale), name, scale }
+    /// Lays out the groups for an area of this width.
+    pub fn new(id: ListId, groups: &[Group], width: u16) -> Self {
+        let widest_name = groups.iter().map(|group| SafeText::new(&group.name).width()).max().unwrap_or(0);
+        let name_width = to_u16(widest_name.clamp(MIN_NAME_WIDTH, MAX_NAME_WIDTH));
+        let free_width = width.saturating_sub(name_width + SPACING_WIDTH).max(1);
+        let symbols_per_line = if free_width > 2 * NOTE_WIDTH { free_width - NOTE_WIDTH } else { free_width };
+        Self { id, lines: split_into_strips(groups, symbols_per_line.into()), name_width }
     }
 
+    /// The number of lines of all strips, without the heading.
     pub fn height(&self) -> u16 {
         to_u16(self.lines.len())
     }
 
-    pub fn draw(&self, canvas: &mut Canvas<'_>, area: Rect, list: &List, focused: bool, style: &StripStyle<'_>) {
-        if area.height < 2 {
+    /// Draws a heading with the legend, and below it the strips, scrolled so that the selected row is visible.
+    pub fn draw(&self, canvas: &mut Canvas<'_>, area: Rect, list: &List, style: &StripStyle<'_>) {
+        if area.height <= HEADINGS_HEIGHT {
             return;
         }
-        let x = area.x + 1 + self.name + 2;
-        let room = |x: u16| area.right().saturating_sub(x + 1);
-        canvas.text((area.x + 1, area.y), self.name, heading(style.title));
-        canvas.text((x, area.y), room(x), style.legend.clone());
-        let below = below(area, 1);
-        let selected = list.position().filter(|_| focused);
-        let at = list.position().and_then(|row| self.lines.iter().position(|strip| strip.rows.contains(&row)));
-        let from = canvas.geometry.viewport(self.id, list).scroll_to(at, self.lines.len(), usize::from(below.height));
-        let mut lines = Vec::new();
-        for (y, strip) in (below.y..below.bottom()).zip(self.lines.iter().skip(from)) {
-            if strip.first || lines.is_empty() {
-                canvas.text((area.x + 1, y), self.name, strip.group.as_str());
+        let name_x = area.x + MARGIN;
+        let symbols_x = name_x + self.name_width + COLUMN_GAP;
+        canvas.text((name_x, area.y), self.name_width, heading(style.title));
+        canvas.text((symbols_x, area.y), width_from(area, symbols_x), style.legend.clone());
+
+        let body = below(area, HEADINGS_HEIGHT);
+        let selected_strip = match list.position() {
+            Some(row) => self.lines.iter().position(|strip| strip.rows.contains(&row)),
+            None => None,
+        };
+        let viewport = canvas.geometry.viewport(self.id, list);
+        let first_strip = viewport.scroll_to(selected_strip, self.lines.len(), body.height.into());
+
+        let mut first_row_of_line = Vec::new();
+        for (y, strip) in (body.y..body.bottom()).zip(self.lines.iter().skip(first_strip)) {
+            if strip.is_first_of_group || y == body.y {
+                canvas.text((name_x, y), self.name_width, strip.group_name.as_str());
             }
-            lines.push(strip.rows.start);
-            let keys = &list.keys[strip.rows.clone()];
-            let worst = |keys: &'_ [String]| {
-                let with = |rank: u8| keys.iter().position(|key| (style.rank)(key) == rank);
-                (1..=style.worst).rev().find_map(with)
-            };
-            let shown = keys.chunks(self.scale).map(|keys| &keys[worst(keys).unwrap_or(0)]);
-            let symbols = shown.fold(Text::default(), |all, key| all + (style.symbol)(key));
-            let end = canvas.text((x, y), room(x), symbols);
-            let chosen = selected.filter(|row| strip.rows.contains(row));
-            let annotated = chosen.map(|row| &list.keys[row]).or_else(|| worst(keys).map(|row| &keys[row]));
-            let note = annotated.map(|key| (style.note)(key));
-            let ends = self.lines.get(from + lines.len()).is_none_or(|next| next.first);
-            let count = || {
-                let of_group = self.lines.iter().filter(|line| line.group == strip.group);
-                dim(format::number(of_group.map(|line| line.rows.len()).sum::<usize>()))
-            };
-            let note = note.or_else(|| (style.counts && ends).then(count));
-            canvas.text((end + 2, y), room(end + 2), note.unwrap_or_default());
-            if let Some(row) = chosen {
-                let column = to_u16((row - strip.rows.start) / self.scale);
-                canvas.highlight(Rect::new(x.saturating_add(column), y, 1, 1));
-            }
+            strip.draw(canvas, line_at(body, y), symbols_x, list, style);
+            first_row_of_line.push(strip.rows.start);
         }
-        canvas.geometry.viewport(self.id, list).set_lines(below, lines);
-        canvas.geometry.viewport(self.id, list).columns.headings.clear();
+
+        let viewport = canvas.geometry.viewport(self.id, list);
+        viewport.set_lines(body, first_row_of_line);
+        viewport.columns.headings.clear();
     }
 }
 
-/// Some rows beside each other, with their common name.
-pub type Group = (String, Range<usize>);
+impl Strip {
+    /// Draws the symbols from column `x` on, followed by the note, and highlights the symbol of the selected row.
+    fn draw(&self, canvas: &mut Canvas<'_>, area: Rect, x: u16, list: &List, style: &StripStyle<'_>) {
+        let keys = &list.keys[self.rows.clone()];
+        let symbols = keys.iter().fold(Text::default(), |symbols, key| symbols + (style.symbol)(key));
+        let note_x = canvas.text((x, area.y), width_from(area, x), symbols) + COLUMN_GAP;
 
-/// The groups of rows beside each other for which `name` returns the same.
-pub fn groups(keys: &[String], name: impl Fn(&str) -> String) -> Vec<Group> {
-    let mut end = 0;
-    let group = |rows: &[String]| {
-        end += rows.len();
-        (name(&rows[0]), end - rows.len()..end)
-    };
-    keys.chunk_by(|a, b| name(a) == name(b)).map(group).collect()
+        let selected_offset = match list.position() {
+            Some(row) if self.rows.contains(&row) => Some(row - self.rows.start),
+            _ => None,
+        };
+        let described_key = match selected_offset {
+            Some(offset) => Some(&keys[offset]),
+            None => style.most_urgent(keys),
+        };
+        if let Some(key) = described_key {
+            canvas.text((note_x, area.y), width_from(area, note_x), (style.note)(key));
+        }
+        if let Some(offset) = selected_offset {
+            canvas.highlight(Rect::new(x.saturating_add(to_u16(offset)), area.y, 1, 1));
+        }
+    }
 }
 
-/// Breaks the groups into strips of at most `room` signs.
-fn strips(groups: &[Group], room: usize) -> Vec<Strip> {
-    let of_group = |(group, rows): &Group| {
-        let group = group.clone();
-        let rows = rows.clone();
-        rows.clone().step_by(room).map(move |start| {
-            let end = (start + room).min(rows.end);
-            Strip { group: group.clone(), first: start == rows.start, rows: start..end }
-        })
-    };
-    groups.iter().flat_map(of_group).collect()
+/// Groups consecutive rows for whose keys `group_name` returns the same name.
+pub fn group_rows(keys: &[String], group_name: impl Fn(&str) -> String) -> Vec<Group> {
+    let mut groups = Vec::new();
+    let mut start = 0;
+    for group_keys in keys.chunk_by(|a, b| group_name(a) == group_name(b)) {
+        let end = start + group_keys.len();
+        groups.push(Group { name: group_name(&group_keys[0]), rows: start..end });
+        start = end;
+    }
+    groups
+}
+
+fn split_into_strips(groups: &[Group], symbols_per_line: usize) -> Vec<Strip> {
+    let mut strips = Vec::new();
+    for Group { name, rows } in groups {
+        for start in rows.clone().step_by(symbols_per_line) {
+            let end = (start + symbols_per_line).min(rows.end);
+            strips.push(Strip { group_name: name.clone(), is_first_of_group: start == rows.start, rows: start..end });
+        }
+    }
+    strips
 }
 
 #[cfg(test)]
@@ -138,11 +165,11 @@ mod tests {
     #[test]
     fn every_row_has_a_sign_in_the_strip_of_its_group() {
         let names = ["a", "a_1", "a_2", "a1", "a_3", "b-1", "b-2"].map(str::to_owned);
-        let word = |name: &str| name.split(['_', '-']).next().unwrap_or_default().to_owned();
-        let found = groups(&names, word);
-        let found = strips(&found[..1], 2).into_iter().map(|strip| (strip.group, strip.first, strip.rows));
+        let groups = group_rows(&names, |name| name.split(['_', '-']).next().unwrap_or_default().to_owned());
+        let strips = split_into_strips(&groups[..1], 2).into_iter();
+        let actual = strips.map(|strip| (strip.group_name, strip.is_first_of_group, strip.rows));
         let expected = [("a", true, 0..2), ("a", false, 2..3)];
         let expected = expected.map(|(group, first, rows)| (group.to_owned(), first, rows));
-        assert_eq!(found.collect::<Vec<_>>(), expected);
+        assert_eq!(actual.collect::<Vec<_>>(), expected);
     }
 }

@@ -2,20 +2,22 @@
 
 use ratatui::layout::Rect;
 
-use super::layout::Height;
+use super::layout::{Height, TABLE_HEADER_HEIGHT, table_height};
 use crate::rows::lists::services::swarm::columns;
 use crate::screens::Canvas;
-use crate::widgets::{Text, dim, table, to_u16};
+use crate::widgets::{Text, dim, table};
 
+/// The height that the table asks for. An empty table is not drawn.
 pub fn height(rows: &[Vec<Text>]) -> Height {
-    Height::new(3, if rows.is_empty() { 0 } else { to_u16(rows.len()).saturating_add(2) })
+    let preferred = if rows.is_empty() { 0 } else { table_height(rows.len()) };
+    Height::new(table_height(1), preferred)
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, rows: &[Vec<Text>]) {
-    let shown = rows.len().min(area.height.saturating_sub(2).into());
-    let note = if shown < rows.len() { format!("{shown} of {}", rows.len()) } else { String::new() };
+    let visible_count = rows.len().min(area.height.saturating_sub(TABLE_HEADER_HEIGHT).into());
+    let note = if visible_count < rows.len() { format!("{visible_count} of {}", rows.len()) } else { String::new() };
     let inner = canvas.section(area, "In the Docker Swarm, according to Docker", dim(note), false);
-    if shown > 0 {
-        table::draw(canvas, inner, &columns(), &rows[..shown]);
+    if visible_count > 0 {
+        table::draw(canvas, inner, &columns(), &rows[..visible_count]);
     }
 }

@@ -1,19 +1,21 @@
-//! Says what a newcomer can try: on each screen of a demo, and on a first cluster that is still empty.
+//! Suggests what a newcomer can try, on each screen of a demo and on a new cluster that is still empty.
 
 use ratatui::layout::Rect;
 
+use super::layout::BLANK_LINE;
 use crate::keymap::{self, Context};
 use crate::model::{Model, ScreenId};
 use crate::screens::Canvas;
 use crate::theme::Tone;
-use crate::widgets::{Text, below, key, plain};
+use crate::widgets::{Text, below, key, plain, to_u16};
 
-/// One line for the current screen of a demo.
-pub fn of_demo(model: &Model) -> Option<&'static str> {
-    let is_exploring = model.is_demo && model.lesson_state.is_none() && !model.read_only();
-    // The tips name the default keys.
-    let is_exploring = is_exploring && model.options.keys.is_empty();
-    if !is_exploring || !matches!(keymap::context(model), Context::List(_)) || model.cluster.secret_count() == 0 {
+/// A one-line tip for the current screen of a demo. `None` if the user could not follow the tip at the moment.
+pub fn demo_tip(model: &Model) -> Option<&'static str> {
+    let is_exploring_demo = model.is_demo && model.lesson_state.is_none() && !model.read_only();
+    // The tips name the default keys, so they may be wrong if the user has configured others.
+    let has_default_keys = model.options.keys.is_empty();
+    let is_in_list = matches!(keymap::context(model), Context::List(_));
+    if !is_exploring_demo || !has_default_keys || !is_in_list || model.cluster.secret_count() == 0 {
         return None;
     }
     Some(match model.screen() {
@@ -35,13 +37,14 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
     })
 }
 
-pub const WHAT_IT_IS: &str = "wardroom stores secrets encrypted, delivers them to services and rotates them.";
+pub const PRODUCT_SUMMARY: &str = "wardroom stores secrets encrypted, delivers them to services and rotates them.";
 pub const WELCOME_HEIGHT: u16 = 12;
 
-pub fn welcome(canvas: &mut Canvas<'_>, area: Rect) {
+/// Draws the first steps for a cluster that is still empty.
+pub fn draw_welcome(canvas: &mut Canvas<'_>, area: Rect) {
     let inner = canvas.section(area, "Start here", Text::default(), false);
     let offers = [("T", "try the demo"), ("L", "take a lesson"), ("n", "create a secret")];
     canvas.lines(inner, offers.map(|(letter, offer)| key(letter) + plain(format!("  {offer}"))));
     let text = "This cluster runs inside the console. Quitting stops it; its secrets stay on disk, encrypted.";
-    canvas.paragraph(below(inner, 4), text, Tone::Dim);
+    canvas.paragraph(below(inner, to_u16(offers.len()) + BLANK_LINE), text, Tone::Dim);
 }

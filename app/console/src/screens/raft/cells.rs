@@ -6,101 +6,118 @@ use wardroom_view::format;
 
 use super::term_tone;
 use crate::rows::lists::cluster::raft::logs::{Log, Logs, Slot};
+use crate::screens::parts::layout::COLUMN_GAP;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, styled, to_u16};
 
-/// From this width on, cells are two columns wide.
-const WIDE_CELLS_FROM: u16 = 48;
-/// The columns between the earlier entries and the first cell.
-const GAP: u16 = 2;
+/// From this width on, cells are two columns wide instead of one.
+const MIN_WIDTH_FOR_WIDE_CELLS: u16 = 48;
+/// The free column after each cell.
+const CELL_GAP: u16 = 1;
+/// The limits for the width of the bar that sums up the earlier entries.
+const MIN_EARLIER_WIDTH: u16 = 2;
+const MAX_EARLIER_WIDTH: u16 = 16;
 
-/// The entries that have a cell each. All earlier ones share a short bar at their left.
+/// The range of log entries that get a cell each. All earlier entries share a short bar on the left of the cells.
 pub struct Window {
     pub indexes: RangeInclusive<u64>,
-    /// Where the bar of the earlier entries begins, and its width. That is 0 if there are none.
+    /// The column at which the bar of the earlier entries begins.
     pub earlier_x: u16,
+    /// The width of that bar. It is 0 if the whole log fits into the window.
     pub earlier_width: u16,
-    /// The columns of a cell and the space after it.
+    /// The distance from one cell to the next.
     pitch: u16,
 }
 
 impl Window {
-    /// Ends with the newest entry. If the selected one is older than fits, moves back by half of its width at a time.
-    pub fn new(x: u16, width: u16, newest: u64, selected: u64) -> Self {
-        let pitch = if width >= WIDE_CELLS_FROM { 3 } else { 2 };
-        if newest <= u64::from(width / pitch) {
-            return Self { indexes: 1..=newest, earlier_x: x, earlier_width: 0, pitch };
+    /// Builds a window that ends with the newest entry. If the selected entry is too old to be in it, the window moves
+    /// back in steps of half its size until it contains that entry.
+    pub fn new(x: u16, width: u16, newest_index: u64, selected_index: u64) -> Self {
+        let cell_width = if width >= MIN_WIDTH_FOR_WIDE_CELLS { 2 } else { 1 };
+        let pitch = cell_width + CELL_GAP;
+        if newest_index <= u64::from(width / pitch) {
+            return Self { indexes: 1..=newest_index, earlier_x: x, earlier_width: 0, pitch };
         }
-        let earlier_width = (width / 8).clamp(2, 16);
-        let count = u64::from(width.saturating_sub(earlier_width + GAP) / pitch).max(1);
-        let step = count.div_ceil(2);
-        let hidden = (newest.saturating_sub(selected) + 1).saturating_sub(count);
-        let last = newest.saturating_sub(hidden.next_multiple_of(step)).max(count);
-        Self { indexes: last + 1 - count..=last, earlier_x: x, earlier_width, pitch }
+
+        let earlier_width = (width / 8).clamp(MIN_EARLIER_WIDTH, MAX_EARLIER_WIDTH);
+        let cell_count = u64::from(width.saturating_sub(earlier_width + COLUMN_GAP) / pitch).max(1);
+        let entries_from_selected = newest_index.saturating_sub(selected_index) + 1;
+        let min_shift = entries_from_selected.saturating_sub(cell_count);
+        let shift = min_shift.next_multiple_of(cell_count.div_ceil(2));
+        let last_index = newest_index.saturating_sub(shift).max(cell_count);
+        Self { indexes: last_index + 1 - cell_count..=last_index, earlier_x: x, earlier_width, pitch }
     }
 
-    /// The first column of an entry's cell. Entries outside the window are at its ends.
+    /// The first column of an entry's cell. For an entry outside the window, returns the nearer end of the window.
     pub fn x(&self, index: u64) -> u16 {
-        let first = *self.indexes.start();
-        let cells = u16::try_from(index.clamp(first, self.indexes.end() + 1) - first).unwrap_or(0);
-        let gap = if self.earlier_width == 0 { 0 } else { GAP };
-        self.earlier_x + self.earlier_width + gap + cells * self.pitch
+        let first_index = *self.indexes.start();
+        let cells_before = u16::try_from(index.clamp(first_index, self.indexes.end() + 1) - first_index).unwrap_or(0);
+        let gap = if self.earlier_width == 0 { 0 } else { COLUMN_GAP };
+        self.earlier_x + self.earlier_width + gap + cells_before * self.pitch
     }
 
-    /// The column after the space behind the last cell.
+    /// The first column after the last cell and its gap.
     pub fn right(&self) -> u16 {
         self.x(u64::MAX)
     }
 
     /// The number of entries before the first cell.
-    pub fn earlier(&self) -> u64 {
+    pub fn earlier_count(&self) -> u64 {
         self.indexes.start() - 1
     }
 
     pub fn cell_width(&self) -> usize {
-        usize::from(self.pitch - 1)
+        usize::from(self.pitch - CELL_GAP)
     }
 
     pub fn cell(&self, logs: &Logs<'_>, log: &Log<'_>, index: u64) -> Text {
-        entry(logs, log, index, self.cell_width())
+        entry_cell(logs, log, index, self.cell_width())
     }
 
-    /// Each column stands for an equal share of the earlier entries, and looks like the last of them.
+    /// The bar for the entries before the window. Each of its columns stands for an equal share of those entries, and
+    /// looks like the last entry of its share.
     pub fn earlier_bar(&self, logs: &Logs<'_>, log: &Log<'_>) -> Text {
-        let width = u64::from(self.earlier_width).min(self.earlier());
-        let columns = (1..=width).map(|column| entry(logs, log, column * self.earlier() / width, 1));
-        columns.fold(Text::default(), |all, column| all + column)
+        let width = u64::from(self.earlier_width).min(self.earlier_count());
+        let mut bar = Text::default();
+        for column in 1..=width {
+            let last_index = column * self.earlier_count() / width;
+            bar = bar + entry_cell(logs, log, last_index, 1);
+        }
+        bar
     }
 
-    /// The name of each term over its cells, with its column. The names tell terms apart without colours.
+    /// A heading for the cells of each term, with the column at which it starts. The headings tell the terms apart on
+    /// terminals without colours.
     pub fn term_headings(&self, logs: &Logs<'_>) -> Vec<(u16, Text)> {
         let indexes: Vec<u64> = self.indexes.clone().collect();
-        let runs = indexes.chunk_by(|a, b| logs.term(*a) == logs.term(*b));
-        let heading = |run: &[u64]| {
-            let term = logs.term(run[0])?;
-            let width = to_u16(run.len()) * self.pitch - 1;
-            Some((self.x(run[0]), styled(term_heading(term, width.into()), term_tone(Some(term)))))
-        };
-        runs.filter_map(heading).collect()
+        let mut headings = Vec::new();
+        for term_indexes in indexes.chunk_by(|a, b| logs.term(*a) == logs.term(*b)) {
+            let first_index = term_indexes[0];
+            let Some(term) = logs.term(first_index) else { continue };
+            let width = to_u16(term_indexes.len()) * self.pitch - CELL_GAP;
+            headings.push((self.x(first_index), styled(term_heading(term, width.into()), term_tone(Some(term)))));
+        }
+        headings
     }
 }
 
-/// `term 4 ────`, or as much of it as fits.
+/// Returns `term 4 ────` in exactly `width` columns. The word, and then the number, are left out if they do not fit.
 fn term_heading(term: u64, width: usize) -> String {
     let number = format::number(term);
-    let names = [format!("term {number}"), number];
-    let name = names.into_iter().find(|name| name.len() <= width).unwrap_or_default();
+    let wordings = [format!("term {number}"), number];
+    let name = wordings.into_iter().find(|name| name.len() <= width).unwrap_or_default();
     match width - name.len() {
         0 => name,
-        rest => format!("{name} {}", symbol::RULE.to_string().repeat(rest - 1)),
+        free_width => format!("{name} {}", symbol::RULE.to_string().repeat(free_width - 1)),
     }
 }
 
-fn entry(logs: &Logs<'_>, log: &Log<'_>, index: u64, width: usize) -> Text {
-    cell(logs.slot(log, index), logs.term_of(log, index), width)
+fn entry_cell(logs: &Logs<'_>, log: &Log<'_>, index: u64, width: usize) -> Text {
+    slot_cell(logs.slot(log, index), logs.term_of(log, index), width)
 }
 
-pub fn cell(slot: Slot, term: Option<u64>, width: usize) -> Text {
+/// The cell for an entry in this state. Stored entries have the colour of their term.
+pub fn slot_cell(slot: Slot, term: Option<u64>, width: usize) -> Text {
     let (symbol, tone) = match slot {
         Slot::Snapshot => (symbol::SNAPSHOT, Tone::Line),
         Slot::Committed => (symbol::COMMITTED, term_tone(term)),

@@ -10,7 +10,7 @@ use crate::screens::Canvas;
 use crate::theme::Tone;
 use crate::widgets::{Column, Text, bad, bar, dim, plain, table};
 
-const BAR: usize = 20;
+const BAR_WIDTH: usize = 20;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>) {
     let note = dim("a manager confirms an entry only after its disk has synced");
@@ -24,23 +24,24 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>) {
         Column::new("LOG").optional(2),
         Column::new("SNAPSHOT").optional(3),
     ];
-    let rows: Vec<Vec<Text>> = logs.all.iter().map(|log| row(&log.manager, slowest_us)).collect();
+    let rows: Vec<Vec<Text>> = logs.all.iter().map(|log| disk_cells(&log.manager, slowest_us)).collect();
     table::draw(canvas, inner, &columns, &rows);
 }
 
-/// All bars have the same scale.
-fn row(manager: &Manager<'_>, slowest_us: u64) -> Vec<Text> {
+/// The row of one manager. A full bar stands for `slowest_us`, so that the bars of all managers can be compared.
+fn disk_cells(manager: &Manager<'_>, slowest_us: u64) -> Vec<Text> {
     let name = plain(&manager.node.hostname);
     let (Some(status), Some(disk)) = (manager.status, disk_status(manager)) else { return vec![name, dim("unknown")] };
-    let size = plain(format::size(disk.bytes));
-    vec![
-        name,
-        bar(disk.fsync_p50_us, slowest_us, BAR, Tone::Good) + plain(format!("  {}", sync_time(disk.fsync_p50_us))),
-        plain(sync_time(disk.fsync_p99_us)),
-        if status.is_disk_full { size + bad(", disk almost full") } else { size },
-        match status.snapshot_index {
-            0 => dim("none yet"),
-            index => plain(format!("up to entry {}", format::number(index))),
-        },
-    ]
+
+    let median_bar = bar(disk.fsync_p50_us, slowest_us, BAR_WIDTH, Tone::Good);
+    let median = median_bar + plain(format!("  {}", sync_time(disk.fsync_p50_us)));
+    let mut log_size = plain(format::size(disk.bytes));
+    if status.is_disk_full {
+        log_size = log_size + bad(", disk almost full");
+    }
+    let snapshot = match status.snapshot_index {
+        0 => dim("none yet"),
+        index => plain(format!("up to entry {}", format::number(index))),
+    };
+    vec![name, median, plain(sync_time(disk.fsync_p99_us)), log_size, snapshot]
 }

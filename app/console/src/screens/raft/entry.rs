@@ -9,38 +9,42 @@ use crate::model::Model;
 use crate::rows::lists::cluster::raft::entries;
 use crate::rows::lists::cluster::raft::logs::Logs;
 use crate::screens::Canvas;
+use crate::screens::parts::layout::wrap_width;
 use crate::widgets::{Text, dim, key, styled};
 
-/// More managers than this are counted instead of named.
-const NAMED_MAX: usize = 2;
+/// If more managers than this have an entry, they are counted instead of named.
+const MAX_NAMED_MANAGERS: usize = 2;
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, focused: bool) {
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, has_focus: bool) {
     let index = entries::selected(model).unwrap_or(logs.newest);
     let term = match logs.term(index) {
         Some(term) => styled(format!("term {term}"), term_tone(Some(term))) + dim(", "),
         None => Text::default(),
     };
     let title = format!("Entry {}", format::number(index));
-    let inner = canvas.section(area, title, term + dim(holders(logs, index)), focused);
+    let inner = canvas.section(area, title, term + dim(holders_note(logs, index)), has_focus);
+
     let records = entries::records(model, index);
     if records.is_empty() {
         let mut lines = vec![entries::without_record(model, logs, index)];
         if let Some(record) = model.records().rfind(|record| record.index < index) {
-            let entry = format!("earlier, in entry {}: ", format::number(record.index));
-            lines.push(dim(entry) + entries::sentence(model, record));
+            let prefix = format!("earlier, in entry {}: ", format::number(record.index));
+            lines.push(dim(prefix) + entries::sentence(model, record));
         }
-        return canvas.lines(inner, lines);
+        canvas.lines(inner, lines);
+        return;
     }
-    let shown = records.len().min(inner.height.into());
-    let mut lines: Vec<Text> = records[..shown].iter().map(|record| record_line(model, record)).collect();
-    if let Some(last) = lines.last_mut().filter(|_| shown < records.len()) {
-        *last = std::mem::take(last) + dim(format!(", and {} more", format::number(records.len() - shown)));
+
+    let visible_records = records.iter().take(inner.height.into());
+    let mut lines: Vec<Text> = visible_records.map(|record| record_line(model, record)).collect();
+    let hidden_count = records.len() - lines.len();
+    if hidden_count > 0
+        && let Some(last_line) = lines.last_mut()
+    {
+        *last_line = std::mem::take(last_line) + dim(format!(", and {} more", format::number(hidden_count)));
     }
     if records.iter().any(|record| stores_value(record)) {
-        let long = "the value is encrypted with its own key, and each manager also encrypts its log; ";
-        let hint = key("3") + dim(" shows the keys");
-        let fits = long.len() + hint.width() + 2 <= usize::from(inner.width);
-        lines.push(dim(if fits { long } else { "the value is encrypted; " }) + hint);
+        lines.push(encryption_note(wrap_width(inner)));
     }
     canvas.lines(inner, lines);
 }
@@ -53,12 +57,21 @@ fn stores_value(record: &AuditRecord) -> bool {
     record.outcome == "ok" && matches!(record.action.as_str(), "secret.create" | "secret.rotate")
 }
 
-fn holders(logs: &Logs<'_>, index: u64) -> String {
+/// Says that the value in an entry is encrypted, with more detail if that fits.
+fn encryption_note(width: usize) -> Text {
+    let long_text = "the value is encrypted with its own key, and each manager also encrypts its log; ";
+    let key_hint = key("3") + dim(" shows the keys");
+    let text = if long_text.len() + key_hint.width() <= width { long_text } else { "the value is encrypted; " };
+    dim(text) + key_hint
+}
+
+/// Says which managers have the entry with this index.
+fn holders_note(logs: &Logs<'_>, index: u64) -> String {
     let names: Vec<&str> = logs.holders(index).map(|log| log.manager.node.hostname.as_str()).collect();
     match names.len() {
         0 => "abandoned".to_owned(),
-        1..=NAMED_MAX => format!("stored on {}", names.join(" and ")),
-        some if some == logs.all.len() => format!("stored on all {some} managers"),
-        some => format!("stored on {some} of {} managers", logs.all.len()),
+        1..=MAX_NAMED_MANAGERS => format!("stored on {}", names.join(" and ")),
+        count if count == logs.all.len() => format!("stored on all {count} managers"),
+        count => format!("stored on {count} of {} managers", logs.all.len()),
     }
 }

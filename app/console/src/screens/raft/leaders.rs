@@ -1,5 +1,7 @@
 //! Draws who was the leader when, on a time line for each manager, and why the leader changed.
 
+use std::ops::Range;
+
 use ratatui::layout::Rect;
 use wardroom_view::history::{self, LeaderTerm, TermCause};
 use wardroom_view::managers::Manager;
@@ -9,180 +11,230 @@ use super::term_tone;
 use crate::model::Model;
 use crate::rows::lists::cluster::raft::logs::Logs;
 use crate::screens::Canvas;
+use crate::screens::charts::axis;
+use crate::screens::parts::layout::{
+    BLANK_LINE, COLUMN_GAP, MARGIN, TITLE_HEIGHT, blank_line_if, width_from, wrap_width,
+};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, bad, below, dim, plain, strong, styled, to_u16, warning};
 
-/// A term gets at least these columns, so that a short one can be seen beside one of many days.
-const TERM_MIN: u16 = 3;
-const CAUSES_MAX: u16 = 4;
-/// The width of the title, behind which the times may stand.
-const NAME_MIN: u16 = 7;
-const NAME_MAX: u16 = 22;
+/// Each term gets at least this many columns, so that a short term is visible next to one that lasted for days.
+const MIN_TERM_WIDTH: u16 = 3;
+/// The maximum number of elections for which the section asks for a line.
+const MAX_ELECTIONS: u16 = 4;
+/// The names take at least the width of the title `Leaders`, because the axis may be drawn on the title line.
+const MIN_NAME_WIDTH: u16 = 7;
+const MAX_NAME_WIDTH: u16 = 22;
 
-/// The lines that the section can use. Without room, they are the title, the managers and one cause.
-pub fn height(model: &Model, managers: u16, is_roomy: bool) -> u16 {
-    match to_u16(history::leader_terms(&model.cluster).len()) {
-        0 => 2,
-        terms if is_roomy => managers + 4 + terms.min(CAUSES_MAX),
-        _ => managers + 2,
+/// The height with only the title, a line for each manager, and the latest election.
+fn compact_height(manager_count: u16) -> u16 {
+    TITLE_HEIGHT + manager_count + 1
+}
+
+/// The number of lines that the section can make use of.
+pub fn height(model: &Model, manager_count: u16, is_spacious: bool) -> u16 {
+    let term_count = to_u16(history::leader_terms(&model.cluster).len());
+    if term_count == 0 {
+        TITLE_HEIGHT + 1
+    } else if is_spacious {
+        TITLE_HEIGHT + BLANK_LINE + manager_count + axis::HEIGHT + BLANK_LINE + term_count.min(MAX_ELECTIONS)
+    } else {
+        compact_height(manager_count)
     }
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>) {
-    let widest = logs.all.iter().map(|log| plain(&log.manager.node.hostname).width()).max().unwrap_or(0);
-    let names = to_u16(widest).clamp(NAME_MIN, NAME_MAX) + 2;
-    let mut all = history::leader_terms(&model.cluster);
-    // The last status of an idle leader may be much older than its failure.
-    if let Some(until_ms) = all.last_mut().and_then(|last| last.until_ms.as_mut()) {
-        *until_ms = model.leadership.gone_since_ms.unwrap_or(*until_ms);
+    let mut terms = history::leader_terms(&model.cluster);
+    // An idle leader's last status may be much older than its failure. If the console saw the failure, use that time.
+    if let Some(last_term) = terms.last_mut()
+        && last_term.until_ms.is_some()
+        && let Some(failed_at_ms) = model.leadership.gone_since_ms
+    {
+        last_term.until_ms = Some(failed_at_ms);
     }
-    let Some(timeline) = Timeline::new(&all, area.x + 1 + names, area.width.saturating_sub(names + 2), model.now_ms)
-    else {
+
+    let widest_name = logs.all.iter().map(|log| plain(&log.manager.node.hostname).width()).max().unwrap_or(0);
+    let name_width = to_u16(widest_name).clamp(MIN_NAME_WIDTH, MAX_NAME_WIDTH);
+    let timeline_x = area.x + MARGIN + name_width + COLUMN_GAP;
+    let Some(timeline) = Timeline::new(&terms, timeline_x, width_from(area, timeline_x), model.now_ms) else {
         let inner = canvas.section(area, "Leaders", Text::default(), false);
-        return canvas.lines(inner, [dim("no known elections yet")]);
+        canvas.lines(inner, [dim("no known elections yet")]);
+        return;
     };
-    let managers = to_u16(logs.all.len());
-    // The latest cause matters most, then the lines, a line for their times, and the air around them.
-    let spare = area.height.saturating_sub(managers + 2);
-    let are_times_in_title = area.height == managers + 2;
-    let since = time::clock_or_day(model.now_ms, timeline.terms[0].from_ms);
-    let note = if are_times_in_title { Text::default() } else { dim(format!("since {since}")) };
-    let mut rest = canvas.section(area, "Leaders", note, false);
-    if are_times_in_title {
-        timeline.draw_times(canvas, area.y);
+
+    let manager_count = to_u16(logs.all.len());
+    let is_axis_in_title = area.height == compact_height(manager_count);
+    let start_time = time::clock_or_day(model.now_ms, timeline.terms[0].from_ms);
+    let note = if is_axis_in_title { Text::default() } else { dim(format!("since {start_time}")) };
+    let mut free_area = canvas.section(area, "Leaders", note, false);
+    if is_axis_in_title {
+        timeline.draw_axis(canvas, area.y);
     }
-    if rest.height > managers {
-        rest = below(rest, u16::from(spare > 2));
-        for (y, log) in (rest.y..).zip(&logs.all) {
-            canvas.text((rest.x + 1, y), names - 2, log.manager.node.hostname.as_str());
+
+    // The time lines are only drawn if they leave a line for the latest election. Any spare lines go to the axis, then
+    // to a blank line below it, and then to a blank line above the time lines.
+    if free_area.height > manager_count {
+        let spare_lines = area.height.saturating_sub(compact_height(manager_count));
+        free_area = below(free_area, blank_line_if(spare_lines >= 3));
+        for (y, log) in (free_area.y..).zip(&logs.all) {
+            canvas.text((free_area.x + MARGIN, y), name_width, log.manager.node.hostname.as_str());
             timeline.draw_manager(canvas, y, &log.manager);
         }
-        rest = below(rest, managers);
-        if spare > 0 {
-            timeline.draw_times(canvas, rest.y);
-            rest = below(rest, 1 + u16::from(spare > 1));
+        free_area = below(free_area, manager_count);
+        if spare_lines >= 1 {
+            timeline.draw_axis(canvas, free_area.y);
+            free_area = below(free_area, axis::HEIGHT + blank_line_if(spare_lines >= 2));
         }
     }
-    draw_causes(canvas, rest, model, &all);
+    draw_elections(canvas, free_area, model, &terms);
 }
 
-/// A line for each election, newest first.
-fn draw_causes(canvas: &mut Canvas<'_>, area: Rect, model: &Model, terms: &[LeaderTerm]) {
-    let shown = (0..terms.len()).rev().take(area.height.into());
-    let causes: Vec<Text> = shown.map(|at| cause(model, &terms[at], terms[..at].last())).collect();
-    let widest = causes.iter().map(Text::width).max().unwrap_or(0);
-    let line = |(cause, term): (Text, &LeaderTerm)| {
-        let gap = dim("   no leader for ") + plain(time::precise(term.gap_ms));
-        let fits = widest + gap.width() + 2 <= usize::from(area.width);
-        if term.gap_ms > 0 && fits { cause.padded(widest) + gap } else { cause }
-    };
-    canvas.lines(area, causes.into_iter().zip(terms.iter().rev()).map(line));
+/// Draws a line for each election, newest first, with the time for which the cluster had no leader if that fits.
+fn draw_elections(canvas: &mut Canvas<'_>, area: Rect, model: &Model, terms: &[LeaderTerm]) {
+    let newest_indexes = (0..terms.len()).rev().take(area.height.into());
+    let mut lines: Vec<Text> =
+        newest_indexes.map(|index| describe_election(model, &terms[index], terms[..index].last())).collect();
+    let widest_line = lines.iter().map(Text::width).max().unwrap_or(0);
+    for (line, term) in lines.iter_mut().zip(terms.iter().rev()) {
+        let outage = dim("   no leader for ") + plain(time::precise(term.gap_ms));
+        if term.gap_ms > 0 && widest_line + outage.width() <= wrap_width(area) {
+            *line = std::mem::take(line).padded(widest_line) + outage;
+        }
+    }
+    canvas.lines(area, lines);
 }
 
-/// The terms that fit, with their places.
+/// Maps the newest terms to columns. Each term gets a minimum width, and the remaining columns are shared in proportion
+/// to the durations of the terms.
 struct Timeline<'a> {
     terms: &'a [LeaderTerm],
-    /// The first column of each term, and then the column after the line.
+    /// The first column of each term, followed by the first column after the time line.
     edges: Vec<u16>,
     now_ms: i64,
 }
 
 impl<'a> Timeline<'a> {
-    fn new(all: &'a [LeaderTerm], x: u16, width: u16, now_ms: i64) -> Option<Self> {
-        let terms = &all[all.len().saturating_sub(usize::from(width / TERM_MIN))..];
-        let from_ms = terms.first()?.from_ms;
-        let shared = width - to_u16(terms.len()) * TERM_MIN;
-        let edge = |(term, before): (&LeaderTerm, u16)| {
-            x + before * TERM_MIN + share(term.from_ms - from_ms, now_ms - from_ms, shared)
-        };
-        let mut edges: Vec<u16> = terms.iter().zip(0..).map(edge).chain([x + width]).collect();
-        // The times of elections come from several clocks.
+    /// Lays out as many of the newest terms as fit into `width` columns from `x` on. `None` if there is no such term.
+    fn new(all_terms: &'a [LeaderTerm], x: u16, width: u16, now_ms: i64) -> Option<Self> {
+        let max_terms = usize::from(width / MIN_TERM_WIDTH);
+        let terms = &all_terms[all_terms.len().saturating_sub(max_terms)..];
+        let start_ms = terms.first()?.from_ms;
+        let proportional_width = width - to_u16(terms.len()) * MIN_TERM_WIDTH;
+
+        let mut edges = Vec::new();
+        for (index, term) in terms.iter().enumerate() {
+            let offset = scale_to_columns(term.from_ms - start_ms, now_ms - start_ms, proportional_width);
+            edges.push(x + to_u16(index) * MIN_TERM_WIDTH + offset);
+        }
+        edges.push(x + width);
+        // The times of the elections come from the clocks of different managers, so they may be out of order.
         edges.sort_unstable();
         Some(Self { terms, edges, now_ms })
     }
 
-    fn end(&self) -> u16 {
+    fn start_x(&self) -> u16 {
+        self.edges[0]
+    }
+
+    fn end_x(&self) -> u16 {
         self.edges[self.terms.len()]
     }
 
-    /// The column of a time.
-    fn x(&self, at_ms: i64) -> u16 {
-        let Some(at) = self.terms.iter().rposition(|term| term.from_ms <= at_ms) else { return self.edges[0] };
-        let from_ms = self.terms[at].from_ms;
-        let until_ms = self.terms.get(at + 1).map_or(self.now_ms, |next| next.from_ms);
-        let width = self.edges[at + 1] - self.edges[at];
-        self.edges[at] + share(at_ms - from_ms, until_ms - from_ms, width.saturating_sub(1))
-    }
-
-    /// Since when a manager is unreachable is only known if that has ended its term.
-    fn unreachable_from(&self, manager: &Manager<'_>) -> u16 {
-        let led = manager.status.filter(|status| status.role == "leader");
-        match self.terms.iter().find(|term| led.is_some_and(|status| status.term == term.term)) {
-            Some(term) => self.x(term.until_ms.unwrap_or(self.now_ms)),
-            None => self.end() - TERM_MIN,
-        }
-    }
-
-    fn draw_manager(&self, canvas: &mut Canvas<'_>, y: u16, manager: &Manager<'_>) {
-        let rule = |canvas: &mut Canvas<'_>, from: u16, to: u16, symbol: char, tone| {
-            let width = to.saturating_sub(from);
-            canvas.text((from, y), width, styled(symbol.to_string().repeat(width.into()), tone));
+    /// The column that stands for this time.
+    fn x_at(&self, at_ms: i64) -> u16 {
+        let Some(index) = self.terms.iter().rposition(|term| term.from_ms <= at_ms) else { return self.start_x() };
+        let from_ms = self.terms[index].from_ms;
+        let until_ms = match self.terms.get(index + 1) {
+            Some(next_term) => next_term.from_ms,
+            None => self.now_ms,
         };
-        rule(canvas, self.edges[0], self.end(), symbol::EMPTY, Tone::Line);
-        if manager.lost.is_some() {
-            rule(canvas, self.unreachable_from(manager), self.end(), symbol::BROKEN_RULE, Tone::Line);
+        let term_width = self.edges[index + 1] - self.edges[index];
+        self.edges[index] + scale_to_columns(at_ms - from_ms, until_ms - from_ms, term_width.saturating_sub(1))
+    }
+
+    /// The column from which an unreachable manager's line is dashed. The time of the failure is only known for a
+    /// leader, whose term it has ended. For other managers, only the end of the line is dashed.
+    fn unreachable_from_x(&self, manager: &Manager<'_>) -> u16 {
+        if let Some(status) = manager.status
+            && status.role == "leader"
+            && let Some(term) = self.terms.iter().find(|term| term.term == status.term)
+        {
+            return self.x_at(term.until_ms.unwrap_or(self.now_ms));
         }
-        for (at, term) in self.terms.iter().enumerate().filter(|(_, term)| term.leader == manager.node.id) {
-            let tone = term_tone(Some(term.term));
-            let start = self.edges[at];
-            let last = match term.until_ms {
-                Some(until_ms) => self.x(until_ms).max(start + 1),
-                None => self.end() - 1,
-            };
-            rule(canvas, start, last, symbol::FULL, tone);
-            if term.cause.is_some() {
-                canvas.text((start, y), 1, warning(symbol::KEY));
+        self.end_x() - MIN_TERM_WIDTH
+    }
+
+    /// Draws a manager's time line, with a bar for each term in which it was the leader.
+    fn draw_manager(&self, canvas: &mut Canvas<'_>, y: u16, manager: &Manager<'_>) {
+        fill_columns(canvas, self.start_x()..self.end_x(), y, symbol::EMPTY, Tone::Line);
+        if manager.lost.is_some() {
+            fill_columns(canvas, self.unreachable_from_x(manager)..self.end_x(), y, symbol::BROKEN_RULE, Tone::Line);
+        }
+        for (index, term) in self.terms.iter().enumerate() {
+            if term.leader == manager.node.id {
+                self.draw_term(canvas, y, index);
             }
-            let end = match self.terms.get(at + 1) {
-                Some(next) if next.cause == Some(TermCause::LeaderLost) => bad(symbol::BAD),
-                None if term.until_ms.is_some() => bad(symbol::BAD),
-                Some(_) => styled(symbol::END.to_string(), tone),
-                None => styled(symbol::NOW.to_string(), tone),
-            };
-            canvas.text((last, y), 1, end);
         }
     }
 
-    /// Writes the time of each election below it, from the newest one, unless the next time is in the way.
-    fn draw_times(&self, canvas: &mut Canvas<'_>, y: u16) {
-        let mut taken = canvas.right((self.edges[0], y), self.end() - self.edges[0], dim(" now"));
+    /// Draws the bar of one term. It starts with a marker for the election, and its end shows how the term has ended.
+    fn draw_term(&self, canvas: &mut Canvas<'_>, y: u16, index: usize) {
+        let term = &self.terms[index];
+        let tone = term_tone(Some(term.term));
+        let first_x = self.edges[index];
+        let last_x = match term.until_ms {
+            Some(until_ms) => self.x_at(until_ms).max(first_x + 1),
+            None => self.end_x() - 1,
+        };
+        fill_columns(canvas, first_x..last_x, y, symbol::FULL, tone);
+        if term.cause.is_some() {
+            canvas.text((first_x, y), 1, warning(symbol::KEY));
+        }
+
+        let end_marker = match self.terms.get(index + 1) {
+            Some(next_term) if next_term.cause == Some(TermCause::LeaderLost) => bad(symbol::BAD),
+            Some(_) => styled(symbol::END.to_string(), tone),
+            None if term.until_ms.is_some() => bad(symbol::BAD),
+            None => styled(symbol::NOW.to_string(), tone),
+        };
+        canvas.text((last_x, y), 1, end_marker);
+    }
+
+    /// Labels each election with its time, from right to left. A label is skipped if it would overlap a newer one.
+    fn draw_axis(&self, canvas: &mut Canvas<'_>, y: u16) {
+        let mut occupied_from_x = canvas.right((self.start_x(), y), self.end_x() - self.start_x(), dim(" now"));
         for (term, x) in self.terms.iter().zip(&self.edges).rev() {
             let time = time::clock_or_day(self.now_ms, term.from_ms);
-            let width = to_u16(time.len());
-            if x + width <= taken {
-                canvas.text((x - 1, y), width + 2, dim(format!(" {time} ")));
-                taken = x - 1;
+            if x + to_u16(time.len()) <= occupied_from_x {
+                let label = format!(" {time} ");
+                occupied_from_x = x - 1;
+                canvas.text((occupied_from_x, y), to_u16(label.len()), dim(label));
             }
         }
     }
 }
 
-/// `part` of `whole`, as a number of columns.
-fn share(part: i64, whole: i64, columns: u16) -> u16 {
-    let exact = i128::from(part.clamp(0, whole.max(0))) * i128::from(columns) / i128::from(whole.max(1));
-    u16::try_from(exact).unwrap_or(columns)
+fn fill_columns(canvas: &mut Canvas<'_>, columns: Range<u16>, y: u16, glyph: char, tone: Tone) {
+    canvas.text((columns.start, y), to_u16(columns.len()), styled(glyph.to_string().repeat(columns.len()), tone));
 }
 
-fn cause(model: &Model, term: &LeaderTerm, before: Option<&LeaderTerm>) -> Text {
+/// Converts the fraction `part / whole` into a number of columns between 0 and `width`.
+fn scale_to_columns(part: i64, whole: i64, width: u16) -> u16 {
+    let columns = i128::from(part.clamp(0, whole.max(0))) * i128::from(width) / i128::from(whole.max(1));
+    u16::try_from(columns).unwrap_or(width)
+}
+
+/// Says who won a term, and why there was an election.
+fn describe_election(model: &Model, term: &LeaderTerm, previous_term: Option<&LeaderTerm>) -> Text {
     let view = &model.cluster;
-    let what = match before {
+    let event = match previous_term {
         None => "was elected".to_owned(),
-        Some(before) if before.leader == term.leader => "was elected again".to_owned(),
-        Some(before) if term.cause == Some(TermCause::LeaderLost) => {
-            format!("was elected after {} became unreachable", view.hostname(&before.leader))
+        Some(previous) if previous.leader == term.leader => "was elected again".to_owned(),
+        Some(previous) if term.cause == Some(TermCause::LeaderLost) => {
+            format!("was elected after {} became unreachable", view.hostname(&previous.leader))
         }
-        Some(before) => format!("took over when {} was asked to step down", view.hostname(&before.leader)),
+        Some(previous) => format!("took over when {} was asked to step down", view.hostname(&previous.leader)),
     };
     let number = styled(format!("term {:<3} ", term.term), term_tone(Some(term.term)));
-    number + strong(view.hostname(&term.leader)) + plain(format!(" {what}"))
+    number + strong(view.hostname(&term.leader)) + plain(format!(" {event}"))
 }

@@ -4,112 +4,144 @@ use ratatui::layout::Rect;
 use wardroom_view::managers::{LAG_NOTED, Manager, Quorum};
 use wardroom_view::{format, time};
 
-use super::cells::{Window, cell};
+use super::cells::{Window, slot_cell};
 use crate::model::geometry::NO_ROW;
 use crate::model::{ListId, Model};
 use crate::rows::lists::cluster::raft::logs::{Log, Logs, Slot};
 use crate::rows::lists::cluster::raft::{entries, fault_tolerance, name};
 use crate::screens::Canvas;
+use crate::screens::parts::layout::{
+    COLUMN_GAP, MARGIN, MARKER_WIDTH, TITLE_HEIGHT, blank_line_if, content_width, width_from, wrap_width,
+};
 use crate::screens::parts::list;
-use crate::theme::symbol;
-use crate::widgets::{Text, accent, bad, below, dim, good, strong, to_u16, warning};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, accent, bad, below, dim, good, strong, styled, to_u16, warning};
 
-/// The width of the column of names. The shortest one fits every role.
-const NAME_MIN: u16 = 15;
-const NAME_MAX: u16 = 24;
-const LONG_LEGEND_FROM: usize = 66;
+/// The limits for the width of the column of names. Every role fits below a name even at the minimum width.
+const MIN_NAME_WIDTH: u16 = 15;
+const MAX_NAME_WIDTH: u16 = 24;
+/// From this width on, the legend uses its longer wording.
+const MIN_WIDTH_FOR_LONG_LEGEND: usize = 66;
+/// The minimum number of free columns between the legend and the fault tolerance on the same line.
+const LEGEND_GAP: usize = 3;
+/// The lines above the logs: the headings of the terms, and the arrow that points to the selected entry.
+const HEADER_HEIGHT: u16 = 2;
 
-/// How many lines a manager gets.
+/// How many lines each manager gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Density {
-    Roomy,
+    Spacious,
     Compact,
     OneLine,
 }
 
 impl Density {
-    fn lines(self) -> u16 {
+    fn lines_per_manager(self) -> u16 {
         match self {
-            Self::Roomy => 3,
+            Self::Spacious => 3,
             Self::Compact => 2,
             Self::OneLine => 1,
         }
     }
 
-    /// The height of the section. The title, the terms, the selection and the commit line's name have a line each.
-    pub fn height(self, managers: u16) -> u16 {
-        let others = if self == Self::Roomy { 6 } else { 4 };
-        managers.saturating_mul(self.lines()).saturating_add(others)
+    fn gap_below_title(self) -> u16 {
+        blank_line_if(self == Self::Spacious)
+    }
+
+    /// The lines below the logs. The label of the commit line and the legend share one line unless space is plentiful.
+    fn footer_height(self) -> u16 {
+        if self == Self::Spacious { 2 } else { 1 }
+    }
+
+    /// The height of the whole section.
+    pub fn section_height(self, manager_count: u16) -> u16 {
+        let fixed_height = TITLE_HEIGHT + self.gap_below_title() + HEADER_HEIGHT + self.footer_height();
+        manager_count.saturating_mul(self.lines_per_manager()).saturating_add(fixed_height)
     }
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, density: Density) {
-    let is_roomy = density == Density::Roomy;
+    // The fault tolerance goes next to the legend if it fits there. That frees the title line for the commit rule.
+    let is_spacious = density == Density::Spacious;
     let tolerance = fault_tolerance(&model.cluster);
-    let has_wide_footer =
-        is_roomy && legend(logs, 2, usize::MAX).width() + tolerance.width() + 5 <= usize::from(area.width);
-    let note = match model.list(ListId::Managers) {
-        Some(list) if !list.filter.is_empty() => list::condition(list, &[]),
-        _ if has_wide_footer => commit_rule(model),
-        _ => tolerance.clone(),
+    let is_tolerance_in_footer =
+        is_spacious && legend(logs, 2, usize::MAX).width() + LEGEND_GAP + tolerance.width() <= wrap_width(area);
+    let note = if let Some(list) = model.list(ListId::Managers)
+        && !list.filter.is_empty()
+    {
+        list::settings_note(list, &[])
+    } else if is_tolerance_in_footer {
+        commit_rule(model)
+    } else {
+        tolerance.clone()
     };
     let inner = canvas.section(area, "Replicated log", note, list::is_focused(model, ListId::Managers));
-    let inner = below(inner, u16::from(is_roomy));
-    let footer = if is_roomy { 2 } else { 1 };
-    if inner.height < 3 + footer {
+    let inner = below(inner, density.gap_below_title());
+    let logs_height = inner.height.saturating_sub(HEADER_HEIGHT + density.footer_height());
+    if logs_height == 0 {
         return;
     }
-    let selected = entries::selected(model);
-    // The ends of the logs leave the screen only if the user goes back.
-    let window = window(inner, logs, if selected == model.screen_cache.followed_entry { None } else { selected });
-    let rows = Rect { y: inner.y + 2, height: inner.height - 2 - footer, ..inner };
+
+    // The window shows the ends of the logs, unless the user has selected another entry than the screen did by itself.
+    let selected_index = entries::selected(model);
+    let user_selection = if selected_index == model.screen_cache.followed_entry { None } else { selected_index };
+    let window = fit_window(inner, logs, user_selection.unwrap_or(logs.newest));
     draw_headings(canvas, inner.y, logs, &window);
-    if let Some(selected) = selected {
-        let x =
-            if selected <= window.earlier() { window.earlier_x + window.earlier_width - 1 } else { window.x(selected) };
+    if let Some(index) = selected_index {
+        let is_before_window = index <= window.earlier_count();
+        let x = if is_before_window { window.earlier_x + window.earlier_width - 1 } else { window.x(index) };
         canvas.text((x, inner.y + 1), 1, strong(symbol::DOWN));
     }
-    // The remarks are drawn over the line, so that it never cuts a word.
-    let label_x = draw_commit_line(canvas, rows, logs, &window);
-    draw_managers(canvas, rows, model, logs, &window, density);
 
-    let last = (inner.x + 1, inner.bottom() - 1);
-    let room = if is_roomy { inner.width - 2 } else { label_x.saturating_sub(inner.x + 3) };
-    canvas.text(last, room, legend(logs, window.cell_width(), room.into()));
-    if has_wide_footer {
-        canvas.right(last, inner.width - 2, tolerance);
+    // The commit line is drawn first, so that it never cuts through the words of a manager's remarks.
+    let logs_area = Rect { y: inner.y + HEADER_HEIGHT, height: logs_height, ..inner };
+    let commit_label_x = draw_commit_line(canvas, logs_area, logs, &window);
+    draw_managers(canvas, logs_area, model, logs, &window, density);
+
+    let legend_x = inner.x + MARGIN;
+    let legend_y = inner.bottom() - 1;
+    let legend_width =
+        if is_spacious { content_width(inner) } else { commit_label_x.saturating_sub(legend_x + COLUMN_GAP) };
+    canvas.text((legend_x, legend_y), legend_width, legend(logs, window.cell_width(), legend_width.into()));
+    if is_tolerance_in_footer {
+        canvas.right((legend_x, legend_y), content_width(inner), tolerance);
     }
 }
 
 fn commit_rule(model: &Model) -> Text {
     match Quorum::of(&model.cluster).members {
         0 | 1 => dim("an entry is committed once the manager has stored it"),
-        all => dim(format!("an entry is committed once {} of {all} managers have stored it", all / 2 + 1)),
+        total => dim(format!("an entry is committed once {} of {total} managers have stored it", total / 2 + 1)),
     }
 }
 
-/// The cells get the room between the names and the last indexes.
-fn window(area: Rect, logs: &Logs<'_>, selected: Option<u64>) -> Window {
-    let widest = logs.all.iter().map(|log| name(&log.manager).width() + 2).max().unwrap_or(0);
-    let names = to_u16(widest).clamp(NAME_MIN, NAME_MAX).min(area.width / 3);
-    let figures = to_u16(format::number(logs.newest).len()) + 1;
-    let width = area.width.saturating_sub(names + figures + 2);
-    Window::new(area.x + 1 + names, width, logs.newest, selected.unwrap_or(logs.newest))
+/// Fits a window around the selected entry into the space between the managers' names and their last indexes.
+fn fit_window(area: Rect, logs: &Logs<'_>, selected_index: u64) -> Window {
+    let widest_name = logs.all.iter().map(|log| name(&log.manager).width()).max().unwrap_or(0);
+    let name_width = (to_u16(widest_name) + COLUMN_GAP).clamp(MIN_NAME_WIDTH, MAX_NAME_WIDTH).min(area.width / 3);
+    let width = content_width(area).saturating_sub(name_width + last_index_width(logs));
+    Window::new(area.x + MARGIN + name_width, width, logs.newest, selected_index)
+}
+
+/// The width of the column with each log's last index, including a space before it.
+fn last_index_width(logs: &Logs<'_>) -> u16 {
+    to_u16(format::number(logs.newest).len()) + 1
 }
 
 fn draw_headings(canvas: &mut Canvas<'_>, y: u16, logs: &Logs<'_>, window: &Window) {
-    if window.earlier() > 0 {
-        // The text may be wider than its bar. There is room above the names.
-        let earlier = dim(format!("{} earlier", format::number(window.earlier())));
-        let end = window.earlier_x + window.earlier_width;
-        let width = to_u16(earlier.width()).max(window.earlier_width).min(NAME_MIN).min(end);
-        canvas.text((window.earlier_x.min(end - width), y), width, earlier);
+    if window.earlier_count() > 0 {
+        // If the heading is wider than its bar, it extends to the left, into the free space above the names.
+        let heading = dim(format!("{} earlier", format::number(window.earlier_count())));
+        let bar_end = window.earlier_x + window.earlier_width;
+        let width = to_u16(heading.width()).max(window.earlier_width).min(MIN_NAME_WIDTH).min(bar_end);
+        canvas.text((window.earlier_x.min(bar_end - width), y), width, heading);
     }
     for (x, heading) in window.term_headings(logs) {
         canvas.text((x, y), window.right() - x, heading);
     }
 }
 
+/// Draws the logs of as many managers as fit, scrolled to the selected manager.
 fn draw_managers(
     canvas: &mut Canvas<'_>,
     area: Rect,
@@ -119,32 +151,37 @@ fn draw_managers(
     density: Density,
 ) {
     let Some(list) = model.list(ListId::Managers) else { return };
-    let lines = density.lines();
-    let fitting = usize::from(area.height / lines);
+    let manager_height = density.lines_per_manager();
+    let visible_count = usize::from(area.height / manager_height);
     let selected = logs.all.iter().position(|log| list.selected.as_ref() == Some(&log.manager.node.id));
-    let from = canvas.geometry.viewport(ListId::Managers, list).scroll_to(selected, logs.all.len(), fitting);
-    let mut rows_of_lines = Vec::new();
-    for (at, log) in logs.all.iter().enumerate().skip(from).take(fitting) {
-        let place = Rect { y: area.y + to_u16(rows_of_lines.len()), height: lines, ..area };
-        draw_manager(canvas, place, logs, log, window);
-        draw_remarks(canvas, below(place, 1), window, remarks(model, logs, log));
-        if selected == Some(at) && list::is_focused(model, ListId::Managers) {
-            canvas.select(Rect { width: window.earlier_x - area.x - 1, height: 1, ..place });
+    let first = canvas.geometry.viewport(ListId::Managers, list).scroll_to(selected, logs.all.len(), visible_count);
+
+    let mut row_of_line = Vec::new();
+    for (index, log) in logs.all.iter().enumerate().skip(first).take(visible_count) {
+        let manager_area = Rect { y: area.y + to_u16(row_of_line.len()), height: manager_height, ..area };
+        draw_manager(canvas, manager_area, logs, log, window);
+        draw_remarks(canvas, below(manager_area, 1), window, remarks(model, logs, log));
+        if selected == Some(index) && list::is_focused(model, ListId::Managers) {
+            let name_area = Rect { width: window.earlier_x - area.x - MARGIN, height: 1, ..manager_area };
+            canvas.select(name_area);
         }
-        // A filter hides no log, because the logs are there to be compared. It only limits the selection.
+        // A filter hides no log, because the logs are there to be compared. It only limits what can be selected.
         let row = list.keys.iter().position(|key| *key == log.manager.node.id).unwrap_or(NO_ROW);
-        rows_of_lines.extend(std::iter::repeat_n(row, lines.into()));
+        row_of_line.extend(std::iter::repeat_n(row, manager_height.into()));
     }
-    canvas.geometry.viewport(ListId::Managers, list).set_lines(area, rows_of_lines);
+    canvas.geometry.viewport(ListId::Managers, list).set_lines(area, row_of_line);
 }
 
+/// Draws a manager's name with its role below it, the cells of its log, and its last index.
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>, log: &Log<'_>, window: &Window) {
-    let names = (window.earlier_x - area.x).saturating_sub(2);
-    canvas.text((area.x + 1, area.y), names, name(&log.manager));
+    let name_x = area.x + MARGIN;
+    let name_width = window.earlier_x.saturating_sub(name_x + 1);
+    canvas.text((name_x, area.y), name_width, name(&log.manager));
     if area.height > 1 {
-        canvas.text((area.x + 3, area.y + 1), names.saturating_sub(2), role(&log.manager));
+        canvas.text((name_x + MARKER_WIDTH, area.y + 1), name_width.saturating_sub(MARKER_WIDTH), role(&log.manager));
     }
-    let Some(last) = log.last_index() else {
+
+    let Some(last_index) = log.last_index() else {
         canvas.text((window.earlier_x, area.y), window.right() - window.earlier_x, dim("its log is unknown"));
         return;
     };
@@ -152,43 +189,49 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>, log: &Log<
     for index in window.indexes.clone() {
         canvas.text((window.x(index), area.y), area.width, window.cell(logs, log, index));
     }
-    let figure = format::number(last);
-    let figure = if log.manager.lag >= LAG_NOTED { warning(figure) } else { dim(figure) };
-    canvas.right((window.right(), area.y), to_u16(format::number(logs.newest).len()) + 1, figure);
+    let tone = if log.manager.lag >= LAG_NOTED { Tone::Warning } else { Tone::Dim };
+    canvas.right((window.right(), area.y), last_index_width(logs), styled(format::number(last_index), tone));
 }
 
 fn role(manager: &Manager<'_>) -> Text {
-    match manager.status {
-        _ if manager.lost.is_some() => bad("unreachable"),
-        None => dim("no status"),
-        Some(_) if manager.lacks_quorum() => warning("no quorum"),
-        Some(_) if manager.leads() => accent("leader"),
-        Some(_) if manager.is_stalled => warning("stalled"),
-        Some(status) => dim(&status.role),
+    if manager.lost.is_some() {
+        return bad("unreachable");
+    }
+    let Some(status) = manager.status else { return dim("no status") };
+    if manager.lacks_quorum() {
+        warning("no quorum")
+    } else if manager.leads() {
+        accent("leader")
+    } else if manager.is_stalled {
+        warning("stalled")
+    } else {
+        dim(&status.role)
     }
 }
 
-/// How the log differs from the leader's, and how old that knowledge is.
+/// Says how a manager's log differs from the leader's, and how old that information is.
 fn remarks(model: &Model, logs: &Logs<'_>, log: &Log<'_>) -> Vec<Text> {
-    let Some(last) = log.last_index() else { return Vec::new() };
+    let Some(last_index) = log.last_index() else { return Vec::new() };
     let manager = &log.manager;
+    let abandoned_count = logs.abandoned(log);
+    let missing_count = logs.committed.saturating_sub(last_index);
+
     let mut remarks = Vec::new();
+    if abandoned_count > 0 {
+        let term = logs.term_of(log, last_index).unwrap_or_default();
+        remarks.push(bad(format!("{} of term {term} never committed", entry_count(abandoned_count as u64))));
+    } else if missing_count >= LAG_NOTED || (missing_count > 0 && !manager.answers()) {
+        remarks.push(warning(format!("{} behind", entry_count(missing_count))));
+    }
     if manager.lost.is_some() {
         remarks.push(dim(match manager.status {
             Some(status) => format!("last known log, {}", time::clock_or_day(model.now_ms, status.at_ms)),
             None => "last known log, from the leader".to_owned(),
         }));
     }
-    let abandoned = logs.abandoned(log);
-    let behind = logs.committed.saturating_sub(last);
-    if abandoned > 0 {
-        let term = logs.term_of(log, last).unwrap_or_default();
-        remarks.insert(0, bad(format!("{} of term {term} never committed", entry_count(abandoned as u64))));
+    if abandoned_count > 0 {
         remarks.push(dim("discarded when this manager reconnects"));
-    } else if behind >= LAG_NOTED || (behind > 0 && !manager.answers()) {
-        remarks.insert(0, warning(format!("{} behind", entry_count(behind))));
-    }
-    if abandoned == 0 && logs.is_deposed(log) {
+    } else if logs.is_deposed(log) {
         remarks.push(dim("former leader; any entries it adds stay uncommitted"));
     }
     remarks
@@ -198,53 +241,57 @@ fn entry_count(count: u64) -> String {
     if count == 1 { "1 entry".to_owned() } else { format!("{} entries", format::number(count)) }
 }
 
-/// Puts as many remarks on a line as fit before the end of the cells. A single line may cross the commit line.
+/// Draws the remarks below a manager's cells, with as many on each line as fit. Lines are broken before the end of the
+/// cells, unless there is only one line.
 fn draw_remarks(canvas: &mut Canvas<'_>, area: Rect, window: &Window, remarks: Vec<Text>) {
+    const SEPARATOR: &str = "; ";
+
     let x = window.earlier_x;
-    let width = area.right().saturating_sub(x + 1);
-    let room = if area.height == 1 { width } else { (window.right() - x).saturating_sub(2) };
+    let full_width = width_from(area, x);
+    let line_width = if area.height == 1 { full_width } else { (window.right() - x).saturating_sub(COLUMN_GAP) };
     let mut lines: Vec<Text> = Vec::new();
     for remark in remarks {
         match lines.last_mut() {
-            Some(line) if to_u16(line.width() + remark.width() + 2) <= room => {
-                *line = std::mem::take(line) + dim("; ") + remark;
+            Some(line) if line.width() + SEPARATOR.len() + remark.width() <= usize::from(line_width) => {
+                *line = std::mem::take(line) + dim(SEPARATOR) + remark;
             }
             _ => lines.push(remark),
         }
     }
     for (y, line) in (area.y..area.bottom()).zip(lines) {
-        canvas.text((x, y), width, line);
+        canvas.text((x, y), full_width, line);
     }
 }
 
-/// Draws the line behind the last committed entry, and its name below the rows. Returns where the name begins.
-fn draw_commit_line(canvas: &mut Canvas<'_>, rows: Rect, logs: &Logs<'_>, window: &Window) -> u16 {
+/// Draws a vertical line after the last committed entry, and its label below the logs. If that entry is outside the
+/// window, the label points in its direction instead. Returns the column at which the label begins.
+fn draw_commit_line(canvas: &mut Canvas<'_>, logs_area: Rect, logs: &Logs<'_>, window: &Window) -> u16 {
     let x = window.x(logs.committed + 1) - 1;
-    let is_later = logs.committed > *window.indexes.end();
-    let end = if is_later {
+    let pointer = if logs.committed > *window.indexes.end() {
         symbol::RIGHT
-    } else if logs.committed < window.earlier() {
+    } else if logs.committed < window.earlier_count() {
         symbol::LEFT
     } else {
-        for y in rows.y - 1..rows.bottom() {
+        for y in logs_area.y - 1..logs_area.bottom() {
             canvas.text((x, y), 1, good(symbol::VERTICAL));
         }
-        symbol::CORNERS[2]
+        let [_, _, bottom_right_corner, _] = symbol::CORNERS;
+        bottom_right_corner
     };
-    let label = good(format!("committed {} {end}", format::number(logs.committed)));
-    canvas.right((rows.x + 1, rows.bottom()), x - rows.x, label)
+    let label = good(format!("committed {} {pointer}", format::number(logs.committed)));
+    canvas.right((logs_area.x + MARGIN, logs_area.bottom()), x - logs_area.x, label)
 }
 
-/// As much of it as fits into `width` columns.
+/// Explains the kinds of cells. Items that do not fit into `width` are left out.
 fn legend(logs: &Logs<'_>, cell_width: usize, width: usize) -> Text {
-    let uncommitted = if width < LONG_LEGEND_FROM { "not committed" } else { "stored, not committed" };
+    let uncommitted = if width < MIN_WIDTH_FOR_LONG_LEGEND { "not committed" } else { "stored, not committed" };
     let mut items = vec![(Slot::Committed, "committed"), (Slot::Uncommitted, uncommitted), (Slot::Missing, "missing")];
     if logs.all.iter().any(|log| logs.slot(log, 1) == Slot::Snapshot) {
         items.push((Slot::Snapshot, "snapshot"));
     }
     let mut legend = Text::default();
-    for (slot, words) in items {
-        let item = cell(slot, logs.term(logs.committed), cell_width) + dim(format!(" {words}  "));
+    for (slot, label) in items {
+        let item = slot_cell(slot, logs.term(logs.committed), cell_width) + dim(format!(" {label}  "));
         if legend.width() + item.width() <= width {
             legend = legend + item;
         }
