@@ -27,7 +27,7 @@ use crate::reads::Reading;
 /// How long a read receipt waits for others, so that one report and one entry of the managers' log contain them all.
 const READS_PAUSE: Duration = Duration::from_millis(200);
 /// The size limits of a report. A manager stores each report as one entry of its log, and refuses one of about 1 MiB or
-/// with more than 2000 tasks and receipts. An inventory may have 8000, because it cannot be split.
+/// with more than 2000 tasks or more than 2000 receipts. An inventory may have 8000, because it cannot be split.
 const ITEMS_MAX: usize = 1900;
 const INVENTORY_ITEMS_MAX: usize = 7900;
 const BYTES_MAX: usize = 960 * 1024;

@@ -94,7 +94,7 @@ pub struct Insertion<'a> {
 }
 
 impl Insertion<'_> {
-    /// Separates the two targets. It is unambiguous, because the target of a file cannot contain `..`.
+    /// Separates the two targets. It is unambiguous, because no component of a target can start with `..`.
     const SEPARATOR: &'static str = "/../";
 
     /// Returns the combined target that identifies the insertion in its receipts and in its file record.

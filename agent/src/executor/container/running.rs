@@ -148,7 +148,7 @@ impl Container {
         }
     }
 
-    /// Takes over the container of an earlier run, which already has links at the `absolute_paths` paths.
+    /// Takes over the container of an earlier run, which already has links at the `absolute_paths`.
     pub(super) async fn adopt(&mut self, job: &Job, absolute_paths: &[String]) {
         self.networks_in_use = networks::adopt_networks(job).await;
         self.links.extend(absolute_paths.iter().cloned());
@@ -171,7 +171,7 @@ impl Container {
         Ok(image)
     }
 
-    /// Creates the links at those `absolute_paths` paths that have none yet.
+    /// Creates the links at those `absolute_paths` that have none yet.
     async fn add_links(&mut self, absolute_paths: &[String]) -> Result<(), SetUpError> {
         let new_paths: Vec<String> =
             absolute_paths.iter().filter(|path| !self.links.contains(*path)).cloned().collect();
