@@ -9,15 +9,17 @@ use wardroom_api::v1::{Confidential, LogsRequest};
 use crate::lesson;
 use crate::operations::{Call, Job};
 
-/// Matches an answer with its request. An answer that no page waits for is dropped.
+/// Matches a response with its request. A response that nothing waits for any more is dropped.
 pub type RequestId = u64;
 
 #[derive(Debug)]
 pub enum Effect {
+    /// Makes an API call. The result arrives as `Msg::Response`.
     Call(RequestId, Call),
-    /// Runs commands, or makes their plans.
+    /// Runs wardroom commands in the background, either to get their plans or to carry them out.
     Run(RequestId, Job),
-    /// Finds out what is at a path on this machine, and how the path could go on.
+    /// Looks up the file at a path on this machine, and the possible completions of that path.
+    // RENAME: LookUpPath
     LookAtPath(RequestId, String),
     /// Reads the output of tasks until `StopLogs`. Only one stream runs at a time.
     ReadLogs(RequestId, LogsRequest),
@@ -25,10 +27,12 @@ pub enum Effect {
     /// Copies a name to the terminal's clipboard.
     Copy(String),
     /// Copies a token or key to the clipboard, when the user asks for it.
+    // RENAME: CopyConfidential
     CopyHidden(Confidential),
     /// Opens the console on the cluster of another context.
+    // RENAME: SwitchContext
     Switch(String),
-    /// Ends the console, and runs this command of the program in its place.
+    /// Ends the console, and runs this wardroom command instead, such as `demo`.
     Start(&'static str),
     /// Reconnects the watch stream at once, without the pause between two attempts.
     Reconnect,
@@ -41,12 +45,13 @@ pub enum Effect {
     Quit,
 }
 
-/// The answer to [`Effect::LookAtPath`].
+/// The result of looking up a path that the user has typed.
 #[derive(Debug)]
 pub struct PathInfo {
     /// A description of the file, without its content.
     pub file: Result<String, ReadFileError>,
-    /// The names in its folder that begin like its last part, sorted. That of a folder ends with a slash.
+    /// The possible completions: the sorted names in the path's directory that start with its last component. The name
+    /// of a directory ends with a slash.
     pub names: Vec<String>,
 }
 
@@ -61,16 +66,19 @@ pub enum ReadFileError {
     Timeout { path: String },
 }
 
-/// Why [`Effect::Edit`] has no text.
+/// Why [`Effect::Edit`] could not return the edited text.
 #[derive(Debug, thiserror::Error)]
 pub enum EditorError {
     #[error("no in-memory directory was found: $XDG_RUNTIME_DIR or /dev/shm must be on a tmpfs")]
+    // RENAME: NoInMemoryDirectory
     NoFolderInMemory,
     #[error("cannot write to {}: {source}", parent.display())]
+    // RENAME: CreateDirectory
     CreateFolder { parent: PathBuf, source: io::Error },
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
     #[error("cannot parse $EDITOR: unclosed quote in {command}")]
+    // RENAME: UnclosedQuote
     OpenQuote { command: String },
     #[error("cannot start {program}: {source}; set $EDITOR to a terminal editor")]
     Start { program: String, source: io::Error },

@@ -51,7 +51,7 @@ use std::io;
 
 use crossterm::event::EventStream;
 use futures_util::future::LocalBoxFuture;
-use futures_util::stream::{self, StreamExt};
+use futures_util::stream::{self, Stream, StreamExt};
 use tokio::sync::mpsc;
 use wardroom_api::Client;
 use wardroom_commands::arguments::Background;
@@ -67,8 +67,8 @@ use runtime::feed;
 use runtime::terminal::{self, EarlyInput, Screen, TerminalScreen};
 use theme::Theme;
 
-/// Limit for waiting messages from the feed and the effects.
-const INBOX: usize = 256;
+/// The number of messages from the feed and from effects that may wait for the event loop.
+const INBOX_CAPACITY: usize = 256;
 
 #[derive(Debug, thiserror::Error)]
 pub enum TuiError {
@@ -85,58 +85,74 @@ pub fn run(client: Client, options: TuiOptions) -> LocalBoxFuture<'static, Resul
         if !terminal::is_usable() {
             return Err(TuiError::NoTerminal);
         }
-        let is_ascii = options.ascii || ascii_terminal();
-        // Listen before the size is read, so that no later change of the size is missed.
+
+        let is_ascii = options.ascii || is_ascii_terminal();
+        // Listen for signals before the terminal's size is read, so that no later resize is missed.
         let signals = Signals::listen().map_err(TuiError::Terminal)?;
-        let mut early = EarlyInput::default();
-        let theme = || theme(options.background, &mut early).in_ascii(is_ascii);
-        let mut screen = TerminalScreen::take(theme, options.mouse).map_err(TuiError::Terminal)?;
+        let mut early_input = EarlyInput::default();
+        let mut screen = TerminalScreen::take(
+            || choose_theme(options.background, &mut early_input).in_ascii(is_ascii),
+            options.mouse,
+        )
+        .map_err(TuiError::Terminal)?;
+
         let mut model = Model::new(client.address(), screen.size(), now_ms()).with(options);
         update::lesson::open(&mut model, lesson::finished());
-        let (sender, inbox) = mpsc::channel(INBOX);
+
+        let (sender, inbox) = mpsc::channel(INBOX_CAPACITY);
         let executor = EffectExecutor::new(client.clone(), sender.clone(), &model.options);
         let feed = feed::start(client, sender, executor.reconnect_signal());
-        let early = Cell::new(early);
-        let input = || {
-            // A poll of an `EventStream` without an event gives up the processor several times. `select_all` polls it
-            // only after it has woken the task.
-            let woken = stream::select_all([EventStream::new()]);
-            // Ignore single read errors. If the terminal is gone, the stream ends.
-            let EarlyInput { keys, mut reply } = early.take();
-            let later =
-                woken.map(move |event| event.ok().filter(|event| !reply.takes(event)).and_then(events::message));
-            stream::iter(keys).map(|key| Some(Msg::Key(key))).chain(later)
-        };
+
+        let early_input = Cell::new(early_input);
         let event_loop = EventLoop::new(&mut screen, model, inbox, executor, signals);
-        let ended = event_loop.run(input).await;
+        let result = event_loop.run(|| input_stream(early_input.take())).await;
+
         feed.abort();
         drop(screen);
-        ended.map_err(TuiError::Terminal)
+        result.map_err(TuiError::Terminal)
     })
 }
 
-fn variable(name: &str) -> String {
+/// Returns the user's input as messages: first the keys that were typed during startup, then the terminal's events.
+/// An event that the console ignores yields `None`.
+fn input_stream(early_input: EarlyInput) -> impl Stream<Item = Option<Msg>> {
+    // Polling an `EventStream` that has no event is slow, because it yields the CPU several times. `select_all` polls
+    // the stream only after the stream has woken the task.
+    let terminal_events = stream::select_all([EventStream::new()]);
+    let EarlyInput { keys, mut reply } = early_input;
+    let later_messages = terminal_events.map(move |event| {
+        // Ignore single read errors. If the terminal is gone, the stream ends.
+        let event = event.ok()?;
+        if reply.takes(&event) { None } else { events::message(event) }
+    });
+    stream::iter(keys).map(|key| Some(Msg::Key(key))).chain(later_messages)
+}
+
+/// Returns the value of an environment variable, or an empty string if it is not set.
+fn env_var(name: &str) -> String {
     std::env::var(name).unwrap_or_default()
 }
 
-/// Chooses the theme. The background comes from the first source that has one: the user's option, `COLORFGBG`, the
-/// terminal. What else arrives before the terminal's answer is noted in `early`.
-fn theme(background: Background, early: &mut EarlyInput) -> Theme {
-    if !variable("NO_COLOR").is_empty() {
+/// Chooses the theme. Whether the background is light is decided by the user's option, else by `COLORFGBG`, else by
+/// asking the terminal. Keys that are typed before the terminal answers are saved in `early_input`.
+fn choose_theme(background: Background, early_input: &mut EarlyInput) -> Theme {
+    if !env_var("NO_COLOR").is_empty() {
         return Theme::without_colours();
     }
-    let light = match background {
+    let is_light = match background {
         Background::Light => true,
         Background::Dark => false,
-        Background::Auto => {
-            theme::is_light(&variable("COLORFGBG")).or_else(|| terminal::is_light(early)).unwrap_or(false)
-        }
+        Background::Auto => match theme::is_light(&env_var("COLORFGBG")) {
+            Some(is_light) => is_light,
+            None => terminal::is_light(early_input).unwrap_or(false),
+        },
     };
-    Theme::new(light, &variable("TERM"), &variable("COLORTERM"))
+    Theme::new(is_light, &env_var("TERM"), &env_var("COLORTERM"))
 }
 
-fn ascii_terminal() -> bool {
+/// Whether the environment variables describe a terminal that can only show ASCII.
+fn is_ascii_terminal() -> bool {
     let term = std::env::var("TERM").ok();
     let locales = ["LC_ALL", "LC_CTYPE", "LANG"].map(|name| std::env::var(name).ok());
-    theme::wants_ascii(term.as_deref(), [locales[0].as_deref(), locales[1].as_deref(), locales[2].as_deref()])
+    theme::wants_ascii(term.as_deref(), locales.each_ref().map(Option::as_deref))
 }

@@ -20,23 +20,26 @@ pub enum Msg {
     Paste(Confidential),
     Mouse(Mouse),
     Resize(Size),
-    /// A shown age or countdown has changed.
+    /// Time has passed, so an age, a countdown or an animation on the screen may have changed.
     Tick,
     Feed(Box<FeedEvent>),
     Response(RequestId, Result<Response, CallError>),
-    /// What each command of a job has reported. A change stops at the first that fails.
+    /// A job has finished, with one transcript for each command that ran. A change stops at the first failed command.
+    // RENAME: JobFinished
     Ran(RequestId, Vec<Transcript>),
+    // RENAME: PathLookedUp
     PathSeen(RequestId, PathInfo),
-    /// How far a long change is.
+    /// A running job describes its progress.
     Progress(RequestId, String),
-    /// New lines of tasks' output.
+    /// New lines have arrived on the log stream.
+    // RENAME: LogLines
     Logged(RequestId, Vec<LogLine>),
     LogsEnded(RequestId, Result<(), CallError>),
-    /// The text as it was saved in the editor, or the reason why there is none.
+    /// The editor has exited. Contains the saved text, or the reason why there is none.
     Edited(Result<Vec<u8>, EditorError>),
     /// The program continues after it was suspended.
     Resumed,
-    /// The request of a lesson is done. The cluster then has this index.
+    /// A request of a lesson has finished. On success, contains the cluster's Raft index after the request.
     Lesson(RequestId, Result<u64, lesson::RequestError>),
 }
 
@@ -52,7 +55,8 @@ impl From<Keys> for Msg {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mouse {
     Click(Position),
-    /// The wheel.
+    // RENAME: WheelUp
     Up,
+    // RENAME: WheelDown
     Down,
 }

@@ -17,26 +17,29 @@ pub struct TuiOptions {
     pub ascii: bool,
     pub background: Background,
     pub mouse: bool,
-    /// Shows only the result of each event on the map.
+    /// Turns off the animations on the map, so that it shows only the result of each event.
     pub no_motion: bool,
     pub keys: KeyOverrides,
-    /// The selected context, and all existing ones.
+    /// The name of the selected context.
     pub context: Option<String>,
+    /// The names of all contexts.
     pub contexts: Vec<String>,
-    /// The colour that the settings give that context.
+    /// The colour that the settings assign to the selected context.
     pub colour: Option<Tone>,
     /// Whether the cluster's managers run in this process and stop with it.
+    // RENAME: hosts_cluster
     pub is_own: bool,
     /// Whether an empty cluster offers the demo and the lessons.
     pub offers_demo: bool,
-    /// The cluster, for the commands that the console runs. `None` for one in this process.
+    /// The cluster to which the console's commands connect. `None` if the cluster runs in this process.
     pub target: Option<ClusterEndpoint>,
-    /// Makes the command lines that the console shows reach the same cluster.
+    /// Completes the command lines that the console displays, so that they address the same cluster from a shell.
     pub advice: Advice,
-    /// The operator that the session's certificate names; `None` on a socket.
+    /// The operator in the session's certificate. `None` if the session uses a local socket.
     pub myself: Option<OperatorIdentity>,
+    /// The lesson to open at startup.
     pub lesson: Option<Opened>,
-    /// Shown first, as a page.
+    /// Lines of text to show on a page at startup.
     pub notice: Vec<String>,
 }
 

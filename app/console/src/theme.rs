@@ -1,5 +1,5 @@
-//! Defines the colours and characters of the console. A tone gives the meaning of a piece of text, and the theme its
-//! look. Every state also has a word or a character, so no meaning depends on colour alone.
+//! Defines the colours and symbols of the console. A tone says what a piece of text means, and the theme decides how
+//! it looks. Every state also has a label or a symbol, so no meaning depends on colour alone.
 
 use ratatui::buffer::Buffer;
 use ratatui::style::{Color, Modifier, Style};
@@ -22,7 +22,7 @@ pub enum Tone {
     Good,
     Warning,
     Bad,
-    /// Text that the user has searched.
+    /// Text that matches the user's search.
     Hit,
     /// Colours that only tell tasks, terms or keys apart. They never mean a state.
     FirstTask,
@@ -31,7 +31,7 @@ pub enum Tone {
     FourthTask,
 }
 
-/// The background of a chip or a tile. A symbol on it says the same.
+/// The background colour of a chip or a tile. A symbol on the chip or tile always shows the same state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tint {
     Accent,
@@ -46,10 +46,12 @@ enum Colours {
     /// 256 colours on a dark background.
     #[default]
     Dark,
+    /// 256 colours on a light background.
     Light,
-    /// 16 colours.
-    DarkFew,
-    LightFew,
+    /// 16 colours on a dark background.
+    DarkBasic,
+    /// 16 colours on a light background.
+    LightBasic,
     /// No colours (`NO_COLOR`): only bold, dim and reverse.
     None,
 }
@@ -57,21 +59,22 @@ enum Colours {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Theme {
     colours: Colours,
-    /// Whether the terminal takes RGB colours.
+    /// Whether the terminal supports 24-bit RGB colours.
     has_rgb: bool,
     /// Whether the terminal can only show ASCII.
     pub is_ascii: bool,
 }
 
 impl Theme {
-    /// Uses 16 colours, unless the terminal announces more.
-    pub fn new(light: bool, term: &str, colorterm: &str) -> Self {
-        let many = term.contains("256") || term.contains("direct") || term.contains("kitty") || !colorterm.is_empty();
-        let colours = match (light, many) {
+    /// Creates a theme with 16 colours, or with more if the values of `TERM` or `COLORTERM` announce them.
+    pub fn new(is_light: bool, term: &str, colorterm: &str) -> Self {
+        let has_256_colours =
+            term.contains("256") || term.contains("direct") || term.contains("kitty") || !colorterm.is_empty();
+        let colours = match (is_light, has_256_colours) {
             (false, true) => Colours::Dark,
             (true, true) => Colours::Light,
-            (false, false) => Colours::DarkFew,
-            (true, false) => Colours::LightFew,
+            (false, false) => Colours::DarkBasic,
+            (true, false) => Colours::LightBasic,
         };
         Self { colours, has_rgb: matches!(colorterm, "truecolor" | "24bit"), is_ascii: false }
     }
@@ -85,6 +88,7 @@ impl Theme {
         Self { is_ascii, ..self }
     }
 
+    /// Returns the style of a tone. If the terminal has no colour for the tone, dim or bold text stands in for it.
     pub fn style(self, tone: Tone) -> Style {
         let style = match tone {
             Tone::Strong | Tone::Key => Style::new().add_modifier(Modifier::BOLD),
@@ -100,43 +104,49 @@ impl Theme {
     }
 
     fn colour(self, tone: Tone) -> Option<Color> {
-        let by = |dark: u8, light: u8, few: Option<Color>| match self.colours {
-            Colours::Dark => Some(Color::Indexed(dark)),
-            Colours::Light => Some(Color::Indexed(light)),
-            Colours::DarkFew | Colours::LightFew => few,
-            Colours::None => None,
-        };
-        let yellow = if self.colours == Colours::LightFew { Color::Magenta } else { Color::Yellow };
+        // Yellow is hard to read on a light background.
+        let yellow = if self.colours == Colours::LightBasic { Color::Magenta } else { Color::Yellow };
         match tone {
             Tone::Plain | Tone::Strong => None,
-            Tone::Dim => by(247, 241, None),
-            Tone::Heading => by(248, 240, None),
-            Tone::Line => by(240, 250, None),
-            Tone::Accent | Tone::Key => by(80, 23, Some(Color::Cyan)),
-            Tone::Good => by(114, 22, Some(Color::Green)),
-            Tone::Warning | Tone::Hit => by(221, 94, Some(yellow)),
-            Tone::Bad => by(210, 124, Some(Color::LightRed)),
-            Tone::FirstTask => by(111, 25, Some(Color::Cyan)),
-            Tone::SecondTask => by(183, 91, Some(Color::Magenta)),
-            Tone::ThirdTask => by(216, 58, Some(yellow)),
-            Tone::FourthTask => by(115, 23, Some(Color::Green)),
+            Tone::Dim => self.pick_colour(247, 241, None),
+            Tone::Heading => self.pick_colour(248, 240, None),
+            Tone::Line => self.pick_colour(240, 250, None),
+            Tone::Accent | Tone::Key => self.pick_colour(80, 23, Some(Color::Cyan)),
+            Tone::Good => self.pick_colour(114, 22, Some(Color::Green)),
+            Tone::Warning | Tone::Hit => self.pick_colour(221, 94, Some(yellow)),
+            Tone::Bad => self.pick_colour(210, 124, Some(Color::LightRed)),
+            Tone::FirstTask => self.pick_colour(111, 25, Some(Color::Cyan)),
+            Tone::SecondTask => self.pick_colour(183, 91, Some(Color::Magenta)),
+            Tone::ThirdTask => self.pick_colour(216, 58, Some(yellow)),
+            Tone::FourthTask => self.pick_colour(115, 23, Some(Color::Green)),
         }
     }
 
-    /// The 256 colours have no quiet dark tints, so there the text has the colour, on grey. With fewer colours there
-    /// are no tints.
+    /// Picks the variant of a colour that suits the terminal. `on_dark` and `on_light` are indexes into the 256-colour
+    /// palette, and `basic` is for terminals with 16 colours.
+    fn pick_colour(self, on_dark: u8, on_light: u8, basic: Option<Color>) -> Option<Color> {
+        match self.colours {
+            Colours::Dark => Some(Color::Indexed(on_dark)),
+            Colours::Light => Some(Color::Indexed(on_light)),
+            Colours::DarkBasic | Colours::LightBasic => basic,
+            Colours::None => None,
+        }
+    }
+
+    /// Returns the style of a tinted background. The 256-colour palette has no subtle dark colours, so a dark terminal
+    /// without RGB gets coloured text on grey instead. A terminal with fewer colours gets no tint.
     pub fn tint(self, tint: Tint) -> Style {
-        let (tone, dark, light, pale) = match tint {
+        let (tone, dark_rgb, light_rgb, light_index) = match tint {
             Tint::Accent => (Tone::Accent, 0x0017_424a, 0x00cd_eeee, 195),
             Tint::Good => (Tone::Good, 0x0020_402a, 0x00d5_f0da, 194),
             Tint::Warning => (Tone::Warning, 0x004a_3f17, 0x00f8_ecc2, 230),
             Tint::Bad => (Tone::Bad, 0x0054_232a, 0x00fb_d9dc, 224),
         };
-        match (self.colours, self.has_rgb) {
-            (Colours::Dark, true) => Style::new().bg(Color::from_u32(dark)),
-            (Colours::Dark, false) => self.style(tone).bg(Color::Indexed(235)),
-            (Colours::Light, true) => Style::new().bg(Color::from_u32(light)),
-            (Colours::Light, false) => Style::new().bg(Color::Indexed(pale)),
+        match self.colours {
+            Colours::Dark if self.has_rgb => Style::new().bg(Color::from_u32(dark_rgb)),
+            Colours::Dark => self.style(tone).bg(Color::Indexed(235)),
+            Colours::Light if self.has_rgb => Style::new().bg(Color::from_u32(light_rgb)),
+            Colours::Light => Style::new().bg(Color::Indexed(light_index)),
             _ => Style::new(),
         }
     }
@@ -151,11 +161,11 @@ impl Theme {
     }
 }
 
-/// All characters that are not text. Each is one column wide, and has an ASCII character for terminals that need it.
+/// The symbols that the console draws. Each character is one column wide, and has an ASCII replacement.
 pub mod symbol {
     pub const LEADER: &str = "★";
     pub const GOOD: &str = "●";
-    /// A value in a synced Docker Swarm, which only Docker reports.
+    /// Marks a value in a synced Docker Swarm. Only Docker reports it, so wardroom cannot verify it.
     pub const UNVERIFIED: &str = "□";
     pub const WAITING: &str = "○";
     pub const UNDER_WAY: &str = "◐";
@@ -163,7 +173,7 @@ pub mod symbol {
     pub const WARNING: &str = "▲";
     pub const KEY: &str = "◆";
     pub const NOTHING: &str = "·";
-    /// A full and an empty cell of a bar, its end, and the sign that it continues.
+    /// The parts of a bar: a full cell, an empty cell, the end of a finished bar, and the tip of an ongoing one.
     pub const FULL: char = '━';
     pub const EMPTY: char = '─';
     pub const END: char = '╸';
@@ -180,7 +190,7 @@ pub mod symbol {
     pub const BRANCH_DOWN: char = '┬';
     pub const MARK: &str = "✓";
     pub const MORE: char = '…';
-    /// Between a setting before and after a change.
+    /// The arrow from the old value of a setting to its new value.
     pub const TO: &str = "─▶";
     pub const RENEWED: &str = "↻";
     pub const TIMES: &str = "×";
@@ -194,14 +204,14 @@ pub mod symbol {
     /// A connection that is cut.
     pub const BROKEN_RULE: char = '╌';
     pub const BROKEN_VERTICAL: &str = "╎";
-    /// From the top left, clockwise.
+    /// The corners of a box, clockwise from the top left.
     pub const CORNERS: [&str; 4] = ["╭", "╮", "╯", "╰"];
-    /// Entries of a log: small, committed, only stored, and replaced by a snapshot.
+    /// The symbols for the Raft log: a small entry, a committed one, an uncommitted one, and one in a snapshot.
     pub const ENTRY: &str = "■";
     pub const COMMITTED: &str = "█";
     pub const UNCOMMITTED: &str = "░";
     pub const SNAPSHOT: &str = "▒";
-    /// The bars of a small chart, from none to the highest.
+    /// The bars of a sparkline, from zero to the highest value.
     pub const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
     /// The character that connects these sides of a cell.
@@ -223,26 +233,27 @@ pub mod symbol {
     }
 }
 
-/// All signs, and the ASCII characters that stand for them, in the same order.
+/// All symbols. The ASCII replacement of each is at the same index in `ASCII`.
 const SYMBOLS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█◇•◀▼→╌╎╯■░▒┤□";
 const ASCII: &str = "**o~x!#.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|=";
 
-/// Replaces the signs of a frame, for a terminal that can only show ASCII.
+/// Replaces the symbols in a frame with ASCII characters, for a terminal that can show nothing else.
 pub fn to_ascii(frame: &mut Buffer) {
     for cell in &mut frame.content {
         // Most cells are blank or text, and need no search.
         if cell.symbol().is_ascii() {
             continue;
         }
-        let symbol = cell.symbol().chars().next();
-        if let Some((_, ascii)) = SYMBOLS.chars().zip(ASCII.chars()).find(|(known, _)| Some(*known) == symbol) {
+        let drawn_symbol = cell.symbol().chars().next();
+        let mut replacements = SYMBOLS.chars().zip(ASCII.chars());
+        if let Some((_, ascii)) = replacements.find(|(symbol, _)| Some(*symbol) == drawn_symbol) {
             cell.set_char(ascii);
         }
     }
 }
 
-/// Whether the terminal can only show ASCII, by its `TERM` and by the first of `LC_ALL`, `LC_CTYPE` and `LANG` that is
-/// set and not empty. The spelling of locales may vary (`en_US.UTF-8`, `en_us.utf8`).
+/// Whether the terminal can only show ASCII, judging by `TERM` and the locale. `locales` has the values of `LC_ALL`,
+/// `LC_CTYPE` and `LANG`, and the first that is not empty counts. Its spelling may vary (`en_US.UTF-8`, `en_us.utf8`).
 pub fn wants_ascii(term: Option<&str>, locales: [Option<&str>; 3]) -> bool {
     let term = term.unwrap_or_default();
     if term.is_empty() || term == "linux" || term == "dumb" || term.starts_with("vt") {
@@ -259,12 +270,13 @@ pub fn is_light(colorfgbg: &str) -> Option<bool> {
     Some(background == 7 || background > 8)
 }
 
-/// Parses the terminal's answer about its background colour: `rgb:ffff/ffff/ffff`. Only the first two digits of each
-/// part count.
+/// Whether the terminal's reply about its background colour, such as `rgb:ffff/ffff/ffff`, describes a light colour.
+/// Only the first two hex digits of each channel count. Returns `None` if the reply cannot be parsed.
 pub fn is_light_reply(reply: &str) -> Option<bool> {
-    let parts = reply.split_once("rgb:")?.1.split('/');
-    let parts: Vec<u32> = parts.filter_map(|part| u32::from_str_radix(part.get(..2)?, 16).ok()).collect();
-    match parts.as_slice() {
+    let (_, rgb) = reply.split_once("rgb:")?;
+    let channels: Vec<u32> = rgb.split('/').filter_map(|hex| u32::from_str_radix(hex.get(..2)?, 16).ok()).collect();
+    match channels.as_slice() {
+        // The weights give the perceived brightness, on a scale from 0 to 255,000.
         [red, green, blue] => Some(red * 299 + green * 587 + blue * 114 > 128_000),
         _ => None,
     }
@@ -354,7 +366,7 @@ mod tests {
         assert_eq!(is_light_reply("\x1b]11;rgb:ffff/ffff/f0f0\x07"), Some(true));
         assert_eq!(is_light_reply("]11;rgb:1e/1e/2e"), Some(false));
         assert_eq!(is_light_reply("\x1b[?62;c"), None);
-        assert_eq!(Theme::new(false, "xterm", "").colours, Colours::DarkFew);
+        assert_eq!(Theme::new(false, "xterm", "").colours, Colours::DarkBasic);
         assert_eq!(Theme::new(true, "tmux-256color", "").colours, Colours::Light);
     }
 

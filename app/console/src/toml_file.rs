@@ -20,11 +20,11 @@ pub enum TextError {
 }
 
 /// Reads the file in the encodings that editors write: UTF-8 or UTF-16, with or without a byte order mark.
+// RENAME: read_text
 pub fn text(path: &Path) -> Result<String, TextError> {
     const BYTES_MAX: usize = 1024 * 1024;
     let mut bytes = Vec::new();
-    let read = fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    read?;
+    fs::File::open(path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > BYTES_MAX {
         return Err(TextError::TooLarge);
     }
@@ -33,8 +33,11 @@ pub fn text(path: &Path) -> Result<String, TextError> {
     Ok(text.to_owned())
 }
 
-/// Why a text is not TOML, in one line.
+/// Describes in one line why `text` is not valid TOML.
 pub fn syntax_error(text: &str, error: &toml_edit::TomlError) -> String {
-    let offset = error.span().map_or(0, |span| span.start);
+    let offset = match error.span() {
+        Some(span) => span.start,
+        None => 0,
+    };
     wardroom_report::lookalike::explain(&error.message().trim().replace('\n', ", "), text, offset)
 }
