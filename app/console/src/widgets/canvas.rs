@@ -1,5 +1,5 @@
-//! Draws text, sections and typed lines. All drawing goes through a `Canvas`: it accepts only safe text, clips at its
-//! area for every size of the terminal, and has the theme and the characters.
+//! Draws text, sections and input lines. All drawing goes through a `Canvas`, which accepts only safe text, clips
+//! everything to the terminal's size, and applies the theme.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Position, Rect};
@@ -11,14 +11,14 @@ use super::{SafeText, line, strong, styled};
 use crate::input::LineInput;
 use crate::theme::{Theme, Tint, Tone, symbol};
 
-/// The surface of one frame. `G` collects what its user has to know later about the places of things.
+/// The surface of one frame. `G` collects the layout information that the caller needs after drawing.
 pub struct Canvas<'a, G> {
     buffer: &'a mut Buffer,
     pub theme: Theme,
     /// The position of the terminal's own cursor: the selected row or the focused field.
     pub cursor: Option<Position>,
-    /// Whether the colours of states are left out, because the data is old.
-    fades: bool,
+    /// Whether text is drawn dimmed instead of in the colours of states, because the data is out of date.
+    is_faded: bool,
     /// What the cluster can do. Tables leave out the columns that it cannot fill.
     pub capabilities: Capabilities,
     pub geometry: G,
@@ -29,27 +29,26 @@ impl<'a, G> Canvas<'a, G> {
     where
         G: Default,
     {
-        Self { buffer, theme, cursor: None, fades: false, capabilities: Capabilities::WARDROOM, geometry: G::default() }
+        let capabilities = Capabilities::WARDROOM;
+        Self { buffer, theme, cursor: None, is_faded: false, capabilities, geometry: G::default() }
     }
 
-    pub fn fade(&mut self, fades: bool) {
-        self.fades = fades;
+    /// Sets whether the following drawing is dimmed, to show that its data is out of date.
+    // RENAME: set_faded
+    pub fn fade(&mut self, is_faded: bool) {
+        self.is_faded = is_faded;
     }
 
-    /// Draws something that is current on a screen whose other data may be old.
+    /// Draws something in full colour because it is current, even if the rest of the screen is faded.
     pub fn unfaded(&mut self, draw: impl FnOnce(&mut Self)) {
-        let fades = std::mem::take(&mut self.fades);
+        let was_faded = std::mem::take(&mut self.is_faded);
         draw(self);
-        self.fades = fades;
+        self.is_faded = was_faded;
     }
 
     fn style(&self, tone: Tone) -> Style {
-        let tone = match tone {
-            Tone::Line | Tone::Heading | Tone::Key | Tone::Hit => tone,
-            _ if self.fades => Tone::Dim,
-            _ => tone,
-        };
-        self.theme.style(tone)
+        let never_fades = matches!(tone, Tone::Line | Tone::Heading | Tone::Key | Tone::Hit);
+        if self.is_faded && !never_fades { self.theme.style(Tone::Dim) } else { self.theme.style(tone) }
     }
 
     pub fn area(&self) -> Rect {
@@ -63,23 +62,24 @@ impl<'a, G> Canvas<'a, G> {
         if y < area.y || y >= area.bottom() || x < area.x || x >= area.right() {
             return x;
         }
-        let end = x.saturating_add(width).min(area.right());
-        let mut at = x;
-        for (text, tone) in text.into().0 {
-            let room = end.saturating_sub(at);
-            if room == 0 {
+
+        let end_x = x.saturating_add(width).min(area.right());
+        let mut next_x = x;
+        for (part, tone) in text.into().0 {
+            let space = usize::from(end_x.saturating_sub(next_x));
+            if space == 0 {
                 break;
             }
-            let text = text.cut(usize::from(room));
-            // Text that is written over a rule or a border does not take its colour.
-            let style =
-                Style::new().fg(Color::Reset).remove_modifier(Modifier::DIM | Modifier::BOLD).patch(self.style(tone));
-            at = self.buffer.set_stringn(at, y, text.as_str(), usize::from(room), style).0;
+            let part = part.cut(space);
+            // Reset the style first, so that text that is written over a rule or a border does not inherit its colour.
+            let reset_style = Style::new().fg(Color::Reset).remove_modifier(Modifier::DIM | Modifier::BOLD);
+            let style = reset_style.patch(self.style(tone));
+            (next_x, _) = self.buffer.set_stringn(next_x, y, part.as_str(), space, style);
         }
-        at
+        next_x
     }
 
-    /// Writes each text on a row of its own, with a free column at both sides.
+    /// Writes each text on a row of its own, with a margin of one column on both sides.
     pub fn lines(&mut self, area: Rect, lines: impl IntoIterator<Item = Text>) {
         for (y, line) in (area.y..area.bottom()).zip(lines) {
             self.text((area.x + 1, y), area.width.saturating_sub(2), line);
@@ -87,53 +87,56 @@ impl<'a, G> Canvas<'a, G> {
     }
 
     /// Writes right-aligned within `width` columns. Returns the column where the text begins.
+    // RENAME: text_right_aligned
     pub fn right(&mut self, (x, y): (u16, u16), width: u16, text: impl Into<Text>) -> u16 {
         let text = text.into();
-        let used = to_u16(text.width()).min(width);
-        let from = x.saturating_add(width - used);
-        self.text((from, y), used, text);
-        from
+        let text_width = to_u16(text.width()).min(width);
+        let start_x = x.saturating_add(width - text_width);
+        self.text((start_x, y), text_width, text);
+        start_x
     }
 
     /// Writes printable ASCII cell by cell, for secret text that must leave no copy on the heap. Other bytes become
     /// `?`.
+    // RENAME: secret_ascii
     pub fn ascii(&mut self, (x, y): (u16, u16), width: u16, bytes: &[u8]) {
         let style = self.theme.style(Tone::Strong);
         for (x, byte) in (x..x.saturating_add(width)).zip(bytes) {
-            let shown = if byte.is_ascii_graphic() { char::from(*byte) } else { '?' };
+            let character = if byte.is_ascii_graphic() { char::from(*byte) } else { '?' };
             if let Some(cell) = self.buffer.cell_mut((x, y)) {
-                cell.set_char(shown).set_style(style);
+                cell.set_char(character).set_style(style);
             }
         }
     }
 
-    /// Writes text over several rows, broken between words, with a free column at both sides. Returns the area below.
+    /// Writes word-wrapped text, with a margin of one column on both sides. Returns the area below the text.
     pub fn paragraph(&mut self, area: Rect, text: impl Into<SafeText>, tone: Tone) -> Rect {
         let lines = wrap(text.into().as_str(), area.width.saturating_sub(2).into());
-        let used = to_u16(lines.len());
+        let height = to_u16(lines.len());
         self.lines(area, lines.into_iter().map(|line| styled(line, tone)));
-        below(area, used)
+        below(area, height)
     }
 
-    /// Highlights a part of a row, such as one sign. The terminal's cursor would hide it.
+    /// Highlights a part of a row, such as one symbol. It does not move the terminal's cursor, which would hide it.
     pub fn highlight(&mut self, part: Rect) {
         self.buffer.set_style(part.intersection(self.area()), self.theme.selected());
     }
 
-    /// Colours the background of a part. Old data has no colours.
+    /// Colours the background of an area, unless the canvas is faded.
     pub fn tint(&mut self, part: Rect, tint: Tint) {
-        if !self.fades {
+        if !self.is_faded {
             self.buffer.set_style(part.intersection(self.area()), self.theme.tint(tint));
         }
     }
 
-    /// Writes text on a tinted background, with a free cell at both sides. Returns the column after it.
+    /// Writes text on a tinted background, with one space on both sides. Returns the column after it.
     pub fn chip(&mut self, (x, y): (u16, u16), width: u16, text: Text, tint: Tint) -> u16 {
         let end = self.text((x, y), width, Text::from(" ") + text + " ".into());
         self.tint(Rect::new(x, y, end - x, 1), tint);
         end
     }
 
+    /// Highlights the selected row, and puts the terminal's cursor at its start.
     pub fn select(&mut self, row: Rect) {
         let row = row.intersection(self.area());
         self.highlight(row);
@@ -141,23 +144,37 @@ impl<'a, G> Canvas<'a, G> {
     }
 
     /// The part of the area below the last row on which anything is drawn.
+    // RENAME: unused_area
     pub fn unused(&self, area: Rect) -> Rect {
         let area = area.intersection(self.area());
-        let is_used = |row: &Rect| row.positions().any(|position| self.buffer[position].symbol() != " ");
-        below(area, area.rows().rfind(is_used).map_or(0, |row| row.bottom() - area.y))
+        let used_height = match area.rows().rfind(|row| !self.is_blank(*row)) {
+            Some(last_used_row) => last_used_row.bottom() - area.y,
+            None => 0,
+        };
+        below(area, used_height)
     }
 
-    /// The places in the area at which this text is drawn. Compares cell by cell, so that a secret text on the screen
-    /// leaves no copy on the heap.
+    fn is_blank(&self, area: Rect) -> bool {
+        area.positions().all(|position| self.buffer[position].symbol() == " ")
+    }
+
+    /// Returns every location within the area at which this text is drawn.
     pub fn find(&self, area: Rect, text: &str) -> Vec<Rect> {
         let area = area.intersection(self.area());
         let width = to_u16(text.chars().count());
-        let has_text = |place: &Rect| {
-            let mut cells = place.positions().zip(text.chars());
-            cells.all(|(position, character)| self.buffer[position].symbol().starts_with(character))
-        };
-        let places = area.positions().map(|at| Rect::new(at.x, at.y, width, 1));
-        places.filter(|place| width > 0 && place.right() <= area.right()).filter(has_text).collect()
+        if width == 0 {
+            return Vec::new();
+        }
+        area.positions()
+            .map(|start| Rect::new(start.x, start.y, width, 1))
+            .filter(|candidate| candidate.right() <= area.right() && self.shows_text(*candidate, text))
+            .collect()
+    }
+
+    /// Whether these cells show this text. Compares cell by cell, so that no secret is copied to the heap.
+    fn shows_text(&self, cells: Rect, text: &str) -> bool {
+        let mut expected_cells = cells.positions().zip(text.chars());
+        expected_cells.all(|(position, character)| self.buffer[position].symbol().starts_with(character))
     }
 
     pub fn clear(&mut self, area: Rect) {
@@ -172,7 +189,7 @@ impl<'a, G> Canvas<'a, G> {
         self.titled_section(area, strong(title), note, focused)
     }
 
-    /// The same with a title of several tones.
+    /// Draws like [`Self::section`], but with a title that may have several tones.
     pub fn titled_section(&mut self, area: Rect, title: Text, note: Text, focused: bool) -> Rect {
         if area.height == 0 || area.width < 4 {
             return Rect { height: 0, ..area };
@@ -180,23 +197,29 @@ impl<'a, G> Canvas<'a, G> {
         if focused {
             self.text((area.x, area.y), 1, styled(symbol::FOCUS.to_string(), Tone::Accent));
         }
-        let room = area.width - 2;
-        let at = self.text((area.x + 1, area.y), room, title + " ".into());
-        let end = area.x + 1 + room;
+
+        let inner_width = area.width - 2;
+        let end_x = area.x + 1 + inner_width;
+        let title_end = self.text((area.x + 1, area.y), inner_width, title + " ".into());
+
+        // The rule fills the space between the title and the note.
         let note_width = to_u16(note.width());
-        let note_from = if note_width == 0 { end } else { end.saturating_sub(note_width + 1).max(at) };
-        let rule: String = std::iter::repeat_n(symbol::RULE, usize::from(note_from.saturating_sub(at))).collect();
-        let at = self.text((at, area.y), note_from.saturating_sub(at), line(rule));
+        let rule_limit = if note_width == 0 { end_x } else { end_x.saturating_sub(note_width + 1) };
+        let rule_width = rule_limit.saturating_sub(title_end);
+        let rule: String = std::iter::repeat_n(symbol::RULE, usize::from(rule_width)).collect();
+        let rule_end = self.text((title_end, area.y), rule_width, line(rule));
+
         if note_width > 0 {
-            self.text((at + 1, area.y), end.saturating_sub(at + 1), note);
+            self.text((rule_end + 1, area.y), end_x.saturating_sub(rule_end + 1), note);
         }
         below(area, 1)
     }
 
-    /// Draws a line that is being typed. If the line is too long, shows the part around the cursor.
+    /// Draws a line that is being typed, and returns the column after it. If the line is too long, shows the part
+    /// around the cursor.
     pub fn input(&mut self, (x, y): (u16, u16), width: u16, line: &LineInput, focused: bool) -> u16 {
         let (before, after) = line.parts();
-        // Keep one column free for a cursor behind the last character.
+        // Keep one column free for a cursor after the last character.
         let head = SafeText::new(before).tail(usize::from(width.saturating_sub(1)));
         let cursor = self.text((x, y), width, head);
         let end = self.text((cursor, y), width.saturating_sub(cursor - x), after);
@@ -207,36 +230,36 @@ impl<'a, G> Canvas<'a, G> {
     }
 }
 
-/// A number of rows or columns, as positions on the screen are counted.
+/// Converts a number of rows or columns to the type of screen coordinates. A number that is too large saturates.
 pub fn to_u16(count: usize) -> u16 {
     u16::try_from(count).unwrap_or(u16::MAX)
 }
 
-/// The area without its first rows.
-pub fn below(area: Rect, used: u16) -> Rect {
-    let used = used.min(area.height);
-    Rect { y: area.y + used, height: area.height - used, ..area }
+/// Returns the area without its first `rows` rows.
+pub fn below(area: Rect, rows: u16) -> Rect {
+    let rows = rows.min(area.height);
+    Rect { y: area.y + rows, height: area.height - rows, ..area }
 }
 
 /// Breaks text between words, so that no line is wider than `width` columns. A longer word keeps its own line.
 pub fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    let mut used = 0;
+    let mut lines = Vec::new();
+    let mut line = String::new();
+    let mut line_width = 0;
     for word in text.split_whitespace() {
-        let needed = SafeText::new(word).width();
-        if used > 0 && used + 1 + needed > width {
-            lines.push(String::new());
-            used = 0;
+        let word_width = SafeText::new(word).width();
+        if line_width > 0 && line_width + 1 + word_width > width {
+            lines.push(std::mem::take(&mut line));
+            line_width = 0;
         }
-        if let Some(line) = lines.last_mut() {
-            if used > 0 {
-                line.push(' ');
-                used += 1;
-            }
-            line.push_str(word);
-            used += needed;
+        if line_width > 0 {
+            line.push(' ');
+            line_width += 1;
         }
+        line.push_str(word);
+        line_width += word_width;
     }
+    lines.push(line);
     lines
 }
 

@@ -1,20 +1,20 @@
-//! Shortens names that have a beginning in common, such as `prod_ident_0006_token` and
-//! `prod_ident_0014_token`.
+//! Shortens names that have a common prefix, such as `prod_ident_0006_token` and `prod_ident_0014_token`.
 
 use super::SafeText;
 use crate::theme::symbol;
 
-/// Returns the name in at most `width` cells. It loses its first words, which others tend to have too.
+/// Shortens a name to at most `width` columns. Its leading words are dropped first, because other names tend to have
+/// the same ones. If that is not enough, the name is also cut in the middle.
 pub fn shortened(name: &str, width: usize) -> SafeText {
-    let rests = name.match_indices(['_', '-', '/', '.']).map(|(at, _)| &name[at + 1..]);
-    // A number alone, such as the slot of a task, names nothing.
-    let rests = rests.filter(|rest| rest.contains(char::is_alphabetic));
+    let suffixes = name.match_indices(['_', '-', '/', '.']).map(|(separator, _)| &name[separator + 1..]);
+    // A suffix without letters, such as the slot number of a task, would not identify anything.
+    let suffixes = suffixes.filter(|suffix| suffix.contains(char::is_alphabetic));
     let mut text = SafeText::new(name);
-    for rest in rests {
+    for suffix in suffixes {
         if text.width() <= width {
             break;
         }
-        text = SafeText::from(format!("{}{rest}", symbol::MORE));
+        text = SafeText::from(format!("{}{suffix}", symbol::MORE));
     }
     text.cut_middle(width)
 }

@@ -23,36 +23,38 @@ impl SafeText {
         Self(clean(raw).into_owned())
     }
 
-    /// For text that is not a name: accents on letters are drawn, and characters that a terminal acts on are removed.
+    /// Cleans text that is not a name. Unlike [`Self::new`], it keeps combining accents, and it removes control and
+    /// formatting characters instead of escaping them.
     pub fn prose(raw: &str) -> Self {
-        let drawn = |character: &char| !character.is_control() && !is_reordering(*character);
-        Self(raw.chars().filter(drawn).take(LENGTH_MAX).collect())
+        let characters = raw.chars().filter(|character| !character.is_control() && !is_formatting(*character));
+        Self(characters.take(LENGTH_MAX).collect())
     }
 
-    /// A part of the text, by bytes.
-    pub fn part(&self, from: usize, to: usize) -> Self {
-        Self(self.0.get(from..to).unwrap_or_default().to_owned())
+    /// Returns the text between two byte offsets, or an empty text if they are not valid.
+    // RENAME: slice
+    pub fn part(&self, start: usize, end: usize) -> Self {
+        Self(self.0.get(start..end).unwrap_or_default().to_owned())
     }
 
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The number of columns, measured like in the terminal library.
+    /// The number of columns that the text takes, measured in the same way as ratatui does.
     pub fn width(&self) -> usize {
         self.0.width()
     }
 
-    /// Cuts the text to `width` columns, and marks the end.
+    /// Cuts the text to `width` columns. A text that was cut ends with an ellipsis.
     pub fn cut(&self, width: usize) -> Self {
         if self.width() <= width {
             return self.clone();
         }
-        let mut kept = take_width(&self.0, width.saturating_sub(1)).to_owned();
+        let mut text = prefix_of_width(&self.0, width.saturating_sub(1)).to_owned();
         if width > 0 {
-            kept.push(symbol::MORE);
+            text.push(symbol::MORE);
         }
-        Self(kept)
+        Self(text)
     }
 
     /// Cuts the text in the middle. Both ends of a long name stay readable, so that two long names cannot look alike.
@@ -64,67 +66,70 @@ impl SafeText {
             return self.cut(width);
         }
         let tail_width = (width - 1) / 2;
-        let head = take_width(&self.0, width - 1 - tail_width);
-        Self(format!("{head}{}{}", symbol::MORE, last_width(&self.0, tail_width)))
+        let head = prefix_of_width(&self.0, width - 1 - tail_width);
+        let tail = suffix_of_width(&self.0, tail_width);
+        Self(format!("{head}{}{tail}", symbol::MORE))
     }
 
     /// Returns the end of the text, as much as fits into `width` columns.
     pub fn tail(&self, width: usize) -> Self {
-        Self(last_width(&self.0, width).to_owned())
+        Self(suffix_of_width(&self.0, width).to_owned())
     }
 }
 
 /// The longest prefix that fits into `width` columns.
-fn take_width(text: &str, width: usize) -> &str {
-    let mut used = 0;
-    for (at, character) in text.char_indices() {
-        used += character.width().unwrap_or(0);
-        if used > width {
-            return &text[..at];
+fn prefix_of_width(text: &str, width: usize) -> &str {
+    let mut used_width = 0;
+    for (offset, character) in text.char_indices() {
+        used_width += character.width().unwrap_or(0);
+        if used_width > width {
+            return &text[..offset];
         }
     }
     text
 }
 
 /// The longest suffix that fits into `width` columns.
-fn last_width(text: &str, width: usize) -> &str {
-    let mut used = 0;
-    for (at, character) in text.char_indices().rev() {
-        used += character.width().unwrap_or(0);
-        if used > width {
-            return &text[at + character.len_utf8()..];
+fn suffix_of_width(text: &str, width: usize) -> &str {
+    let mut used_width = 0;
+    for (offset, character) in text.char_indices().rev() {
+        used_width += character.width().unwrap_or(0);
+        if used_width > width {
+            return &text[offset + character.len_utf8()..];
         }
     }
     text
 }
 
+/// Escapes every character that is not harmless, and cuts the text at `LENGTH_MAX` characters.
 fn clean(raw: &str) -> Cow<'_, str> {
-    let short = raw.char_indices().nth(LENGTH_MAX).is_none();
-    if short && raw.chars().all(is_harmless) {
+    let is_short_enough = raw.char_indices().nth(LENGTH_MAX).is_none();
+    if is_short_enough && raw.chars().all(is_harmless) {
         return Cow::Borrowed(raw);
     }
-    let mut out = String::with_capacity(raw.len());
+    let mut escaped = String::with_capacity(raw.len());
     for character in raw.chars().take(LENGTH_MAX) {
         if is_harmless(character) {
-            out.push(character);
+            escaped.push(character);
         } else {
-            out.extend(character.escape_unicode());
+            escaped.extend(character.escape_unicode());
         }
     }
-    Cow::Owned(out)
+    Cow::Owned(escaped)
 }
 
-/// Rejects every character without a width of its own: C0, C1, DEL, bidi marks and overrides, zero-width joiners, tag
-/// characters and combining marks. The line separators have a width, but are rejected too, because they would break a
-/// log line.
+/// Whether a character can be drawn as it is. That excludes every character without a width of its own: C0, C1, DEL,
+/// bidi marks and overrides, zero-width joiners, tag characters and combining marks. It also excludes the line
+/// separators, which have a width but would break a log line.
 fn is_harmless(character: char) -> bool {
     if character.is_ascii() {
         return !character.is_ascii_control();
     }
-    character.width().is_some_and(|width| width > 0) && !is_reordering(character)
+    character.width().is_some_and(|width| width > 0) && !is_formatting(character)
 }
 
-fn is_reordering(character: char) -> bool {
+/// Whether this is an invisible character that can reorder, break or disguise the text around it.
+fn is_formatting(character: char) -> bool {
     const RANGES: [RangeInclusive<u32>; 10] = [
         0x80..=0x9f,
         0xad..=0xad,

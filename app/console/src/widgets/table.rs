@@ -1,6 +1,6 @@
-//! Draws tables whose columns are as wide as their content. If there is not enough room, the last column is cut, then
-//! very wide ones, and only then the least important column is dropped. Names lose the beginning that they have in
-//! common. Dropped columns can be scrolled into view. Empty columns are left out.
+//! Draws tables whose columns are as wide as their content. If there is not enough space, the last column is cut, then
+//! very wide ones, and only then the least important column is dropped. Names that do not fit lose their common prefix.
+//! Dropped columns can be scrolled into view. Empty columns are left out.
 
 use std::ops::Range;
 
@@ -10,11 +10,12 @@ use wardroom_view::{Requirement, format};
 use super::{Canvas, SafeText, Text, heading, line, styled, to_u16};
 use crate::theme::symbol;
 
-/// Space between two columns, if there is enough room.
+/// The gap between two columns, if there is enough space.
 const GAP: u16 = 3;
-/// Before a column is dropped, the last one is cut down to this width, and every other one that is wider than `MIDDLE`.
-const LAST: u16 = 12;
-const MIDDLE: u16 = 32;
+/// Before any column is dropped, the last column is cut down to this width.
+const LAST_COLUMN_MIN: u16 = 12;
+/// Before any column is dropped, other wide columns are cut down to this width.
+const WIDE_COLUMN_MIN: u16 = 32;
 
 #[derive(Clone, Debug)]
 pub struct Column {
@@ -32,7 +33,7 @@ impl Column {
         Self { title, drop_level: 0, is_right_aligned: false, requirement: |_| true, is_time_line: false }
     }
 
-    /// A table in which no column has a title has no line of headings.
+    /// Creates a column without a title. If no column has a title, the table has no line of headings.
     pub fn untitled() -> Self {
         Self::new("")
     }
@@ -51,23 +52,24 @@ impl Column {
         Self { requirement, ..self }
     }
 
-    /// For cells that are drawn to a scale. They are not cut, and get narrower with the terminal.
+    /// Marks the column as a time line. Its cells are drawn to scale, so they are not cut but shrink with the terminal.
     pub fn time_line(self) -> Self {
         Self { is_time_line: true, ..self }
     }
 
     /// The first word of the title, by which a filter names the column.
+    // RENAME: filter_name
     pub fn word(&self) -> &str {
         self.title.split(' ').next().unwrap_or_default()
     }
 }
 
-/// How a table is shown, beside its content.
+/// The options for drawing a table.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options<'a> {
     /// The widths in the previous frame. No column gets narrower, so that a table does not jump when it scrolls.
     pub previous_widths: &'a [u16],
-    /// The number of columns behind the first one that are scrolled out of view.
+    /// The number of columns that are scrolled out of view. The first column never scrolls.
     pub skip: usize,
     /// Titles of the columns that the user has hidden.
     pub hidden: &'a [String],
@@ -83,90 +85,118 @@ pub struct Layout {
     /// Whether columns on the right are cut or missing.
     pub has_more: bool,
     pub headings: Vec<Heading>,
-    /// The place of the time line, if the table shows one.
+    /// The horizontal range of the time line, if the table shows one.
     pub time_line: Option<Range<u16>>,
 }
 
-/// The place of a column's heading on the screen.
+/// The horizontal range of a column's heading on the screen.
 #[derive(Clone, Debug)]
 pub struct Heading {
     pub x: Range<u16>,
     pub column: usize,
 }
 
-fn needed(widths: &[u16], gap: u16) -> u16 {
-    let shown = widths.iter().filter(|width| **width > 0);
-    shown.fold(0_u16, |sum, width| sum.saturating_add(width.saturating_add(gap))).saturating_sub(gap)
+/// The width of every column, and the gap between two columns. A column of width 0 is not drawn.
+struct Spacing {
+    widths: Vec<u16>,
+    gap: u16,
 }
 
-/// Cuts the last column, then the widest ones. Returns `None` if that is not enough.
-fn cut(columns: &[Column], widths: &[u16], gap: u16, room: u16) -> Option<Vec<u16>> {
-    let mut cut = widths.to_vec();
-    let last = cut.iter().rposition(|width| *width > 0)?;
+/// Returns the width of the visible columns together with the gaps between them.
+fn total_width(widths: &[u16], gap: u16) -> u16 {
+    let mut total: u16 = 0;
+    for width in widths.iter().filter(|width| **width > 0) {
+        total = total.saturating_add(*width).saturating_add(gap);
+    }
+    total.saturating_sub(gap)
+}
+
+fn has_headings(columns: &[Column]) -> bool {
+    columns.iter().any(|column| !column.title.is_empty())
+}
+
+/// Cuts the last column, then the widest ones, until the table fits into `space`. Returns the new widths, or `None` if
+/// cutting is not enough.
+fn cut_to_fit(columns: &[Column], widths: &[u16], gap: u16, space: u16) -> Option<Vec<u16>> {
+    let mut widths = widths.to_vec();
+    let last = widths.iter().rposition(|width| *width > 0)?;
+    let can_cut_last = !columns[last].is_right_aligned && !columns[last].is_time_line;
     loop {
-        let missing = needed(&cut, gap).saturating_sub(room);
-        if missing == 0 {
-            return Some(cut);
+        let excess = total_width(&widths, gap).saturating_sub(space);
+        if excess == 0 {
+            return Some(widths);
         }
-        let (at, limit) = if cut[last] > LAST && !columns[last].is_right_aligned && !columns[last].is_time_line {
-            (last, LAST)
+        if can_cut_last && widths[last] > LAST_COLUMN_MIN {
+            widths[last] = widths[last].saturating_sub(excess).max(LAST_COLUMN_MIN);
         } else {
-            let wide = (0..cut.len()).filter(|at| cut[*at] > MIDDLE && !columns[*at].is_time_line);
-            (wide.max_by_key(|at| cut[*at])?, MIDDLE)
-        };
-        cut[at] -= missing.min(cut[at] - limit);
+            let widest = (0..widths.len())
+                .filter(|index| widths[*index] > WIDE_COLUMN_MIN && !columns[*index].is_time_line)
+                .max_by_key(|index| widths[*index])?;
+            widths[widest] = widths[widest].saturating_sub(excess).max(WIDE_COLUMN_MIN);
+        }
     }
 }
 
-/// Returns the width of every column, 0 for dropped ones, and the space between columns.
-fn fit(columns: &[Column], wanted: &[u16], room: u16) -> (Vec<u16>, u16) {
-    let mut widths = wanted.to_vec();
-    let most = columns.iter().map(|column| column.drop_level).max().unwrap_or(0);
-    // With a single space between them, headings would look like one.
-    let least = if columns.iter().any(|column| !column.title.is_empty()) { 2 } else { 1 };
-    for level in (0..=most).rev() {
-        for gap in (least..=GAP).rev() {
-            if needed(&widths, gap) <= room {
-                return (widths, gap);
+/// Fits the columns into `space`: first with narrower gaps, then by cutting columns, then by dropping the least
+/// important ones.
+fn fit(columns: &[Column], desired_widths: &[u16], space: u16) -> Spacing {
+    let mut widths = desired_widths.to_vec();
+    let highest_drop_level = columns.iter().map(|column| column.drop_level).max().unwrap_or(0);
+    // With a single space between them, two headings would look like one.
+    let min_gap = if has_headings(columns) { 2 } else { 1 };
+
+    for drop_level in (0..=highest_drop_level).rev() {
+        for gap in (min_gap..=GAP).rev() {
+            if total_width(&widths, gap) <= space {
+                return Spacing { widths, gap };
             }
         }
-        if let Some(widths) = cut(columns, &widths, least, room) {
-            return (widths, least);
+        if let Some(widths) = cut_to_fit(columns, &widths, min_gap, space) {
+            return Spacing { widths, gap: min_gap };
         }
         for (width, column) in widths.iter_mut().zip(columns) {
-            if level > 0 && column.drop_level == level {
+            if drop_level > 0 && column.drop_level == drop_level {
                 *width = 0;
             }
         }
     }
-    // The remaining columns must stay: shrink the widest one.
-    while needed(&widths, 1) > room {
+
+    // The remaining columns cannot be dropped, so shrink the widest one until they fit.
+    while total_width(&widths, 1) > space {
         match widths.iter_mut().max() {
             Some(widest) if *widest > 1 => *widest -= 1,
             _ => break,
         }
     }
-    (widths, 1)
+    Spacing { widths, gap: 1 }
 }
 
-/// Returns the widths after the user has scrolled sideways: the first column, then as many others as fit, in order.
-fn scrolled(wanted: &[u16], skip: usize, room: u16) -> (Vec<u16>, u16) {
-    let mut widths = wanted.to_vec();
-    let shown: Vec<usize> = (0..widths.len()).filter(|at| widths[*at] > 0).collect();
-    for at in shown.iter().skip(1).take(skip) {
-        widths[*at] = 0;
+/// Fits a table that the user has scrolled sideways by `skip` columns. It shows the first column, and then as many of
+/// the columns after the skipped ones as fit into `space`.
+fn fit_scrolled(desired_widths: &[u16], skip: usize, space: u16) -> Spacing {
+    let gap = 2;
+    let mut widths = desired_widths.to_vec();
+    for skipped_width in widths.iter_mut().filter(|width| **width > 0).skip(1).take(skip) {
+        *skipped_width = 0;
     }
-    let mut left = room;
+
+    let mut remaining_space = space;
     for width in widths.iter_mut().filter(|width| **width > 0) {
-        let least = (*width).min(LAST);
-        *width = if left < least { 0 } else { (*width).min(left) };
-        left = if *width == 0 { 0 } else { left.saturating_sub(*width + 2) };
+        let min_width = (*width).min(LAST_COLUMN_MIN);
+        if remaining_space < min_width {
+            // Drop this column and all that follow it.
+            *width = 0;
+            remaining_space = 0;
+        } else {
+            *width = (*width).min(remaining_space);
+            remaining_space = remaining_space.saturating_sub(*width + gap);
+        }
     }
-    (widths, 2)
+    Spacing { widths, gap }
 }
 
-/// Draws the headings, if there are any, and the rows into the area, with one free column at the left. The last cell of
-/// a row with fewer cells may use the rest of its line.
+/// Draws the headings, if there are any, and the rows into the area, with a margin of one column on the left. If a row
+/// has fewer cells than the table has columns, its last cell may use the rest of the line.
 pub fn draw<G>(canvas: &mut Canvas<'_, G>, area: Rect, columns: &[Column], rows: &[Vec<Text>]) {
     draw_with(canvas, area, columns, rows, Options::default());
 }
@@ -179,89 +209,180 @@ pub fn draw_with<G>(
     rows: &[Vec<Text>],
     options: Options<'_>,
 ) -> Layout {
-    let mut layout = Layout { widths: options.previous_widths.to_vec(), ..Layout::default() };
-    if layout.widths.len() != columns.len() {
-        layout.widths = vec![0; columns.len()];
+    let content_widths = measure_columns(columns, rows, options);
+    let mut desired_widths = content_widths.clone();
+    for (width, column) in desired_widths.iter_mut().zip(columns) {
+        if options.hidden.contains(&column.title) || !(column.requirement)(canvas.capabilities) {
+            *width = 0;
+        }
     }
-    for (at, (width, column)) in layout.widths.iter_mut().zip(columns).enumerate() {
-        let bounded = rows.iter().filter(|row| row.len() > at + 1 || row.len() == columns.len());
-        let cells = bounded.filter_map(|row| row.get(at)).map(Text::width).max().unwrap_or(0);
-        // A column without content is left out. In linked rows, it shows the steps that were not reached.
-        let is_empty = !rows.is_empty() && rows.iter().filter_map(|row| row.get(at)).all(|cell| cell.width() == 0);
-        let needed = if is_empty && !options.is_linked { 0 } else { cells.max(SafeText::new(&column.title).width()) };
-        // Cells that use the rest of their lines need no width, but their column must not be left out.
-        let needed = needed.max(usize::from(!is_empty && !rows.is_empty()));
-        *width = if column.is_time_line { to_u16(needed) } else { (*width).max(to_u16(needed)) };
-    }
-    let x = area.x + 1;
-    let room = area.width.saturating_sub(2);
-    let is_hidden =
-        |column: &Column| options.hidden.contains(&column.title) || !(column.requirement)(canvas.capabilities);
-    let wanted = layout.widths.iter().zip(columns).map(|(width, column)| if is_hidden(column) { 0 } else { *width });
-    let wanted: Vec<u16> = wanted.collect();
-    let (widths, gap) =
-        if options.skip == 0 { fit(columns, &wanted, room) } else { scrolled(&wanted, options.skip, room) };
-    let columns_shown = to_u16(widths.iter().filter(|width| **width > 0).count()).max(1);
-    let spare = room.saturating_sub(needed(&widths, gap)) / columns_shown;
-    let gap = if options.is_linked { gap + spare.min(6) } else { gap };
-    let last = widths.iter().rposition(|width| *width > 0).unwrap_or(0);
-    layout.has_more = if options.skip == 0 {
-        widths.iter().zip(&wanted).any(|(has, wants)| *has == 0 && *wants > 0)
+
+    let space = area.width.saturating_sub(2);
+    let is_scrolled = options.skip > 0;
+    let mut spacing = if is_scrolled {
+        fit_scrolled(&desired_widths, options.skip, space)
     } else {
-        wanted.iter().skip(last + 1).any(|wants| *wants > 0)
+        fit(columns, &desired_widths, space)
+    };
+    if options.is_linked {
+        // Widen the gaps with the spare space, because the connecting lines are drawn there.
+        let visible_count = to_u16(spacing.widths.iter().filter(|width| **width > 0).count()).max(1);
+        let spare_per_column = space.saturating_sub(total_width(&spacing.widths, spacing.gap)) / visible_count;
+        spacing.gap += spare_per_column.min(6);
+    }
+
+    let has_more = has_more_columns(&spacing.widths, &desired_widths, is_scrolled);
+    let mut layout = Layout { widths: content_widths, has_more, ..Layout::default() };
+    let common_prefix_lengths =
+        spacing.widths.iter().enumerate().map(|(index, width)| common_prefix_length(rows, index, *width)).collect();
+    let table = FittedTable {
+        columns,
+        rows,
+        spacing,
+        common_prefix_lengths,
+        x: area.x + 1,
+        space,
+        is_linked: options.is_linked,
     };
 
-    let heads: Vec<Text> = columns.iter().map(|column| heading(&column.title)).collect();
-    let headed = columns.iter().any(|column| !column.title.is_empty());
-    let lines = headed.then_some(&heads).into_iter().chain(rows);
-    let common: Vec<usize> = widths.iter().enumerate().map(|(at, width)| common(rows, at, *width)).collect();
-    for (number, (y, row)) in (area.y..area.bottom()).zip(lines).enumerate() {
-        let mut at = x;
-        for (index, ((column, width), (cell, common))) in
-            columns.iter().zip(&widths).zip(row.iter().zip(&common)).enumerate()
-        {
-            if *width == 0 {
-                continue;
-            }
-            let left = (x + room).saturating_sub(at);
-            let ends = index + 1 == row.len();
-            let width = if ends && row.len() < columns.len() { left } else { (*width).min(left) };
-            if column.is_right_aligned {
-                canvas.right((at, y), width, cell.clone());
-            } else {
-                let common = (*common).max(shared_with_twin(rows, index, cell, usize::from(width)));
-                let end = canvas.text((at, y), width, shortened(cell, usize::from(width), common));
-                let next = at.saturating_add(width).saturating_add(gap);
-                if options.is_linked && index > 0 && !ends && !(headed && number == 0) && next > end + 2 {
-                    let rule = std::iter::repeat_n(symbol::RULE, usize::from(next - end - 2));
-                    canvas.text((end + 1, y), left.saturating_sub(end + 1 - at), line(rule.collect::<String>()));
-                }
-            }
-            if column.is_time_line {
-                layout.time_line = Some(at..at.saturating_add(width));
-            }
-            if headed && number == 0 {
-                layout.headings.push(Heading { x: at..at.saturating_add(width), column: index });
-            }
-            at = at.saturating_add(width).saturating_add(gap);
-        }
+    let mut lines = area.y..area.bottom();
+    if has_headings(columns)
+        && let Some(y) = lines.next()
+    {
+        let headings: Vec<Text> = columns.iter().map(|column| heading(&column.title)).collect();
+        table.draw_row(canvas, y, &headings, RowKind::Headings, &mut layout);
+    }
+    for (y, row) in lines.zip(rows) {
+        table.draw_row(canvas, y, row, RowKind::Data, &mut layout);
     }
     layout
 }
 
-/// Returns the length of the beginning that all names of the column have in common, if some do not fit. A cell may list
-/// several names. Text with spaces is not a name: a command without its beginning could not be recognised.
-fn common(rows: &[Vec<Text>], at: usize, width: u16) -> usize {
-    let cells: Vec<String> = rows.iter().filter_map(|row| row.get(at)).map(Text::string).collect();
-    let is_name = |name: &&str| name.contains(char::is_alphanumeric);
-    let listed = || cells.iter().flat_map(|cell| cell.split(", ")).filter(is_name);
-    let is_long = cells.iter().any(|cell| SafeText::new(cell).width() > usize::from(width));
-    if is_long && listed().all(|name| !name.contains(' ')) { format::common_start(listed()) } else { 0 }
+/// Returns the width that each column needs. Except for a time line, no column is narrower than in the previous frame.
+fn measure_columns(columns: &[Column], rows: &[Vec<Text>], options: Options<'_>) -> Vec<u16> {
+    let mut widths = options.previous_widths.to_vec();
+    if widths.len() != columns.len() {
+        widths = vec![0; columns.len()];
+    }
+
+    for (index, (width, column)) in widths.iter_mut().zip(columns).enumerate() {
+        // The last cell of a short row uses the rest of its line, so it does not count for the width of its column.
+        let measured_rows = rows.iter().filter(|row| row.len() > index + 1 || row.len() == columns.len());
+        let widest_cell = measured_rows.filter_map(|row| row.get(index)).map(Text::width).max().unwrap_or(0);
+        let has_content = column_cells(rows, index).any(|cell| cell.width() > 0);
+
+        let mut needed_width = widest_cell.max(SafeText::new(&column.title).width());
+        if has_content {
+            // A width of 0 would leave the column out, although short rows have cells in it.
+            needed_width = needed_width.max(1);
+        } else if !rows.is_empty() && !options.is_linked {
+            // An empty column is left out. In linked rows it stays, because it shows a step that was not reached.
+            needed_width = 0;
+        }
+        *width = if column.is_time_line { to_u16(needed_width) } else { (*width).max(to_u16(needed_width)) };
+    }
+    widths
 }
 
-/// Returns the length of the beginning that a name shares with another one of its column, if both would look the same
-/// when they are cut to `width`.
-fn shared_with_twin(rows: &[Vec<Text>], at: usize, cell: &Text, width: usize) -> usize {
+fn column_cells(rows: &[Vec<Text>], column_index: usize) -> impl Iterator<Item = &Text> {
+    rows.iter().filter_map(move |row| row.get(column_index))
+}
+
+/// Whether scrolling to the right would bring another column into view.
+fn has_more_columns(widths: &[u16], desired_widths: &[u16], is_scrolled: bool) -> bool {
+    if is_scrolled {
+        let last_visible = widths.iter().rposition(|width| *width > 0).unwrap_or(0);
+        desired_widths.iter().skip(last_visible + 1).any(|desired_width| *desired_width > 0)
+    } else {
+        widths.iter().zip(desired_widths).any(|(width, desired_width)| *width == 0 && *desired_width > 0)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RowKind {
+    Headings,
+    Data,
+}
+
+/// A table whose column widths are decided, so that its rows can be drawn.
+struct FittedTable<'a> {
+    columns: &'a [Column],
+    rows: &'a [Vec<Text>],
+    spacing: Spacing,
+    /// For each column, the length of the prefix that its names may lose if they do not fit.
+    common_prefix_lengths: Vec<usize>,
+    /// The left edge of the table on the screen.
+    x: u16,
+    /// The width that is available to the table.
+    space: u16,
+    is_linked: bool,
+}
+
+impl FittedTable<'_> {
+    /// Draws one row on line `y`, and records in `layout` where the headings and the time line are.
+    fn draw_row<G>(&self, canvas: &mut Canvas<'_, G>, y: u16, row: &[Text], kind: RowKind, layout: &mut Layout) {
+        let mut x = self.x;
+        for (index, (column, cell)) in self.columns.iter().zip(row).enumerate() {
+            let column_width = self.spacing.widths[index];
+            if column_width == 0 {
+                continue;
+            }
+            let remaining_space = (self.x + self.space).saturating_sub(x);
+            let is_last_cell = index + 1 == row.len();
+            let uses_rest_of_line = is_last_cell && row.len() < self.columns.len();
+            let width = if uses_rest_of_line { remaining_space } else { column_width.min(remaining_space) };
+            let cell_end = x.saturating_add(width);
+            let next_x = cell_end.saturating_add(self.spacing.gap);
+
+            if column.is_right_aligned {
+                canvas.right((x, y), width, cell.clone());
+            } else {
+                let text_end = canvas.text((x, y), width, self.fit_cell(index, cell, usize::from(width)));
+                let links_to_next_cell = self.is_linked && kind == RowKind::Data && index > 0 && !is_last_cell;
+                if links_to_next_cell && next_x > text_end + 2 {
+                    // The connecting line leaves one space on both sides.
+                    let rule: String = std::iter::repeat_n(symbol::RULE, usize::from(next_x - text_end - 2)).collect();
+                    canvas.text((text_end + 1, y), remaining_space.saturating_sub(text_end + 1 - x), line(rule));
+                }
+            }
+
+            if column.is_time_line {
+                layout.time_line = Some(x..cell_end);
+            }
+            if kind == RowKind::Headings {
+                layout.headings.push(Heading { x: x..cell_end, column: index });
+            }
+            x = next_x;
+        }
+    }
+
+    /// Returns the text to draw for a cell. A name that is too wide loses the prefix that it shares with other names.
+    fn fit_cell(&self, column_index: usize, cell: &Text, width: usize) -> Text {
+        let lookalike_prefix = lookalike_prefix_length(self.rows, column_index, cell, width);
+        without_prefix(cell, width, self.common_prefix_lengths[column_index].max(lookalike_prefix))
+    }
+}
+
+/// Returns the length of the prefix that all names in a column share, or 0 if every cell fits into `width`. A cell may
+/// list several names. Also returns 0 for text with spaces, such as a command, because that would be unrecognizable
+/// without its start.
+fn common_prefix_length(rows: &[Vec<Text>], column_index: usize, width: u16) -> usize {
+    let cells: Vec<String> = column_cells(rows, column_index).map(Text::string).collect();
+    let all_cells_fit = cells.iter().all(|cell| SafeText::new(cell).width() <= usize::from(width));
+    if all_cells_fit || listed_names(&cells).any(|name| name.contains(' ')) {
+        return 0;
+    }
+    format::common_start(listed_names(&cells))
+}
+
+/// Splits comma-separated cells into names. Placeholders without a letter or digit are skipped.
+fn listed_names(cells: &[String]) -> impl Iterator<Item = &str> {
+    cells.iter().flat_map(|cell| cell.split(", ")).filter(|name| name.contains(char::is_alphanumeric))
+}
+
+/// Returns the length of the prefix that a name shares with another name in its column, if both would look the same
+/// when they are cut to `width`. Otherwise returns 0.
+fn lookalike_prefix_length(rows: &[Vec<Text>], column_index: usize, cell: &Text, width: usize) -> usize {
     if cell.width() <= width {
         return 0;
     }
@@ -269,31 +390,46 @@ fn shared_with_twin(rows: &[Vec<Text>], at: usize, cell: &Text, width: usize) ->
     if name.trim_start().contains(' ') {
         return 0;
     }
-    let mut longest = 0;
-    for other in rows
-        .iter()
-        .filter_map(|row| row.get(at))
-        .map(Text::string)
-        .filter(|other| *other != name && !other.contains(", "))
-    {
-        let same = name.chars().zip(other.chars()).take_while(|(own, other)| own == other);
-        longest = longest.max(same.map(|(own, _)| own.len_utf8()).sum());
+
+    let mut longest_prefix = 0;
+    for other_name in column_cells(rows, column_index).map(Text::string) {
+        if other_name == name || other_name.contains(", ") {
+            continue;
+        }
+        let shared_characters = name.chars().zip(other_name.chars()).take_while(|(a, b)| a == b);
+        let prefix_length = shared_characters.map(|(character, _)| character.len_utf8()).sum();
+        longest_prefix = longest_prefix.max(prefix_length);
     }
-    if longest + 1 >= width { longest } else { 0 }
+    if longest_prefix + 1 >= width { longest_prefix } else { 0 }
 }
 
-/// Returns the cell without as much of the common beginning as has to be left out, so that it fits.
-fn shortened(cell: &Text, width: usize, common: usize) -> Text {
-    let Some((_, tone)) = cell.0.last().filter(|_| cell.width() > width && common >= 2) else { return cell.clone() };
-    let text = cell.string();
-    let without = |beginning: usize| {
-        let rests = text.split(", ").map(|name| format!("{}{}", symbol::MORE, name.get(beginning..).unwrap_or(name)));
-        SafeText::from(rests.collect::<Vec<_>>().join(", "))
-    };
-    let beginning = || text.char_indices().take_while(|(at, _)| *at < common);
-    let after_separators = beginning().filter(|(_, it)| !it.is_alphanumeric()).map(|(at, it)| at + it.len_utf8());
-    let mut shorter = after_separators.chain(beginning().map(|(at, _)| at)).map(without);
-    styled(shorter.find(|text| text.width() <= width).unwrap_or_else(|| without(common)), *tone)
+/// Makes a cell fit into `width` by dropping as little as possible of its first `prefix_length` bytes. Prefers to cut
+/// after a separator such as `_`.
+fn without_prefix(cell: &Text, width: usize, prefix_length: usize) -> Text {
+    let Some((_, tone)) = cell.0.last() else { return cell.clone() };
+    if cell.width() <= width || prefix_length < 2 {
+        return cell.clone();
+    }
+
+    let names = cell.string();
+    let prefix = names.char_indices().take_while(|(offset, _)| *offset < prefix_length);
+    let separators = prefix.clone().filter(|(_, character)| !character.is_alphanumeric());
+    let cuts_after_separators = separators.map(|(offset, separator)| offset + separator.len_utf8());
+    let other_cuts = prefix.map(|(offset, _)| offset);
+    for cut in cuts_after_separators.chain(other_cuts) {
+        let text = elide_start_of_names(&names, cut);
+        if text.width() <= width {
+            return styled(text, *tone);
+        }
+    }
+    styled(elide_start_of_names(&names, prefix_length), *tone)
+}
+
+/// Replaces the first `length` bytes of each name in a comma-separated list with an ellipsis.
+fn elide_start_of_names(names: &str, length: usize) -> SafeText {
+    let short_names: Vec<String> =
+        names.split(", ").map(|name| format!("{}{}", symbol::MORE, name.get(length..).unwrap_or(name))).collect();
+    SafeText::from(short_names.join(", "))
 }
 
 #[cfg(test)]
@@ -361,9 +497,9 @@ mod tests {
 
     #[test]
     fn the_last_column_is_cut_and_the_others_stay() {
-        let widths = |wanted: &[u16], room| {
+        let widths = |desired_widths: &[u16], space| {
             let columns = [Column::new("TIME").optional(2), Column::new("TASK").optional(1), Column::new("TEXT")];
-            fit(&columns, wanted, room).0
+            fit(&columns, desired_widths, space).widths
         };
         assert_eq!(widths(&[8, 10, 160], 78), [8, 10, 56]);
         assert_eq!(widths(&[8, 60, 160], 78), [8, 54, 12], "then the widest one");
@@ -372,9 +508,9 @@ mod tests {
 
     #[test]
     fn scrolling_keeps_the_first_column() {
-        assert_eq!(scrolled(&[8, 10, 9, 40], 1, 40).0, [8, 0, 9, 19]);
-        assert_eq!(scrolled(&[8, 10, 9, 40], 2, 40).0, [8, 0, 0, 30]);
-        assert_eq!(scrolled(&[8, 10, 9, 40], 0, 21).0, [8, 10, 0, 0]);
+        assert_eq!(fit_scrolled(&[8, 10, 9, 40], 1, 40).widths, [8, 0, 9, 19]);
+        assert_eq!(fit_scrolled(&[8, 10, 9, 40], 2, 40).widths, [8, 0, 0, 30]);
+        assert_eq!(fit_scrolled(&[8, 10, 9, 40], 0, 21).widths, [8, 10, 0, 0]);
     }
 
     #[test]

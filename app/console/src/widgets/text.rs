@@ -20,15 +20,15 @@ macro_rules! tones {
 tones!(plain Plain, strong Strong, dim Dim, heading Heading, line Line, accent Accent, key Key, good Good,
        warning Warning, bad Bad);
 
-/// An explanation that names a key after its colon: `no secrets yet: press n to create one`.
+/// Dims an explanation, but highlights the key in one of the form `no secrets yet: press n to create one`.
 pub fn hint(text: &str) -> Text {
-    let parts = text.split_once(": press ").and_then(|(state, advice)| Some((state, advice.split_once(' ')?)));
-    match parts {
-        Some((state, (name, effect))) if name.len() == 1 => {
-            dim(format!("{state}: press ")) + key(name) + dim(format!(" {effect}"))
-        }
-        _ => dim(text),
+    if let Some((situation, advice)) = text.split_once(": press ")
+        && let Some((key_name, purpose)) = advice.split_once(' ')
+        && key_name.len() == 1
+    {
+        return dim(format!("{situation}: press ")) + key(key_name) + dim(format!(" {purpose}"));
     }
+    dim(text)
 }
 
 impl Text {
@@ -36,52 +36,60 @@ impl Text {
         self.0.iter().map(|(text, _)| text.width()).sum()
     }
 
-    /// The same text in the tone of explanations, for what is not known to be true any more.
+    /// Returns the same text in the dim tone, for information that may be out of date.
     pub fn dimmed(self) -> Self {
         Self(self.0.into_iter().map(|(text, _)| (text, Tone::Dim)).collect())
     }
 
     /// The text without its tones.
+    // RENAME: to_plain_string
     pub fn string(&self) -> String {
         self.0.iter().map(|(text, _)| text.as_str()).collect()
     }
 
-    /// Whether the text contains `search`, which is in lower case.
+    /// Whether the text contains `search`, which must be in lower case. An empty search matches nothing.
+    // RENAME: matches_search
     pub fn has(&self, search: &str) -> bool {
         !search.is_empty() && self.string().to_ascii_lowercase().contains(search)
     }
 
-    /// Marks every place where the text has `search`, which is in lower case.
+    /// Highlights every occurrence of `search`, which must be in lower case.
+    // RENAME: highlight_matches
     pub fn marked(self, search: &str) -> Self {
         if search.is_empty() {
             return self;
         }
-        let mut marked = Self::default();
+        let mut parts = Vec::new();
         for (text, tone) in self.0 {
-            let lower = text.as_str().to_ascii_lowercase();
-            let mut at = 0;
-            while let Some(found) = lower[at..].find(search) {
-                let from = at + found;
-                let to = at + found + search.len();
-                marked.0.extend([(text.part(at, from), tone), (text.part(from, to), Tone::Hit)]);
-                at = to;
+            let lowercase = text.as_str().to_ascii_lowercase();
+            let mut previous_end = 0;
+            for (start, _) in lowercase.match_indices(search) {
+                let end = start + search.len();
+                parts.push((text.part(previous_end, start), tone));
+                parts.push((text.part(start, end), Tone::Hit));
+                previous_end = end;
             }
-            marked.0.push((text.part(at, lower.len()), tone));
+            parts.push((text.part(previous_end, lowercase.len()), tone));
         }
-        marked
+        Self(parts)
     }
 
-    /// The text without its first characters.
-    pub fn scrolled(mut self, mut characters: usize) -> Self {
+    /// Removes the first `count` characters, as scrolling to the right does.
+    // RENAME: skip_characters
+    pub fn scrolled(mut self, mut count: usize) -> Self {
         for (text, _) in &mut self.0 {
-            let whole = text.as_str();
-            let start = whole.char_indices().nth(characters).map_or(whole.len(), |(at, _)| at);
-            characters = characters.saturating_sub(whole.chars().count());
-            *text = text.part(start, whole.len());
+            let whole_part = text.as_str();
+            let start = match whole_part.char_indices().nth(count) {
+                Some((offset, _)) => offset,
+                None => whole_part.len(),
+            };
+            count = count.saturating_sub(whole_part.chars().count());
+            *text = text.part(start, whole_part.len());
         }
         self
     }
 
+    /// Appends spaces until the text is `width` columns wide.
     pub fn padded(self, width: usize) -> Self {
         let missing = width.saturating_sub(self.width());
         self + plain(" ".repeat(missing))
@@ -103,68 +111,79 @@ impl<T: Into<SafeText>> From<T> for Text {
     }
 }
 
-/// Returns how many cells of a bar `part` of `whole` fills. Only 0 gives an empty bar, and only the whole a full one.
-fn filled(part: u64, whole: u64, width: usize) -> usize {
+/// Returns how many of a bar's `width` cells are filled for `part` of `whole`. The bar is empty only if `part` is 0,
+/// and it is full only if `part` is the whole.
+fn filled_cells(part: u64, whole: u64, width: usize) -> usize {
     if whole == 0 || width == 0 {
         return 0;
     }
-    let exact = u128::from(part.min(whole)) * width as u128 / u128::from(whole);
-    let filled = usize::try_from(exact).unwrap_or(width);
-    if part > 0 && filled == 0 { 1 } else { filled }
+    let rounded_down = u128::from(part.min(whole)) * width as u128 / u128::from(whole);
+    let cells = usize::try_from(rounded_down).unwrap_or(width);
+    if part > 0 && cells == 0 { 1 } else { cells }
 }
 
-/// `part` of `whole` as a thin bar.
+/// Returns a thin progress bar that shows `part` of `whole`.
 pub fn bar(part: u64, whole: u64, width: usize, tone: Tone) -> Text {
     bar_with_pending(part, 0, whole, width, tone)
 }
 
-/// The same, followed by dashes for what is almost done.
+/// Returns a thin progress bar that shows `part` of `whole`, followed by dashes for the `pending` amount.
 pub fn bar_with_pending(part: u64, pending: u64, whole: u64, width: usize, tone: Tone) -> Text {
-    let full = filled(part, whole, width);
-    let begun = filled(part.saturating_add(pending), whole, width);
-    let cells = |glyph: char, count: usize| std::iter::repeat_n(glyph, count).collect::<String>();
-    styled(cells(symbol::FULL, full) + &cells(symbol::BROKEN_RULE, begun - full), tone)
-        + line(cells(symbol::EMPTY, width - begun))
+    let solid_end = filled_cells(part, whole, width);
+    let dashes_end = filled_cells(part.saturating_add(pending), whole, width);
+    let progress = repeat(symbol::FULL, solid_end) + &repeat(symbol::BROKEN_RULE, dashes_end - solid_end);
+    styled(progress, tone) + line(repeat(symbol::EMPTY, width - dashes_end))
 }
 
-/// Counts as a row of small bars, the highest one full. A time about which nothing is known stays empty.
+fn repeat(glyph: char, count: usize) -> String {
+    std::iter::repeat_n(glyph, count).collect()
+}
+
+/// Returns a sparkline with one bar for each count, scaled so that the highest bar is full. `None` leaves a blank.
+// RENAME: sparkline
 pub fn spark(counts: &[Option<u32>], tone: Tone) -> Text {
-    let most = counts.iter().flatten().max().copied().unwrap_or(0);
-    let bar = |count: &Option<u32>| match count {
-        None => ' ',
-        Some(count) => symbol::LEVELS[(count * 7).div_ceil(most.max(1)).min(7) as usize],
-    };
-    let bars: String = counts.iter().map(bar).collect();
-    styled(bars, if most == 0 { Tone::Line } else { tone })
+    let highest = counts.iter().flatten().max().copied().unwrap_or(0);
+    let bars: String = counts
+        .iter()
+        .map(|count| match count {
+            None => ' ',
+            Some(count) => symbol::LEVELS[(count * 7).div_ceil(highest.max(1)).min(7) as usize],
+        })
+        .collect();
+    styled(bars, if highest == 0 { Tone::Line } else { tone })
 }
 
-/// Some things that are in the same state, and the symbol for one of them.
+/// A group of items in the same state, such as all failed tasks. [`dots`] draws the symbol once for each item.
 pub struct Dots {
     pub count: usize,
     pub symbol: &'static str,
     pub tone: Tone,
 }
 
-/// One symbol for each thing. More than `most` things share that many symbols, and their number follows. A state never
-/// loses its last symbol.
-pub fn dots(groups: &[Dots], most: usize) -> Text {
-    let all: usize = groups.iter().map(|group| group.count).sum();
-    let mut shown: Vec<usize> = groups.iter().map(|group| group.count).collect();
-    if all > most {
-        shown = shown.into_iter().map(|count| (count * most).div_ceil(all)).collect();
-        let surplus = shown.iter().sum::<usize>() - most;
-        if let Some(largest) = shown.iter_mut().max() {
+/// Returns one symbol for each item. If there are more than `symbols_max` items, the groups share that many symbols in
+/// proportion, and the total follows as a number. A group that has items always keeps at least one symbol.
+pub fn dots(groups: &[Dots], symbols_max: usize) -> Text {
+    let total: usize = groups.iter().map(|group| group.count).sum();
+    let mut symbol_counts: Vec<usize> = groups.iter().map(|group| group.count).collect();
+    if total > symbols_max {
+        for count in &mut symbol_counts {
+            *count = (*count * symbols_max).div_ceil(total);
+        }
+        // Rounding up may give too many symbols, so take the surplus from the largest group.
+        let surplus = symbol_counts.iter().sum::<usize>() - symbols_max;
+        if let Some(largest) = symbol_counts.iter_mut().max() {
             *largest = largest.saturating_sub(surplus).max(1);
         }
     }
+
     let mut text = Text::default();
-    for (group, count) in groups.iter().zip(shown) {
+    for (group, count) in groups.iter().zip(symbol_counts) {
         text = text + styled(group.symbol.repeat(count), group.tone);
     }
-    if all > most { text + plain(format!(" {}", wardroom_view::format::number(all))) } else { text }
+    if total > symbols_max { text + plain(format!(" {}", wardroom_view::format::number(total))) } else { text }
 }
 
-/// One line of a time line. What is drawn later covers what was drawn before.
+/// One row of a time line. What is drawn later covers what was drawn before.
 pub struct Track {
     period: Range<i64>,
     cells: Vec<(char, Tone)>,
@@ -176,14 +195,17 @@ impl Track {
         Self { period, cells: vec![(' ', Tone::Plain); width] }
     }
 
-    /// The cell of a time. Times outside the period are at its ends.
+    /// Returns the index of the cell that shows this time. A time outside the period gets the first or the last cell.
+    // RENAME: cell_index
     pub fn place(&self, at_ms: i64) -> usize {
         let Range { start, end } = self.period;
-        let Some(last) = self.cells.len().checked_sub(1) else { return 0 };
-        let share = i128::from(at_ms.clamp(start, end) - start) * last as i128 / i128::from(end - start);
-        usize::try_from(share).unwrap_or(0)
+        let Some(last_index) = self.cells.len().checked_sub(1) else { return 0 };
+        let elapsed_ms = at_ms.clamp(start, end) - start;
+        let index = i128::from(elapsed_ms) * last_index as i128 / i128::from(end - start);
+        usize::try_from(index).unwrap_or(0)
     }
 
+    /// Draws the glyph into every cell from the start of `times` to its end, including both.
     pub fn fill(&mut self, times: Range<i64>, glyph: char, tone: Tone) {
         let first = self.place(times.start);
         let last = self.place(times.end).max(first);
@@ -208,10 +230,13 @@ impl Track {
         }
     }
 
+    /// Converts the cells to text, with one part for each run of cells that have the same tone.
     pub fn text(&self) -> Text {
         let mut text = Text::default();
-        for run in self.cells.chunk_by(|a, b| a.1 == b.1) {
-            text = text + styled(run.iter().map(|(glyph, _)| glyph).collect::<String>(), run[0].1);
+        for run in self.cells.chunk_by(|(_, tone), (_, next_tone)| tone == next_tone) {
+            let (_, tone) = run[0];
+            let glyphs: String = run.iter().map(|(glyph, _)| glyph).collect();
+            text = text + styled(glyphs, tone);
         }
         text
     }
