@@ -1,6 +1,6 @@
-//! Counts what happened to services and nodes within the last hour. The cluster keeps only the last tasks of each slot,
-//! so a service that fails again and again would seem to have failed only a few times. For the same
-//! reason it remembers the deliveries of alerts. It also finds the tasks of each node, which the view has no index for.
+//! Counts what happened to services and nodes within the last hour. The console has to remember this itself: the
+//! cluster keeps only the last tasks of each slot, so a service that keeps failing would seem to have failed only a few
+//! times. This module also remembers the deliveries of alerts, and indexes the active tasks by node.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +16,12 @@ pub const HOUR_MS: i64 = 60 * MINUTE_MS;
 /// The most deliveries that are kept for one receiver.
 const DELIVERIES_MAX: usize = 200;
 
-/// The counts of successive minutes, the current one last. `None` if nothing is known about that time.
+/// One count for each minute, with the current minute last. A count is `None` if nothing is known about that minute.
 pub type Minutes = Vec<Option<u32>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A task took the place of an earlier one.
+    /// A task replaced an earlier task of its slot.
     Restart,
     /// A program opened a version of a secret for the first time.
     Read,
@@ -47,13 +47,14 @@ impl Event {
 pub struct Failure {
     pub service_id: String,
     pub node_id: String,
-    /// `web.1`
+    /// The name of the task, such as `web.1`.
     pub task: String,
+    // RENAME: reason
     pub why: String,
     pub at_ms: i64,
 }
 
-/// Equal failures of the same task.
+/// All failures of one slot that have the same reason.
 #[derive(Debug)]
 pub struct RepeatedFailure<'a> {
     pub newest: &'a Failure,
@@ -68,39 +69,66 @@ struct Restart {
     at_ms: i64,
 }
 
+/// The number of events in each minute of the last hour. Each array is indexed by [`Event`].
+#[derive(Debug, Default)]
+struct EventCounts {
+    /// The counts of each service and node that had an event, by its id.
+    by_object: BTreeMap<String, [Minutes; 2]>,
+    /// The counts of any object that had no event.
+    without_events: [Minutes; 2],
+}
+
+impl EventCounts {
+    /// Counts an event of a service or node, unless the event is more than an hour old.
+    fn add(&mut self, object_id: &str, event: Event, at_ms: i64, now_ms: i64) {
+        let counts = self.by_object.entry(object_id.to_owned()).or_insert_with(|| self.without_events.clone());
+        let minutes_ago = usize::try_from(now_ms.saturating_sub(at_ms).max(0) / MINUTE_MS).unwrap_or(usize::MAX);
+        if let Some(count) = counts[event as usize].iter_mut().rev().nth(minutes_ago) {
+            *count = Some(count.unwrap_or(0) + 1);
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Activity {
-    /// When this console saw the first data. Earlier failures and restarts may be missing. 0: no data yet.
+    /// When this console first received data, or 0 until then. Earlier failures and restarts may be missing.
     since_ms: i64,
-    /// By the id of the task.
+    /// The failures of the last hour, by the id of the failed task.
     failures: BTreeMap<String, Failure>,
-    /// By the id of the new task.
+    /// The restarts of the last hour, by the id of the new task.
     restarts: BTreeMap<String, Restart>,
-    /// By the id of a service or node: its restarts and its reads.
-    counts: BTreeMap<String, [Minutes; 2]>,
-    /// The counts of an object to which nothing happened.
-    quiet: [Minutes; 2],
-    /// By the name of a receiver: the messages that it has accepted, by their time.
+    counts: EventCounts,
+    /// The messages that each receiver has accepted, by the receiver's name and then by their time.
     deliveries: BTreeMap<String, BTreeMap<i64, String>>,
-    /// By the id of a node: the ids of its active tasks.
+    /// The ids of the active tasks on each node, by the node's id.
     active_tasks: BTreeMap<String, Vec<String>>,
 }
 
 impl Activity {
+    /// Records what is new in the view, and forgets the failures and restarts that are more than an hour old.
     pub fn observe(&mut self, view: &ClusterView, now_ms: i64) {
         if self.since_ms == 0 {
             self.since_ms = now_ms;
         }
-        let is_recent = |at_ms: i64| now_ms.saturating_sub(at_ms) < HOUR_MS;
-        self.failures.retain(|_, failure| is_recent(failure.at_ms));
-        self.restarts.retain(|_, restart| is_recent(restart.at_ms));
-        let mut first: BTreeMap<(&str, &str), i64> = BTreeMap::new();
+        self.failures.retain(|_, failure| is_in_last_hour(failure.at_ms, now_ms));
+        self.restarts.retain(|_, restart| is_in_last_hour(restart.at_ms, now_ms));
+
+        self.record_restarts_and_failures(view, now_ms);
+        self.recount_events(view, now_ms);
+        self.record_deliveries(view);
+        self.index_active_tasks(view);
+    }
+
+    fn record_restarts_and_failures(&mut self, view: &ClusterView, now_ms: i64) {
+        // Every task except the oldest one of its slot is a restart.
+        let mut oldest_ms_by_slot: BTreeMap<(&str, &str), i64> = BTreeMap::new();
         for task in view.tasks.values() {
-            let known = first.entry(slot(task)).or_insert(i64::MAX);
-            *known = task.created_at_ms.min(*known);
+            let oldest_ms = oldest_ms_by_slot.entry(slot_key(task)).or_insert(i64::MAX);
+            *oldest_ms = task.created_at_ms.min(*oldest_ms);
         }
+
         for task in view.tasks.values() {
-            if is_recent(task.created_at_ms) && first[&slot(task)] < task.created_at_ms {
+            if is_in_last_hour(task.created_at_ms, now_ms) && oldest_ms_by_slot[&slot_key(task)] < task.created_at_ms {
                 let restart = Restart {
                     service_id: task.service_id.clone(),
                     node_id: task.node_id.clone(),
@@ -108,8 +136,9 @@ impl Activity {
                 };
                 self.restarts.insert(task.id.clone(), restart);
             }
+
             let has_failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
-            if has_failed && is_recent(task.state_since_ms) {
+            if has_failed && is_in_last_hour(task.state_since_ms, now_ms) {
                 self.failures.entry(task.id.clone()).or_insert_with(|| Failure {
                     service_id: task.service_id.clone(),
                     node_id: task.node_id.clone(),
@@ -119,112 +148,130 @@ impl Activity {
                 });
             }
         }
-        self.count(view, now_ms);
-        self.note_deliveries(view);
-        self.index_tasks(view);
     }
 
-    fn note_deliveries(&mut self, view: &ClusterView) {
-        let mut known = std::mem::take(&mut self.deliveries);
-        for receiver in view.monitoring.iter().flat_map(|monitoring| &monitoring.receivers) {
-            let mut times = known.remove(&receiver.name).unwrap_or_default();
+    /// Adds each receiver's latest delivery to its history, and forgets the receivers that were removed.
+    fn record_deliveries(&mut self, view: &ClusterView) {
+        let mut previous_deliveries = std::mem::take(&mut self.deliveries);
+        let Some(monitoring) = &view.monitoring else { return };
+        for receiver in &monitoring.receivers {
+            let mut history = previous_deliveries.remove(&receiver.name).unwrap_or_default();
             if receiver.delivered_at_ms > 0 {
-                times.insert(receiver.delivered_at_ms, receiver.delivered.clone());
+                history.insert(receiver.delivered_at_ms, receiver.delivered.clone());
             }
-            if times.len() > DELIVERIES_MAX {
-                times.pop_first();
+            if history.len() > DELIVERIES_MAX {
+                history.pop_first();
             }
-            self.deliveries.insert(receiver.name.clone(), times);
+            self.deliveries.insert(receiver.name.clone(), history);
         }
     }
 
-    fn index_tasks(&mut self, view: &ClusterView) {
+    fn index_active_tasks(&mut self, view: &ClusterView) {
         self.active_tasks.clear();
         for task in view.tasks.values().filter(|task| format::is_active(task)) {
             self.active_tasks.entry(task.node_id.clone()).or_default().push(task.id.clone());
         }
     }
 
-    /// The last delivery to a receiver before the console was started, and all since then. Oldest first.
+    /// Returns the time and text of the deliveries to a receiver, oldest first. They start with the last delivery
+    /// before the console was started.
     pub fn deliveries(&self, receiver: &str) -> impl Iterator<Item = (i64, &str)> {
         self.deliveries.get(receiver).into_iter().flatten().map(|(at_ms, text)| (*at_ms, text.as_str()))
     }
 
     pub fn active_tasks<'a>(&'a self, view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a Task> {
-        self.active_tasks.get(node_id).into_iter().flatten().filter_map(|id| view.tasks.get(id))
+        let task_ids = self.active_tasks.get(node_id).map(Vec::as_slice).unwrap_or_default();
+        task_ids.iter().filter_map(|id| view.tasks.get(id))
     }
 
-    /// When this task or an earlier one of its slot has failed.
+    /// Returns the times at which this task or another task of its slot failed.
     pub fn failures_in_slot(&self, task: &Task) -> impl Iterator<Item = i64> {
-        let in_slot = self.failures.values().filter(|it| it.task == task.name && it.service_id == task.service_id);
-        in_slot.map(|failure| failure.at_ms)
+        self.failures
+            .values()
+            .filter(|failure| failure.task == task.name && failure.service_id == task.service_id)
+            .map(|failure| failure.at_ms)
     }
 
-    fn count(&mut self, view: &ClusterView, now_ms: i64) {
-        let oldest_ms = view.audit.values().next().map_or(now_ms, |record| record.at_ms);
-        self.quiet = [self.since_ms, oldest_ms].map(|since_ms| {
-            let known = usize::try_from(now_ms.saturating_sub(since_ms) / MINUTE_MS).unwrap_or(0);
-            (0..60).rev().map(|ago| (ago <= known).then_some(0)).collect()
-        });
-        if !Capabilities::of(view).tracks_reads {
-            // Docker does not say who reads a secret.
-            self.quiet[Event::Read as usize] = vec![None; 60];
-        }
-        self.counts.clear();
-        let mut add = |event: Event, id: &str, at_ms: i64| {
-            let counts = self.counts.entry(id.to_owned()).or_insert_with(|| self.quiet.clone());
-            count(&mut counts[event as usize], now_ms, at_ms);
+    /// Counts the restarts and reads of every service and node from scratch.
+    fn recount_events(&mut self, view: &ClusterView, now_ms: i64) {
+        let no_restarts = zero_counts_since(self.since_ms, now_ms);
+        let no_reads = if Capabilities::of(view).tracks_reads {
+            let oldest_record_ms = view.audit.values().next().map(|record| record.at_ms);
+            zero_counts_since(oldest_record_ms.unwrap_or(now_ms), now_ms)
+        } else {
+            // Docker does not report who reads a secret.
+            vec![None; 60]
         };
+        self.counts = EventCounts { by_object: BTreeMap::new(), without_events: [no_restarts, no_reads] };
+
         for restart in self.restarts.values() {
-            add(Event::Restart, &restart.service_id, restart.at_ms);
-            add(Event::Restart, &restart.node_id, restart.at_ms);
+            self.counts.add(&restart.service_id, Event::Restart, restart.at_ms, now_ms);
+            self.counts.add(&restart.node_id, Event::Restart, restart.at_ms, now_ms);
         }
-        let services = view.services.values().map(|service| (format::service_name(service), service.id.as_str()));
-        let services: BTreeMap<&str, &str> = services.collect();
-        // A node that is up replaces a dead one of the same name.
+        self.count_reads(view, now_ms);
+    }
+
+    /// Counts each read in the audit records of the last hour, both for its service and for its node.
+    fn count_reads(&mut self, view: &ClusterView, now_ms: i64) {
+        let service_ids: BTreeMap<&str, &str> =
+            view.services.values().map(|service| (format::service_name(service), service.id.as_str())).collect();
+        // If two nodes have the same hostname, the one that is up is sorted last, so it replaces the other in the map.
         let mut nodes: Vec<&Node> = view.nodes.values().collect();
         nodes.sort_by_key(|node| !members::is_down(node));
-        let nodes: BTreeMap<&str, &str> = nodes.iter().map(|it| (it.hostname.as_str(), it.id.as_str())).collect();
-        let recent = view.audit.values().rev().take_while(|record| now_ms.saturating_sub(record.at_ms) < HOUR_MS);
-        for record in recent {
-            let Some(read) = record.receipt().filter(|receipt| receipt.kind == ReceiptKind::Read) else { continue };
-            for id in services.get(service_of(read.task)).into_iter().chain(nodes.get(read.hostname)) {
-                add(Event::Read, id, record.at_ms);
+        let node_ids: BTreeMap<&str, &str> =
+            nodes.iter().map(|node| (node.hostname.as_str(), node.id.as_str())).collect();
+
+        let recent_records = view.audit.values().rev().take_while(|record| is_in_last_hour(record.at_ms, now_ms));
+        for record in recent_records {
+            let Some(receipt) = record.receipt() else { continue };
+            if receipt.kind != ReceiptKind::Read {
+                continue;
+            }
+            if let Some(service_id) = service_ids.get(service_of(receipt.task)) {
+                self.counts.add(service_id, Event::Read, record.at_ms, now_ms);
+            }
+            if let Some(node_id) = node_ids.get(receipt.hostname) {
+                self.counts.add(node_id, Event::Read, record.at_ms, now_ms);
             }
         }
     }
 
-    /// What happened to a service or node in each minute of the last hour.
-    pub fn of(&self, id: &str, event: Event) -> &Minutes {
-        &self.counts.get(id).unwrap_or(&self.quiet)[event as usize]
+    /// Returns how often the event happened to a service or node in each minute of the last hour.
+    // RENAME: counts_per_minute
+    pub fn of(&self, object_id: &str, event: Event) -> &Minutes {
+        let counts = self.counts.by_object.get(object_id).unwrap_or(&self.counts.without_events);
+        &counts[event as usize]
     }
 
-    /// The failures, with equal ones of the same task as one.
+    /// Returns the failures of the last hour, grouped by slot and reason.
+    // RENAME: grouped_failures
     pub fn repeated(&self) -> Vec<RepeatedFailure<'_>> {
-        let mut found = BTreeMap::new();
+        let mut groups = BTreeMap::new();
         for failure in self.failures.values() {
             let key = [&failure.service_id, &failure.task, &failure.why];
-            let known = found.entry(key).or_insert(RepeatedFailure { newest: failure, times: 0 });
-            known.times += 1;
-            if known.newest.at_ms < failure.at_ms {
-                known.newest = failure;
+            let group = groups.entry(key).or_insert(RepeatedFailure { newest: failure, times: 0 });
+            group.times += 1;
+            if group.newest.at_ms < failure.at_ms {
+                group.newest = failure;
             }
         }
-        found.into_values().collect()
+        groups.into_values().collect()
     }
 }
 
-/// The service of a task, and its name, which the next task of the slot gets too.
-fn slot(task: &Task) -> (&str, &str) {
+fn is_in_last_hour(at_ms: i64, now_ms: i64) -> bool {
+    now_ms.saturating_sub(at_ms) < HOUR_MS
+}
+
+/// Identifies the slot of a task. All tasks of a slot have the same service and the same name.
+fn slot_key(task: &Task) -> (&str, &str) {
     (&task.service_id, &task.name)
 }
 
-/// Adds an event to its minute.
-fn count(minutes: &mut [Option<u32>], now_ms: i64, at_ms: i64) {
-    let ago = usize::try_from(now_ms.saturating_sub(at_ms).max(0) / MINUTE_MS).unwrap_or(usize::MAX);
-    if let Some(count) = minutes.iter_mut().rev().nth(ago) {
-        *count = Some(count.unwrap_or(0) + 1);
-    }
+/// Returns the counts for an hour without events. The minutes before `since_ms` are unknown, so they are `None`.
+fn zero_counts_since(since_ms: i64, now_ms: i64) -> Minutes {
+    let observed_minutes = usize::try_from(now_ms.saturating_sub(since_ms) / MINUTE_MS).unwrap_or(0);
+    (0..60).rev().map(|minutes_ago| if minutes_ago <= observed_minutes { Some(0) } else { None }).collect()
 }
 
 #[cfg(test)]

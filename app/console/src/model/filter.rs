@@ -6,20 +6,20 @@ use std::cmp::Ordering;
 
 use wardroom_view::order::natural_order;
 
-/// The fields of one row that a filter searches: a line `name=text` for each, in lower case. One string takes much less
-/// time and memory than one for each field, and most rows are refused by a single search.
+/// The fields of one row that a filter searches, stored in lower case as one line `name=text` for each field. A single
+/// string takes much less time and memory than a string for each field, and one search in it rules out most rows.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Fields(String);
 
 impl Fields {
     pub fn add(&mut self, name: &str, text: &str) {
         let field = [name, "=", text].concat().to_lowercase();
-        // A word of a filter has no line end.
+        // Newlines separate the fields. Replacing them loses no match, because a filter's terms contain no whitespace.
         self.0.push_str(&field.replace('\n', " "));
         self.0.push('\n');
     }
 
-    /// Compares the first fields in natural order, then the others.
+    /// Compares two rows in natural order, by their first field and then by the following ones.
     pub fn compare(&self, other: &Self) -> Ordering {
         natural_order(&self.0, &other.0)
     }
@@ -27,29 +27,46 @@ impl Fields {
     /// The text of the first field.
     pub fn first(&self) -> &str {
         let line = self.0.lines().next().unwrap_or_default();
-        line.split_once('=').map_or(line, |(_, text)| text)
+        match line.split_once('=') {
+            Some((_name, text)) => text,
+            None => line,
+        }
     }
 
-    /// Whether the first field, which has this name, begins with the text. It is much faster than [`Self::first`].
-    pub fn begins_with(&self, name: &str, text: &str) -> bool {
-        self.0.as_bytes().get(name.len() + 1..).is_some_and(|rest| rest.starts_with(text.as_bytes()))
+    /// Whether the text of the first field starts with `prefix`. `field_name` must be the name of that field. Skipping
+    /// the name by its length makes this much faster than calling [`Self::first`].
+    // RENAME: first_starts_with
+    pub fn begins_with(&self, field_name: &str, prefix: &str) -> bool {
+        let text_start = field_name.len() + 1;
+        self.0.as_bytes().get(text_start..).is_some_and(|text| text.starts_with(prefix.as_bytes()))
     }
 
     pub fn add_labels<'a>(&mut self, labels: impl IntoIterator<Item = (&'a String, &'a String)>) {
-        labels.into_iter().for_each(|(key, value)| self.add(key, &format!("{key}={value}")));
+        for (key, value) in labels {
+            self.add(key, &format!("{key}={value}"));
+        }
     }
 
-    /// Whether a field has the text: the one with that name, or any.
-    pub fn has(&self, name: Option<&str>, text: &str) -> bool {
+    /// Whether the field with this name matches a pattern of a filter. Without a name, any field may match.
+    // RENAME: matches
+    pub fn has(&self, field_name: Option<&str>, pattern: &str) -> bool {
+        // One search in the whole string rules out most rows.
+        if !self.0.contains(pattern.trim_start_matches('=')) {
+            return false;
+        }
         let mut fields = self.0.lines().filter_map(|line| line.split_once('='));
-        self.0.contains(text.trim_start_matches('='))
-            && fields.any(|(field, value)| name.is_none_or(|name| name == field) && has_word(value, text))
+        fields.any(|(name, text)| field_name.is_none_or(|field_name| field_name == name) && has_word(text, pattern))
     }
 }
 
-/// Whether a text in lower case has a word of a filter. After `==`, the word has to be the whole text.
-pub fn has_word(text: &str, word: &str) -> bool {
-    word.strip_prefix('=').map_or_else(|| text.contains(word), |whole| text == whole)
+/// Whether a lower-case text contains a pattern of a filter. A pattern that starts with `=` comes from `field==value`,
+/// and must equal the whole text.
+// RENAME: matches_pattern
+pub fn has_word(text: &str, pattern: &str) -> bool {
+    match pattern.strip_prefix('=') {
+        Some(exact_text) => text == exact_text,
+        None => text.contains(pattern),
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,7 +84,7 @@ struct Term {
 
 impl Filter {
     pub fn new(text: &str) -> Self {
-        let terms = text.split_whitespace().filter_map(Term::new).collect();
+        let terms = text.split_whitespace().filter_map(Term::parse).collect();
         Self { text: text.to_owned(), terms }
     }
 
@@ -79,33 +96,46 @@ impl Filter {
         self.terms.is_empty()
     }
 
-    /// The names of the fields and the texts that are searched.
+    /// Returns every pattern that the filter searches for, with the name of its field if it has one.
+    // RENAME: patterns
     pub fn words(&self) -> impl Iterator<Item = (Option<&str>, &str)> {
-        self.terms.iter().flat_map(|term| term.alternatives.iter().map(|part| (term.field.as_deref(), part.as_str())))
+        self.terms
+            .iter()
+            .flat_map(|term| term.alternatives.iter().map(|pattern| (term.field.as_deref(), pattern.as_str())))
     }
 
-    /// Whether a row passes. `has` tells whether the field with that name, or any, has the text.
-    pub fn passes(&self, has: impl Fn(Option<&str>, &str) -> bool) -> bool {
-        let is_in = |term: &Term| term.alternatives.iter().any(|part| has(term.field.as_deref(), part));
-        self.terms.iter().all(|term| is_in(term) != term.negated)
+    /// Whether a row passes the filter. `row_matches` gets the name of a field (`None` for any field) and a pattern,
+    /// and tells whether the row matches the pattern in that field.
+    pub fn passes(&self, row_matches: impl Fn(Option<&str>, &str) -> bool) -> bool {
+        self.terms.iter().all(|term| {
+            let is_match = term.alternatives.iter().any(|pattern| row_matches(term.field.as_deref(), pattern));
+            is_match != term.negated
+        })
     }
 }
 
 impl Term {
-    /// Returns `None` for an unfinished term, such as a lone `!` or `|`.
-    fn new(word: &str) -> Option<Self> {
-        let (negated, word) = word.strip_prefix('!').map_or((false, word), |rest| (true, rest));
-        let (field, value) = match word.split_once('=') {
+    /// Parses one term of a filter. Returns `None` for an unfinished term, such as a lone `!` or `|`.
+    fn parse(text: &str) -> Option<Self> {
+        let negated = text.starts_with('!');
+        let text = text.strip_prefix('!').unwrap_or(text);
+
+        let (field, value) = match text.split_once('=') {
+            // `field!=value` is the opposite of `field=value`.
             Some((field, value)) if field.ends_with('!') => {
-                let term = Self::new(&format!("{}={value}", field.trim_end_matches('!')))?;
+                let term = Self::parse(&format!("{}={value}", field.trim_end_matches('!')))?;
                 return Some(Self { negated: !negated, ..term });
             }
             Some((field, value)) if !field.is_empty() => (Some(field.to_lowercase()), value),
-            _ => (None, word),
+            _ => (None, text),
         };
-        let parts = value.split('|').filter(|part| !part.is_empty());
-        let alternatives: Vec<String> = parts.map(|part| part.trim_end_matches('*').to_lowercase()).collect();
-        (!alternatives.is_empty()).then_some(Self { negated, field, alternatives })
+
+        let patterns = value.split('|').filter(|pattern| !pattern.is_empty());
+        let alternatives: Vec<String> = patterns.map(|pattern| pattern.trim_end_matches('*').to_lowercase()).collect();
+        if alternatives.is_empty() {
+            return None;
+        }
+        Some(Self { negated, field, alternatives })
     }
 }
 

@@ -1,5 +1,5 @@
-//! Describes where a frame has put things. Drawing returns a [`Geometry`], and `update` stores it in the model, where
-//! the keys that scroll, the mouse and the next frame find it.
+//! Describes the layout of a frame. Drawing returns a [`Geometry`], and `update` stores it in the model, because
+//! scrolling, the mouse and the next frame depend on it.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +12,17 @@ use crate::widgets::table::Layout;
 /// Stands for a line of a list that belongs to no row, such as the heading of a group.
 pub const NO_ROW: usize = usize::MAX;
 
-/// What is only known once a frame is drawn. It has entries only for what the frame shows.
+/// The positions and sizes that are only known once a frame is drawn. It has entries only for what the frame shows.
 #[derive(Debug, Default)]
 pub struct Geometry {
     pub viewports: BTreeMap<ListId, Viewport>,
     pub machines: Vec<MachinePlace>,
-    /// Where the names of the screen's tabs are.
+    /// The area of each tab's name, and the screen that a click on it opens.
     pub tabs: Vec<(Rect, ScreenId)>,
     /// The number of lines that fit on the text page.
     pub text_page_height: Option<usize>,
-    /// How many lines the plan of an operation can be scrolled.
+    /// The number of lines by which the plan of an operation can be scrolled.
+    // RENAME: plan_max_top
     pub plan_last_top: Option<usize>,
 }
 
@@ -32,10 +33,10 @@ impl Geometry {
     }
 }
 
-/// The part of a list that a frame shows, and its place on the screen.
+/// The part of a list that a frame shows, and its position on the screen.
 #[derive(Clone, Debug, Default)]
 pub struct Viewport {
-    /// The first row that is shown.
+    /// The index of the first visible row.
     offset: usize,
     height: usize,
     area: Rect,
@@ -45,12 +46,13 @@ pub struct Viewport {
 }
 
 impl Viewport {
-    /// Moves as little as possible so that the selected row is visible. Returns the first row to draw.
+    /// Scrolls as little as possible to make the selected row visible. Returns the first row to draw.
     pub fn scroll_to(&mut self, selected: Option<usize>, total: usize, height: usize) -> usize {
         self.height = height;
         self.offset = self.offset.min(total.saturating_sub(height));
         if let Some(selected) = selected {
-            self.offset = self.offset.min(selected).max((selected + 1).saturating_sub(height));
+            let min_offset = (selected + 1).saturating_sub(height);
+            self.offset = self.offset.min(selected).max(min_offset);
         }
         self.offset
     }
@@ -68,18 +70,23 @@ impl Viewport {
 
     /// Returns the first line of a row, counted from the top of the area.
     pub fn line_of(&self, row: usize) -> Option<usize> {
-        self.lines.iter().position(|shown| *shown == row)
+        self.lines.iter().position(|row_of_line| *row_of_line == row)
     }
 
-    /// Returns the column whose heading is at that position of the screen.
-    pub fn heading_at(&self, at: Position) -> Option<usize> {
-        let heading = self.columns.headings.iter().find(|heading| heading.x.contains(&at.x));
-        heading.filter(|_| at.y + 1 == self.area.y).map(|heading| heading.column)
+    /// Returns the column whose heading is at this position of the screen.
+    pub fn heading_at(&self, position: Position) -> Option<usize> {
+        let heading = self.columns.headings.iter().find(|heading| heading.x.contains(&position.x))?;
+        // The headings are on the line above the rows.
+        if position.y + 1 == self.area.y { Some(heading.column) } else { None }
     }
 
-    pub fn row_at(&self, at: Position) -> Option<usize> {
-        let line = usize::from(at.y.saturating_sub(self.area.y));
-        self.lines.get(line).copied().filter(|row| *row != NO_ROW && self.area.contains(at))
+    /// Returns the row that is drawn at this position of the screen.
+    pub fn row_at(&self, position: Position) -> Option<usize> {
+        if !self.area.contains(position) {
+            return None;
+        }
+        let row = *self.lines.get(usize::from(position.y - self.area.y))?;
+        if row == NO_ROW { None } else { Some(row) }
     }
 }
 

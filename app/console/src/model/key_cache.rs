@@ -1,4 +1,4 @@
-//! Keeps what the screen of the keys has gathered from all secrets, nodes and operators.
+//! Caches what the Keys screen has computed from all secrets, nodes and operators.
 
 use wardroom_api::audit::UnlockKeyForm;
 use wardroom_api::v1::Role;
@@ -17,7 +17,7 @@ pub struct KeyCache {
     pub changes: Vec<KeyChange>,
 }
 
-/// Something that a thief could take, and what follows from that.
+/// Something that a thief could steal, which secrets that would expose, and what to do about it.
 #[derive(Debug)]
 pub struct Theft {
     pub item: Item,
@@ -34,9 +34,9 @@ pub enum Item {
     DiskAndKey,
     Backup,
     BackupAndKey,
-    /// By the id of its node.
+    /// A worker, identified by its node id.
     Worker(String),
-    /// The certificate of a person or the token of a runner, by the id of the operator.
+    /// The certificate of a person or the token of a runner, identified by the operator's id.
     Operator(String),
     JoinToken(Role),
 }
@@ -48,21 +48,21 @@ pub enum Opens {
     Unknown,
     Exactly(usize),
     UpTo(usize),
-    /// All that a backup contains, with the number of current values among that if it is known.
+    /// Everything in a backup. Contains the number of current values in the backup, if that is known.
     Backup(Option<usize>),
     Everything,
 }
 
 #[derive(Debug)]
 pub struct Fix {
-    /// Whether it has to be done before the theft.
+    /// Whether the fix helps only if it is applied before the theft.
     pub is_preventive: bool,
     pub steps: &'static str,
     /// The command of the first step.
     pub command: Option<String>,
 }
 
-/// One certificate or token of a runner, or several that do not differ.
+/// One row of the list of certificates: a certificate or a runner's token, or a group of equivalent ones.
 #[derive(Debug)]
 pub struct Certificate {
     pub key: String,
@@ -70,7 +70,7 @@ pub struct Certificate {
     pub kind: CertificateKind,
     /// The ids of the nodes or operators.
     pub holders: Vec<String>,
-    /// The earliest expiry. 0 if there is none, or if it is not reported.
+    /// The earliest expiry date, or 0 if the certificates do not expire or the date is not reported.
     pub expires_ms: i64,
     pub problem: Option<CertificateProblem>,
 }

@@ -1,5 +1,5 @@
 //! Remembers the last leader, and reports each change of leader. While there is no leader, the screen keeps showing the
-//! last facts with their age.
+//! last known status with its age.
 
 use wardroom_api::ClusterView;
 use wardroom_view::{managers, time};
@@ -19,7 +19,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Applies the managers' current status. Returns a sentence about a change of leader once the next leader is known.
+    /// Applies the managers' current status. If the leader has changed, returns a message that describes the change.
+    /// The first leader that the console sees is not a change.
     pub fn observe(&mut self, view: &ClusterView, now_ms: i64) -> Option<String> {
         let Some(status) = view.leader() else {
             if !view.managers.is_empty() {
@@ -27,30 +28,33 @@ impl Leadership {
             }
             return None;
         };
-        let now = Leader { node_id: status.node_id.clone(), term: status.term };
+        let leader = Leader { node_id: status.node_id.clone(), term: status.term };
         let gone_since_ms = self.gone_since_ms.take();
-        if self.last.as_ref() == Some(&now) {
+        if self.last.as_ref() == Some(&leader) {
             return None;
         }
-        let elected = managers::elections(view).into_iter().rfind(|election| election.term == now.term);
-        let gap_ms = match elected {
-            Some(election) => election.gap_ms,
-            None => gone_since_ms.map_or(0, |since| u64::try_from(now_ms.saturating_sub(since)).unwrap_or(0)),
+
+        // Prefer the managers' own measurement of the time without a leader.
+        let election = managers::elections(view).into_iter().rfind(|election| election.term == leader.term);
+        let gap_ms = match (election, gone_since_ms) {
+            (Some(election), _) => election.gap_ms,
+            (None, Some(since_ms)) => u64::try_from(now_ms.saturating_sub(since_ms)).unwrap_or(0),
+            (None, None) => 0,
         };
-        let before = self.last.replace(now.clone())?;
-        Some(sentence(view, &before, &now, gap_ms))
+        let previous_leader = self.last.replace(leader.clone())?;
+        Some(describe_change(view, &previous_leader, &leader, gap_ms))
     }
 }
 
-/// `mgr-2 leads instead of mgr-1, after 1.2s without a leader`
-fn sentence(view: &ClusterView, before: &Leader, now: &Leader, gap_ms: u64) -> String {
-    let name = view.hostname(&now.node_id);
-    let who = if before.node_id == now.node_id {
+/// Returns a message such as `mgr-2 replaced mgr-1 as the leader, after 1.2s without a leader`.
+fn describe_change(view: &ClusterView, previous: &Leader, current: &Leader, gap_ms: u64) -> String {
+    let name = view.hostname(&current.node_id);
+    let change = if previous.node_id == current.node_id {
         format!("{name} is the leader again")
     } else {
-        format!("{name} replaced {} as the leader", view.hostname(&before.node_id))
+        format!("{name} replaced {} as the leader", view.hostname(&previous.node_id))
     };
-    if gap_ms == 0 { who } else { format!("{who}, after {} without a leader", time::precise(gap_ms)) }
+    if gap_ms == 0 { change } else { format!("{change}, after {} without a leader", time::precise(gap_ms)) }
 }
 
 #[cfg(test)]

@@ -12,19 +12,22 @@ use crate::lesson::file::{self, Lesson};
 #[derive(Debug)]
 pub struct LessonState {
     pub lesson: Lesson,
-    /// `None` for a trainer's own lesson.
+    /// The number of a built-in lesson, or `None` for a lesson from a trainer's own file.
     pub number: Option<usize>,
     pub stage: LessonStage,
-    /// The changes up to this Raft index belong to earlier lessons, or have prepared this one.
-    pub earlier_index: u64,
-    /// The number of goals that are reached. The next one is checked.
+    /// The changes up to this Raft index were made by earlier lessons, or while this one was prepared.
+    pub start_index: u64,
+    /// The number of goals that the user has reached, which is also the index of the current goal.
+    // RENAME: goals_reached
     pub reached: usize,
-    /// At the end of the lesson, the answer to its question takes the place of the hint.
+    /// Whether the hint is visible. At the end of the lesson, the answer to its question is shown instead.
     pub shows_hint: bool,
     pub is_hidden: bool,
-    /// The keys that the coach still presses, each with the pause after it.
+    /// The keys that the lesson still has to press to demonstrate a goal, each with the pause after it in milliseconds.
+    // RENAME: pending_keys
     pub typing: VecDeque<(Key, i64)>,
-    pub typed_at_ms: i64,
+    /// When the first of those keys is due.
+    pub next_key_at_ms: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,13 +44,13 @@ pub enum LessonStage {
     Failed(String),
 }
 
-/// How far the return of a demo to its samples is.
+/// The progress of resetting a demo to its samples, which the user starts by pressing F4 twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DemoReset {
     #[default]
-    No,
+    Idle,
     /// The key was pressed once, and has to be pressed again.
-    Asked,
+    AwaitingConfirmation,
     Running(RequestId),
 }
 
@@ -57,17 +60,18 @@ impl LessonState {
             lesson,
             number,
             stage,
-            earlier_index: 0,
+            start_index: 0,
             reached: 0,
             shows_hint: false,
             is_hidden: false,
             typing: VecDeque::new(),
-            typed_at_ms: 0,
+            next_key_at_ms: 0,
         }
     }
 
+    /// The current goal, or `None` unless the lesson is running.
     pub fn goal(&self) -> Option<&file::Goal> {
-        self.lesson.goals.get(self.reached).filter(|_| self.stage == LessonStage::Running)
+        if self.stage == LessonStage::Running { self.lesson.goals.get(self.reached) } else { None }
     }
 
     /// The current goal, or the last one once all are reached.
@@ -78,26 +82,26 @@ impl LessonState {
 
 impl Model {
     /// The lesson, unless the user has hidden it.
+    // RENAME: visible_lesson
     pub fn shown_lesson(&self) -> Option<&LessonState> {
-        self.lesson_state.as_deref().filter(|lesson_state| !lesson_state.is_hidden)
+        let lesson_state = self.lesson_state.as_deref()?;
+        if lesson_state.is_hidden { None } else { Some(lesson_state) }
     }
 
     /// Whether a change at this Raft index was made before the current lesson began.
     pub fn is_before_lesson(&self, index: u64) -> bool {
-        self.lesson_state.as_ref().is_some_and(|lesson_state| index <= lesson_state.earlier_index)
+        self.lesson_state.as_ref().is_some_and(|lesson_state| index <= lesson_state.start_index)
     }
 
     pub fn is_in_slow_motion(&self) -> bool {
-        // A manager that is lost keeps its last status.
+        // Ignore unreachable managers, because the view keeps their last status, which may be out of date.
         let mut managers = self.cluster.managers.iter();
         managers.any(|(id, status)| status.is_slowed && !self.cluster.lost_managers.contains_key(id))
     }
 
-    /// When the coach presses its next key.
+    /// When the lesson presses its next key, if it is demonstrating a goal.
     pub fn next_lesson_key_ms(&self) -> Option<i64> {
-        self.lesson_state
-            .as_ref()
-            .filter(|lesson_state| !lesson_state.typing.is_empty())
-            .map(|lesson_state| lesson_state.typed_at_ms)
+        let lesson_state = self.lesson_state.as_ref()?;
+        if lesson_state.typing.is_empty() { None } else { Some(lesson_state.next_key_at_ms) }
     }
 }

@@ -12,19 +12,20 @@ use wardroom_view::states::FileCounts;
 use super::geometry::Viewport;
 use super::{Fields, Filter};
 
-/// The key of the row that stands for the older rows, which are folded until the user opens it.
+/// The key of the row that stands for the older rows, which stay folded until the user opens that row.
+// RENAME: OLDER_ROWS_KEY
 pub const FOLD: &str = "(older)";
 
-const GROUP: &str = "(group)";
+const GROUP_PREFIX: &str = "(group)";
 
 /// The key of the row that heads a group of rows, such as a team above its members.
 pub fn group_key(name: &str) -> String {
-    format!("{GROUP}{name}")
+    format!("{GROUP_PREFIX}{name}")
 }
 
 /// The name of the group that this row heads. `None` for any other row.
 pub fn group_name(key: &str) -> Option<&str> {
-    key.strip_prefix(GROUP)
+    key.strip_prefix(GROUP_PREFIX)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,18 +60,19 @@ pub struct Folded {
     pub newest_ms: i64,
 }
 
-/// The row that stands for the secrets whose names begin alike.
+/// A fold in a long list of secrets: one row that stands for all secrets whose names have a common prefix.
 #[derive(Debug, Default)]
+// RENAME: PrefixFold
 pub struct Prefix {
     pub text: String,
-    /// The number of folds that it is in.
+    /// The number of other folds that contain this one.
     pub depth: usize,
     pub is_open: bool,
     pub count: usize,
     /// The number of secrets in each state.
     pub states: [usize; SecretState::ALL.len()],
     pub files: FileCounts,
-    /// Of the secret that is due first.
+    /// The time and kind of the earliest renewal that is due among these secrets.
     pub due: Option<(i64, Renewal)>,
     /// The secrets that were marked when the rows were built.
     pub marked: Vec<String>,
@@ -81,33 +83,38 @@ pub struct Prefix {
 pub struct List {
     /// Keys of the rows that pass the filter, in order.
     pub keys: Rc<Vec<String>>,
-    /// Whether there are more. While a filter is typed, only as many are searched as a screen can show.
+    /// Whether more rows may pass the filter. While a filter is typed, the search stops after a screenful of rows.
     pub has_more: bool,
     /// Number of rows without the filter.
     pub total: usize,
     pub selected: Option<String>,
     /// The last index of the selection. If the selected row disappears, the row at this index is selected.
-    at: usize,
+    last_position: usize,
     pub filter: Filter,
-    /// `None` for the list's own order.
+    /// The order that the user has chosen, or `None` for the list's default order.
     pub sort: Option<SortOrder>,
-    /// Marked rows. The next change applies to all of them that are shown.
+    /// The keys of the marked rows. The next change applies to those of them that pass the filter.
     pub marked: BTreeSet<String>,
-    /// The rows in order, with the text that a filter searches, for its next letter: all, or the first ones if there
-    /// are more. Empty until a filter is typed.
+    /// The key and the searchable fields of each row, in order, so that the next letter of a filter need not build them
+    /// again. It is empty until a filter is typed, and has only the first rows if `has_more` is set.
+    // RENAME: search_cache
     pub searched: Vec<(String, Fields)>,
-    /// The older rows, if there are any, and whether they are shown.
+    /// The summary of the older rows, if there are any.
+    // RENAME: older_rows
     pub folded: Option<Folded>,
+    /// Whether the user has unfolded the older rows.
+    // RENAME: shows_older_rows
     pub unfolded: bool,
-    /// The rows that fold others, by key. In the audit log, with the sequence numbers of their records.
+    /// The rows that stand for other rows, by key. In the audit log, each has the sequence numbers of its records.
     pub folds: BTreeMap<String, Vec<u64>>,
-    /// The keys of the folds that are open, of whatever kind.
+    /// The keys of the open folds, both from `folds` and from `prefixes`.
     pub open_folds: BTreeSet<String>,
     /// The folds of a long list of secrets, by the keys of their rows.
     pub prefixes: BTreeMap<String, Prefix>,
-    /// The number of columns behind the first one that are scrolled out of view.
+    /// The number of columns that are scrolled out of view. The first column never scrolls.
     pub skipped_columns: usize,
-    /// In a list whose cells are objects: the selected one of the columns behind the first.
+    /// The index of the selected cell, not counting the first column. Only used by lists whose cells can be selected.
+    // RENAME: selected_cell
     pub cell: usize,
     /// What the last frame showed of the list.
     pub viewport: Viewport,
@@ -118,65 +125,75 @@ impl List {
     pub fn set_keys(&mut self, keys: impl Into<Rc<Vec<String>>>, total: usize) {
         self.keys = keys.into();
         self.total = total;
-        match self.selected.as_ref().and_then(|selected| self.find(selected)) {
-            Some(at) => self.at = at,
-            None => self.select_at(self.at),
+        match self.position() {
+            Some(position) => self.last_position = position,
+            None => self.select_at(self.last_position),
         }
     }
 
-    /// Whether a row with this text passes the filter.
-    pub fn passes(&self, text: &Fields) -> bool {
-        self.filter.passes(|field, word| text.has(field, word))
+    /// Whether a row with these fields passes the filter.
+    pub fn passes(&self, fields: &Fields) -> bool {
+        self.filter.passes(|field_name, pattern| fields.has(field_name, pattern))
     }
 
-    /// Keeps the rows that pass the filter.
+    /// Sets the rows to those cached rows that pass the filter.
+    // RENAME: filter_cached_rows
     pub fn search(&mut self) {
-        let found = self.searched.iter().filter(|(_, text)| self.passes(text)).map(|(key, _)| key.clone());
-        self.set_keys(found.collect::<Vec<_>>(), self.searched.len());
+        let matching_rows = self.searched.iter().filter(|(_, fields)| self.passes(fields));
+        let keys: Vec<String> = matching_rows.map(|(key, _)| key.clone()).collect();
+        self.set_keys(keys, self.searched.len());
     }
 
-    fn find(&self, key: &str) -> Option<usize> {
-        let likely = self.keys.get(self.at).is_some_and(|there| there == key);
-        if likely { Some(self.at) } else { self.keys.iter().position(|there| there == key) }
+    fn position_of(&self, key: &str) -> Option<usize> {
+        // The selected row has usually not moved, which saves a search through a long list.
+        if self.keys.get(self.last_position).is_some_and(|row_key| row_key == key) {
+            return Some(self.last_position);
+        }
+        self.keys.iter().position(|row_key| row_key == key)
     }
 
+    /// The index of the selected row.
     pub fn position(&self) -> Option<usize> {
-        self.selected.as_ref().and_then(|selected| self.find(selected))
+        self.position_of(self.selected.as_ref()?)
     }
 
-    /// Selects the row at that index, or the last one.
-    pub fn select_at(&mut self, at: usize) {
-        self.at = at.min(self.keys.len().saturating_sub(1));
-        self.selected = self.keys.get(self.at).cloned();
+    /// Selects the row at this index, or the last row if the index is too large.
+    pub fn select_at(&mut self, position: usize) {
+        self.last_position = position.min(self.keys.len().saturating_sub(1));
+        self.selected = self.keys.get(self.last_position).cloned();
     }
 
     pub fn select(&mut self, key: &str) {
-        if let Some(at) = self.find(key) {
-            self.select_at(at);
+        if let Some(position) = self.position_of(key) {
+            self.select_at(position);
         }
     }
 
     /// Moves the selection by a number of rows, and stops at the ends of the list.
     pub fn step(&mut self, rows: isize) {
-        let from = self.position().unwrap_or(0);
-        self.select_at(from.saturating_add_signed(rows));
+        let position = self.position().unwrap_or(0);
+        self.select_at(position.saturating_add_signed(rows));
     }
 
-    /// Marks the selected row, or removes its mark.
+    /// Marks the selected row, or removes its mark. The heading of a group cannot be marked.
+    // RENAME: toggle_mark
     pub fn mark(&mut self) {
-        if let Some(key) = &self.selected
-            && group_name(key).is_none()
-            && !self.marked.remove(key)
-        {
+        let Some(key) = &self.selected else { return };
+        if group_name(key).is_some() {
+            return;
+        }
+        let was_marked = self.marked.remove(key);
+        if !was_marked {
             self.marked.insert(key.clone());
         }
     }
 
     /// Marks every row that passes the filter. If all are marked, removes the marks.
+    // RENAME: toggle_all_marks
     pub fn mark_all(&mut self) {
-        let rows = || self.keys.iter().filter(|key| group_name(key).is_none());
-        let all = rows().all(|key| self.marked.contains(key));
-        self.marked = if all { BTreeSet::new() } else { rows().cloned().collect() };
+        let markable_keys = self.keys.iter().filter(|key| group_name(key).is_none());
+        let are_all_marked = markable_keys.clone().all(|key| self.marked.contains(key));
+        self.marked = if are_all_marked { BTreeSet::new() } else { markable_keys.cloned().collect() };
     }
 
     /// Marks these rows. If all of them are marked, removes their marks.
@@ -189,7 +206,7 @@ impl List {
         }
     }
 
-    /// The marked rows that a row stands for: itself, or those in its closed fold.
+    /// Returns the marked keys that a row stands for: its own key, or the keys inside it if the row is a closed fold.
     pub fn marks_of<'a>(&'a self, key: &'a String) -> impl Iterator<Item = &'a String> {
         let rows = match self.prefixes.get(key) {
             Some(fold) if !fold.is_open => fold.marked.as_slice(),
@@ -198,36 +215,41 @@ impl List {
         rows.iter().filter(|row| self.marked.contains(*row))
     }
 
-    /// The marked rows that are shown, in order.
+    /// Returns the marked rows that pass the filter, in order, including those inside closed folds.
+    // RENAME: visible_marks
     pub fn marked_and_shown(&self) -> Vec<String> {
         self.keys.iter().flat_map(|key| self.marks_of(key)).cloned().collect()
     }
 
-    /// Scrolls the columns sideways. Returns false if there is nothing to scroll to on that side of an unscrolled list.
-    pub fn scroll_sideways(&mut self, right: bool) -> bool {
-        let more = right && self.viewport.columns.has_more;
-        if self.skipped_columns == 0 && !more {
+    /// Scrolls by one column to the right or to the left. Returns false if the list is not scrolled and has no more
+    /// columns in that direction, so that the caller can use the key for something else.
+    pub fn scroll_sideways(&mut self, to_right: bool) -> bool {
+        if to_right && self.viewport.columns.has_more {
+            self.skipped_columns += 1;
+            return true;
+        }
+        if self.skipped_columns == 0 {
             return false;
         }
-        if more {
-            self.skipped_columns += 1;
-        } else if !right {
+        if !to_right {
             self.skipped_columns -= 1;
         }
         true
     }
 
-    /// Selects the next or the previous of so many cells.
-    pub fn step_cell(&mut self, right: bool, cells: usize) {
-        self.cell = self.cell.saturating_add_signed(if right { 1 } else { -1 }).min(cells.saturating_sub(1));
+    /// Moves the selected cell by `step` columns, and stops at the ends of a row with `cell_count` cells.
+    pub fn step_cell(&mut self, step: isize, cell_count: usize) {
+        self.cell = self.cell.saturating_add_signed(step).min(cell_count.saturating_sub(1));
     }
 
-    /// The number of rows that pass the filter: `12`, or `200+` while more are not searched yet.
+    /// Formats the number of rows that pass the filter: `12`, or `200+` if the search has stopped early.
+    // RENAME: count_label
     pub fn count(&self) -> String {
         format!("{}{}", format::number(self.keys.len()), if self.has_more { "+" } else { "" })
     }
 
-    /// The height of a page: the rows that the last frame showed.
+    /// The number of rows that fit into the last frame, but at least 1.
+    // RENAME: page_height
     pub fn page(&self) -> isize {
         isize::try_from(self.viewport.height()).unwrap_or(1).max(1)
     }
@@ -235,7 +257,8 @@ impl List {
     /// Sorts by that criterion. The second call reverses the order, and the third restores the original one.
     pub fn toggle_sort(&mut self, by: Sort) {
         self.sort = match self.sort {
-            Some(order) if order.by == by => (!order.is_reversed).then(|| order.reversed()),
+            Some(order) if order.by == by && order.is_reversed => None,
+            Some(order) if order.by == by => Some(order.reversed()),
             _ => Some(SortOrder::by(by)),
         };
     }
@@ -244,13 +267,16 @@ impl List {
         self.sort = Some(self.sort.unwrap_or(SortOrder::by(Sort::Name)).reversed());
     }
 
-    /// Sorts by the next of the columns that are shown. After the last one, restores the original order.
+    /// Sorts by the next visible column. After the last one, restores the original order.
     pub fn sort_by_next_column(&mut self) {
         let headings = &self.viewport.columns.headings;
-        let now =
-            headings.iter().position(|heading| self.sort.is_some_and(|order| order.by == Sort::Column(heading.column)));
-        let next = headings.get(now.map_or(0, |now| now + 1));
-        self.sort = next.map(|heading| SortOrder::by(Sort::Column(heading.column)));
+        let current_sort = self.sort.map(|order| order.by);
+        let next_heading = match headings.iter().position(|heading| current_sort == Some(Sort::Column(heading.column)))
+        {
+            Some(index) => headings.get(index + 1),
+            None => headings.first(),
+        };
+        self.sort = next_heading.map(|heading| SortOrder::by(Sort::Column(heading.column)));
     }
 }
 

@@ -7,17 +7,18 @@ use super::Level;
 use crate::effect::RequestId;
 use crate::input::SecretInput;
 
-/// How an unlock key and a share begin. Other input is probably not meant for this field, and is not sent.
+/// The prefixes of an unlock key and of a share. Other input is probably not meant for this field, and is not sent.
 const PREFIXES: [&[u8]; 2] = [b"SWMKEY-", b"SWMSHARE-"];
-/// Longer than every key or share.
+/// The limit for the input, in bytes. Every key or share is shorter.
 const LENGTH_MAX: usize = 512;
 
-/// The request whose answer the screen waits for.
+/// The request whose response the unlock screen waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PendingRequest {
-    Facts(RequestId),
-    /// A key or a share was sent.
-    Try(RequestId),
+    /// The console has asked for the status of the lock.
+    Status(RequestId),
+    /// The console has sent a key or a share.
+    Unlock(RequestId),
 }
 
 /// The shares of an unlock key that the manager has received, and those that it needs.
@@ -28,15 +29,19 @@ pub struct Shares {
 }
 
 #[derive(Debug)]
+// RENAME: UnlockScreen
 pub struct Locked {
     pub input: SecretInput,
-    /// `None` until the manager has answered.
+    /// The status of the lock, or `None` until the manager has reported it.
+    // RENAME: status
     pub facts: Option<LockStatus>,
     /// The time of the next allowed attempt; 0 if it is allowed now.
+    // RENAME: retry_at_ms
     pub until_ms: i64,
     pub pending: Option<PendingRequest>,
     pub note: Option<(Level, String)>,
-    /// The last attempt has unlocked the manager. The console reconnects.
+    /// Whether the manager has been unlocked. The screen stays open until the console has reconnected.
+    // RENAME: is_unlocked
     pub opened: bool,
 }
 
@@ -56,40 +61,41 @@ impl Locked {
         self.note = Some((level, text.into()));
     }
 
-    /// Applies the manager's answer. Returns whether the screen changes.
-    pub fn apply_facts(&mut self, facts: LockStatus, now_ms: i64) -> bool {
-        let wait = i64::try_from(facts.wait_ms).unwrap_or(i64::MAX);
-        let until_ms = if wait > 0 { now_ms.saturating_add(wait) } else { 0 };
-        // The same end of the wait, computed at another moment, may differ slightly.
-        let moved = until_ms.abs_diff(self.until_ms) >= 1000;
-        let shown = |it: &LockStatus| LockStatus { wait_ms: 0, ..it.clone() };
-        let changed = moved || self.facts.as_ref().map(shown) != Some(shown(&facts));
-        if moved {
-            self.until_ms = until_ms;
+    /// Stores the status that the manager has reported. Returns whether the screen has to be redrawn.
+    pub fn apply_status(&mut self, status: LockStatus, now_ms: i64) -> bool {
+        let wait_ms = i64::try_from(status.wait_ms).unwrap_or(i64::MAX);
+        let deadline_ms = if wait_ms > 0 { now_ms.saturating_add(wait_ms) } else { 0 };
+        // Each report yields a slightly different deadline for the same wait, so ignore differences below a second.
+        let has_deadline_moved = deadline_ms.abs_diff(self.until_ms) >= 1000;
+        if has_deadline_moved {
+            self.until_ms = deadline_ms;
         }
-        self.facts = Some(facts);
-        changed
+
+        let has_status_changed = self.facts.as_ref().map(without_wait) != Some(without_wait(&status));
+        self.facts = Some(status);
+        has_deadline_moved || has_status_changed
     }
 
-    /// `None` before the first share.
+    /// Returns how many shares the manager has and needs, or `None` before it has received the first one.
     pub fn shares(&self) -> Option<Shares> {
-        let facts = self.facts.as_ref()?;
-        (facts.shares_need > 0 && facts.shares_have > 0)
-            .then_some(Shares { have: facts.shares_have, need: facts.shares_need })
+        let status = self.facts.as_ref()?;
+        if status.shares_need == 0 || status.shares_have == 0 {
+            return None;
+        }
+        Some(Shares { have: status.shares_have, need: status.shares_need })
     }
 
     pub fn is_sending(&self) -> bool {
-        matches!(self.pending, Some(PendingRequest::Try(_)))
+        matches!(self.pending, Some(PendingRequest::Unlock(_)))
     }
 
-    /// Returns why the input is not sent, if it cannot be.
+    /// Returns the reason why the input cannot be sent now, or `None` if it can.
     pub fn refusal(&self, now_ms: i64) -> Option<&'static str> {
-        let begins = |beginning: &&[u8]| self.input.begins_with(beginning);
         if self.input.is_empty() {
             Some("type or paste the unlock key, or one of its shares")
         } else if now_ms < self.until_ms {
             Some("too soon after the last attempt: wait, then press enter")
-        } else if !PREFIXES.iter().any(begins) {
+        } else if !PREFIXES.iter().any(|prefix| self.input.begins_with(prefix)) {
             Some("not an unlock key: keys start with SWMKEY-1-, shares with SWMSHARE-1-; the field was cleared")
         } else {
             None
@@ -97,23 +103,28 @@ impl Locked {
     }
 }
 
+/// Returns the status without its remaining wait time, which differs in every report.
+fn without_wait(status: &LockStatus) -> LockStatus {
+    LockStatus { wait_ms: 0, ..status.clone() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn facts(wait_ms: u64, have: u32) -> LockStatus {
+    fn status(wait_ms: u64, have: u32) -> LockStatus {
         LockStatus { locked: true, shares_have: have, shares_need: 3, wait_ms, ..Default::default() }
     }
 
     #[test]
     fn a_wait_that_only_gets_shorter_draws_nothing() {
         let mut locked = Locked::new();
-        assert!(locked.apply_facts(facts(8000, 0), 1000));
+        assert!(locked.apply_status(status(8000, 0), 1000));
         assert_eq!(locked.until_ms, 9000);
-        assert!(!locked.apply_facts(facts(5000, 0), 4010));
+        assert!(!locked.apply_status(status(5000, 0), 4010));
         assert_eq!(locked.until_ms, 9000, "the end of the wait does not move");
-        assert!(locked.apply_facts(facts(5000, 1), 4010));
-        assert!(locked.apply_facts(facts(0, 1), 9000));
+        assert!(locked.apply_status(status(5000, 1), 4010));
+        assert!(locked.apply_status(status(0, 1), 9000));
         assert_eq!(locked.until_ms, 0);
         assert_eq!(locked.shares(), Some(Shares { have: 1, need: 3 }));
     }

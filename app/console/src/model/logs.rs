@@ -20,18 +20,21 @@ pub struct Line {
     pub at_ms: i64,
     pub task: String,
     /// Whether earlier lines of this task were lost.
+    // RENAME: follows_gap
     pub lost: bool,
-    /// The line is not output, but describes how the task has ended.
+    /// Whether the line describes how the task has ended, instead of being its output.
+    // RENAME: is_exit_note
     pub ended: bool,
-    /// Whether the line has the text that the user searches.
+    /// Whether the line contains the text that the user searches for.
+    // RENAME: is_hit
     pub hit: bool,
     pub text: String,
 }
 
-/// What a stream is read for.
+/// What a log stream is read for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// The screen that shows it. Leaving that screen ends the stream.
+    /// This screen shows the stream. Leaving the screen ends the stream.
     Screen(ScreenId),
     /// The last lines of these failed tasks, by id. They are shown beside the tasks.
     Failures(Vec<String>),
@@ -43,13 +46,15 @@ pub struct LoggedTask {
     pub name: String,
     task_id: String,
     pub node_id: String,
-    /// How the task has ended.
+    /// A description of how the task has ended, or `None` while it runs.
+    // RENAME: exit_note
     pub ended: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stream {
     Open,
+    // RENAME: Ended
     Over,
     Broken(String),
 }
@@ -57,64 +62,78 @@ pub enum Stream {
 #[derive(Debug)]
 pub struct Logs {
     pub request_id: RequestId,
+    // RENAME: subject
     pub about: Subject,
     pub stream: Stream,
     pub tasks: Vec<LoggedTask>,
-    /// The text that the user searches, in lower case.
+    /// The text that the user searches for, in lower case.
     search: String,
-    /// Whether long lines are broken. Otherwise they are cut, and `shift` columns are scrolled out of view.
+    /// Whether long lines are wrapped instead of cut.
     pub wraps: bool,
+    /// The number of columns that are scrolled out of view while long lines are cut.
+    // RENAME: scrolled_columns
     pub shift: usize,
-    /// The view does not scroll. New lines are collected in `waiting`.
-    held: bool,
-    waiting: Lines,
-    lines: Lines,
+    /// Whether the view is held still. New lines then go to `pending` instead of `visible`.
+    is_held: bool,
+    pending: LineBuffer,
+    visible: LineBuffer,
 }
 
-/// The newest lines, up to the limits.
+/// The newest lines, up to the limits. Each line has a number, which stays the same when older lines are dropped.
 #[derive(Debug, Default)]
-struct Lines {
-    kept: VecDeque<Line>,
-    /// The number of the first line that is kept.
-    first: u64,
+struct LineBuffer {
+    lines: VecDeque<Line>,
+    /// The number of the first line, which equals the count of lines that were dropped.
+    first_number: u64,
     bytes: usize,
 }
 
-impl Lines {
-    /// Inserts the line by its time, because the earlier lines arrive task by task.
+impl LineBuffer {
+    /// Inserts a line in the order of time, and drops the oldest lines that exceed the limits. Lines do not always
+    /// arrive in order, because a stream starts with the earlier lines of one task after another.
     fn push(&mut self, mut line: Line) {
-        let newest_ms = self.kept.back().map_or(0, |last| last.at_ms);
+        let newest_ms = match self.lines.back() {
+            Some(newest) => newest.at_ms,
+            None => 0,
+        };
         if line.at_ms == 0 {
             line.at_ms = newest_ms;
         }
+
         self.bytes += line.text.len();
         if line.at_ms >= newest_ms {
-            self.kept.push_back(line);
+            self.lines.push_back(line);
         } else {
-            let at = self.kept.partition_point(|before| before.at_ms <= line.at_ms);
-            self.kept.insert(at, line);
+            let index = self.lines.partition_point(|other| other.at_ms <= line.at_ms);
+            self.lines.insert(index, line);
         }
-        while self.kept.len() > LINES_MAX || self.bytes > BYTES_MAX {
-            let Some(gone) = self.kept.pop_front() else { break };
-            self.bytes -= gone.text.len();
-            self.first += 1;
+
+        while self.lines.len() > LINES_MAX || self.bytes > BYTES_MAX {
+            let Some(oldest) = self.lines.pop_front() else { break };
+            self.bytes -= oldest.text.len();
+            self.first_number += 1;
         }
+    }
+
+    /// The number of lines that were ever pushed, including the dropped ones.
+    fn total_count(&self) -> u64 {
+        self.first_number + u64::try_from(self.lines.len()).unwrap_or(0)
     }
 }
 
 impl Logs {
-    pub fn new(about: Subject, request_id: RequestId) -> Self {
+    pub fn new(subject: Subject, request_id: RequestId) -> Self {
         Self {
             request_id,
-            about,
+            about: subject,
             stream: Stream::Open,
             tasks: Vec::new(),
             search: String::new(),
             wraps: false,
             shift: 0,
-            held: false,
-            waiting: Lines::default(),
-            lines: Lines::default(),
+            is_held: false,
+            pending: LineBuffer::default(),
+            visible: LineBuffer::default(),
         }
     }
 
@@ -122,103 +141,112 @@ impl Logs {
         &self.search
     }
 
-    /// Marks every line that has the text. Upper and lower case are the same.
+    /// Sets the text to search for, and marks every line that contains it. Case is ignored.
+    // RENAME: set_search
     pub fn find(&mut self, text: &str) {
         self.search = text.to_ascii_lowercase();
-        for line in self.lines.kept.iter_mut().chain(&mut self.waiting.kept) {
-            line.hit = has(&self.search, &line.text);
+        for line in self.visible.lines.iter_mut().chain(&mut self.pending.lines) {
+            line.hit = matches_search(&line.text, &self.search);
         }
     }
 
-    /// The numbers of the lines that have the searched text, oldest first.
+    /// The numbers of the lines that match the search, oldest first.
     pub fn hits(&self) -> Vec<u64> {
         self.numbers().filter(|number| self.get(*number).is_some_and(|line| line.hit)).collect()
     }
 
-    /// The place of a task in the list of tasks, which decides its colour.
-    pub fn place_of(&self, task: &str) -> usize {
-        self.tasks.iter().position(|known| known.name == task).unwrap_or(0)
+    /// The index of a task in `tasks`, which decides its colour. An unknown task gets 0.
+    // RENAME: task_index
+    pub fn place_of(&self, task_name: &str) -> usize {
+        self.tasks.iter().position(|task| task.name == task_name).unwrap_or(0)
     }
 
-    fn note_task(&mut self, line: &LogLine) {
-        let at = self.tasks.iter().position(|known| known.name == line.task_name).unwrap_or_else(|| {
+    /// Adds the task that wrote this line to `tasks`, or updates its entry.
+    fn record_task(&mut self, line: &LogLine) {
+        let index = self.tasks.iter().position(|task| task.name == line.task_name).unwrap_or(self.tasks.len());
+        if index == self.tasks.len() {
             let name = line.task_name.clone();
-            let node_id = line.node_id.clone();
-            self.tasks.push(LoggedTask { name, task_id: String::new(), node_id, ended: None });
-            self.tasks.len() - 1
-        });
-        let known = &mut self.tasks[at];
-        if line.ended {
-            known.ended = Some(readable(&line.text));
-        } else if known.task_id != line.task_id {
-            known.ended = None;
+            self.tasks.push(LoggedTask { name, task_id: String::new(), node_id: String::new(), ended: None });
         }
-        known.task_id.clone_from(&line.task_id);
-        known.node_id.clone_from(&line.node_id);
+
+        let task = &mut self.tasks[index];
+        if line.ended {
+            task.ended = Some(display_text(&line.text));
+        } else if task.task_id != line.task_id {
+            // A new task has taken over the name.
+            task.ended = None;
+        }
+        task.task_id.clone_from(&line.task_id);
+        task.node_id.clone_from(&line.node_id);
     }
 
     pub fn is_held(&self) -> bool {
-        self.held
+        self.is_held
     }
 
     /// The number of lines that arrived while the view was held.
+    // RENAME: unseen_count
     pub fn unseen(&self) -> u64 {
-        self.waiting.first + u64::try_from(self.waiting.kept.len()).unwrap_or(0)
+        self.pending.total_count()
     }
 
-    /// Holds the view, or shows all lines that arrived meanwhile.
-    pub fn hold(&mut self, held: bool) {
-        self.held = held;
-        if !held {
-            let waiting = std::mem::take(&mut self.waiting);
-            waiting.kept.into_iter().for_each(|line| self.lines.push(line));
+    /// Holds the view still, or releases it and shows all lines that arrived meanwhile.
+    // RENAME: set_held
+    pub fn hold(&mut self, is_held: bool) {
+        self.is_held = is_held;
+        if !is_held {
+            for line in std::mem::take(&mut self.pending).lines {
+                self.visible.push(line);
+            }
         }
     }
 
     pub fn append(&mut self, lines: Vec<LogLine>) {
         for line in lines {
-            self.note_task(&line);
-            let text = readable(&line.text);
+            self.record_task(&line);
+            let text = display_text(&line.text);
             let line = Line {
                 at_ms: line.at_ms,
                 task: line.task_name,
                 lost: line.lost,
                 ended: line.ended,
-                hit: has(&self.search, &text),
+                hit: matches_search(&text, &self.search),
                 text,
             };
-            if self.held {
-                self.waiting.push(line);
+            if self.is_held {
+                self.pending.push(line);
             } else {
-                self.lines.push(line);
+                self.visible.push(line);
             }
         }
     }
 
-    /// The numbers of the lines that are kept, oldest first.
+    /// The numbers of the lines that can be shown, oldest first.
+    // RENAME: line_numbers
     pub fn numbers(&self) -> std::ops::Range<u64> {
-        self.lines.first..self.lines.first + u64::try_from(self.lines.kept.len()).unwrap_or(0)
+        self.visible.first_number..self.visible.total_count()
     }
 
     pub fn get(&self, number: u64) -> Option<&Line> {
-        let at = usize::try_from(number.checked_sub(self.lines.first)?).ok()?;
-        self.lines.kept.get(at)
+        let index = number.checked_sub(self.visible.first_number)?;
+        self.visible.lines.get(usize::try_from(index).ok()?)
     }
 
-    /// When the newest line was written.
+    /// When the newest line was written, or 0 if there are no lines.
     pub fn newest_ms(&self) -> i64 {
-        let all = self.lines.kept.iter().chain(&self.waiting.kept);
-        all.map(|line| line.at_ms).max().unwrap_or(0)
+        let lines = self.visible.lines.iter().chain(&self.pending.lines);
+        lines.map(|line| line.at_ms).max().unwrap_or(0)
     }
 }
 
-fn has(search: &str, text: &str) -> bool {
+/// Whether `text` contains `search`, which must be in lower case. An empty search matches nothing.
+fn matches_search(text: &str, search: &str) -> bool {
     !search.is_empty() && text.to_ascii_lowercase().contains(search)
 }
 
-/// Returns the line as a terminal would show it: without escape sequences and without the text before the last carriage
-/// return, which was overwritten, and with spaces for tabs.
-fn readable(bytes: &[u8]) -> String {
+/// Returns a line of output as a terminal would show it. Removes escape sequences and the text that a carriage return
+/// would overwrite, and replaces tabs with spaces.
+fn display_text(bytes: &[u8]) -> String {
     let text = strip_str(&String::from_utf8_lossy(bytes)).to_string();
     let text = text.trim_end_matches(['\r', '\n']);
     let text = text.rsplit('\r').next().unwrap_or_default().replace('\t', TAB);
@@ -241,7 +269,7 @@ mod tests {
         assert_eq!(logs.get(1000).map(|line| line.text.as_str()), Some("1000"));
         assert!(logs.get(999).is_none() && logs.get(6000).is_none());
         logs.append((0..1100).map(|_| line(&"x".repeat(LENGTH_MAX + 1))).collect());
-        assert!(logs.lines.bytes <= BYTES_MAX, "{}", logs.lines.bytes);
+        assert!(logs.visible.bytes <= BYTES_MAX, "{}", logs.visible.bytes);
         let last = logs.numbers().end - 1;
         assert_eq!(logs.get(last).map(|line| line.text.len()), Some(LENGTH_MAX));
     }
@@ -260,11 +288,11 @@ mod tests {
 
     #[test]
     fn a_line_reads_as_a_terminal_would_show_it() {
-        assert_eq!(readable(b"\x1b[1;31mred\x1b[0m\tend\r\n"), "red    end");
-        assert_eq!(readable(b"10%\r50%\x1b[2K\r100%\r"), "100%");
-        assert_eq!(readable(b"\x1b]0;title\x07text\x1b(B\x07\x1bPq\x1b\\!"), "text!");
-        assert_eq!(readable(b"\xff\x1b["), "\u{fffd}");
-        assert_eq!(readable("สวัสดี Bu\u{308}ro".as_bytes()), "สวัสดี Bu\u{308}ro");
+        assert_eq!(display_text(b"\x1b[1;31mred\x1b[0m\tend\r\n"), "red    end");
+        assert_eq!(display_text(b"10%\r50%\x1b[2K\r100%\r"), "100%");
+        assert_eq!(display_text(b"\x1b]0;title\x07text\x1b(B\x07\x1bPq\x1b\\!"), "text!");
+        assert_eq!(display_text(b"\xff\x1b["), "\u{fffd}");
+        assert_eq!(display_text("สวัสดี Bu\u{308}ro".as_bytes()), "สวัสดี Bu\u{308}ro");
     }
 
     #[test]

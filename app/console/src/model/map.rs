@@ -1,4 +1,4 @@
-//! Names the machines on the map, and keeps what its list of secrets has gathered.
+//! Identifies the machines on the map, and caches what the map has computed for its list of secrets.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub enum Machine<'a> {
 }
 
 impl<'a> Machine<'a> {
-    /// The key of its row.
+    /// The key of the machine's row in the list of machines.
     pub fn key(self) -> String {
         match self {
             Self::Manager(id) => format!("manager/{id}"),
@@ -21,6 +21,7 @@ impl<'a> Machine<'a> {
         }
     }
 
+    // RENAME: from_key
     pub fn of_key(key: &'a str) -> Option<Self> {
         match key.split_once('/')? {
             ("manager", id) => Some(Self::Manager(id)),
@@ -35,18 +36,20 @@ impl<'a> Machine<'a> {
     }
 }
 
-/// Where a frame has put a machine. The arrow keys and the mouse go by these places.
+/// Where a frame has drawn a machine. The arrow keys and the mouse use this to find machines.
 #[derive(Clone, Debug)]
+// RENAME: MachineArea
 pub struct MachinePlace {
     pub key: String,
-    /// Its place if all machines fitted on the screen.
+    /// The area that the machine would have if all machines fitted on the screen.
     pub area: Rect,
-    /// Where it is drawn. Empty for a machine on another page.
+    /// The area in which the machine is actually drawn. It is empty for a machine on another page of the map.
+    // RENAME: drawn_area
     pub drawn: Rect,
     pub shows_tasks: bool,
 }
 
-/// Secrets in memory whose names begin alike, or a single one.
+/// One row in the map's list of secrets in memory: the secrets with a common prefix, or a single secret.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SecretGroup {
     pub prefix: String,
@@ -57,7 +60,7 @@ pub struct SecretGroup {
 }
 
 impl SecretGroup {
-    /// The key of its row. No id has a star.
+    /// The key of the group's row. The key of several secrets ends with a star, so it cannot collide with an id.
     pub fn key(&self) -> String {
         if self.count == 1 { self.first_id.clone() } else { format!("{}*", self.prefix) }
     }

@@ -54,15 +54,15 @@ use wardroom_commands::output::Created;
 
 const MESSAGES_MAX: usize = 200;
 /// How long a message is shown. The progress of a running change stays longer.
-pub const MESSAGE_SHOWN_MS: i64 = 10_000;
+pub const MESSAGE_VISIBLE_MS: i64 = 10_000;
 
-/// How current the view is.
+/// The state of the connection to the cluster, which tells whether the view is current.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Link {
     /// No data has arrived yet. Contains the reason of the last failure, if there was one.
     Connecting(Option<String>),
     Live,
-    /// The connection is lost, and the console reconnects. The view is from that time.
+    /// The connection is lost, and the console is reconnecting. The view shows the cluster as it was at `since_ms`.
     Stale {
         since_ms: i64,
         reason: String,
@@ -91,20 +91,21 @@ pub enum Access {
 #[derive(Debug)]
 pub struct LaggingView {
     pub view: ClusterView,
-    /// How long the console waits for the manager to catch up.
+    /// The time until which the console waits for the manager to catch up.
     pub until_ms: i64,
 }
 
-/// The secrets that a summary has left out, while they are read page by page.
+/// The progress of reading, page by page, the secrets that the watch stream's first snapshot has left out.
 #[derive(Debug, Default)]
 pub struct UnreadSecrets {
-    /// The summary's index. An older page lacks changes that no message repeats.
-    pub from: u64,
-    /// The call for the next page.
-    pub call: Option<RequestId>,
-    /// Where it begins.
+    /// The Raft index of the snapshot. An older page is refused, because it may lack changes that the stream will not
+    /// send again.
+    pub snapshot_index: u64,
+    /// The request for the next page, while it is running.
+    pub request_id: Option<RequestId>,
+    /// The cursor after which the next page starts. It is empty for the first page.
     pub after: String,
-    /// The secrets that were removed since the summary.
+    /// The ids of the secrets that were removed since the snapshot.
     pub removed: BTreeSet<String>,
 }
 
@@ -132,7 +133,7 @@ pub struct Message {
     pub at_ms: i64,
     pub level: Level,
     pub text: String,
-    /// How often it was repeated in a row.
+    /// How many times in a row this message was shown.
     pub times: usize,
 }
 
@@ -163,9 +164,11 @@ pub struct Model {
     pub cluster: ClusterView,
     pub link: Link,
     pub lagging: Option<Box<LaggingView>>,
+    // RENAME: unread_secrets
     pub unread: Option<UnreadSecrets>,
     pub leadership: Leadership,
     /// The node id of the connected manager.
+    // RENAME: connected_manager
     pub attached: Option<String>,
     pub address: String,
     pub options: TuiOptions,
@@ -173,8 +176,9 @@ pub struct Model {
     pub is_demo: bool,
     /// Whether all nodes of the cluster run in one process.
     pub is_embedded: bool,
-    /// The calls whose answers give these two facts.
+    /// The call whose response sets `is_demo`.
     pub demo_probe: Option<RequestId>,
+    /// The call whose response sets `is_embedded`.
     pub daemon_probe: Option<RequestId>,
     pub now_ms: i64,
     pub terminal: Size,
@@ -182,24 +186,28 @@ pub struct Model {
     pub size: Size,
     pub history: History,
     /// Where the last frame has drawn the names of tabs.
+    // RENAME: tab_areas
     pub tab_places: Vec<(Rect, ScreenId)>,
+    // RENAME: machine_areas
     pub machine_places: Vec<map::MachinePlace>,
     pub motions: motion::Motions,
     pub rebuild: Rebuild,
     /// The titles of the columns that the user has hidden.
     pub hidden_columns: BTreeMap<ListId, Vec<String>>,
-    /// The cluster has changed since the rows were built. A key need not wait for new rows.
+    /// Whether the cluster has changed since the rows were built. Unlike `rebuild`, this does not make a key wait for
+    /// new rows.
+    // RENAME: cluster_changed
     pub cluster_moved: bool,
-    /// These two follow each message.
+    /// The derived state of each secret. It is updated with every message of the watch stream, as is `secrets`.
     pub states: States,
     pub secrets: SecretOrder,
-    /// Built together with the rows: the problems, worst first, and the first audit record that does not follow from
-    /// the one before.
+    /// The cluster's problems, worst first. They are computed together with the rows.
     pub problems: Vec<Attention>,
+    /// The sequence number of the first audit record that breaks the hash chain. It is computed together with the rows.
     pub broken_record: Option<u64>,
     pub screen_cache: ScreenCache,
     pub older_records: OlderRecords,
-    /// What the user has just created, until the cluster has it and its row is selected.
+    /// The object that the user has just created. It is cleared once the view contains it and its row is selected.
     pub created: Option<Created>,
     /// The text of the selected config.
     pub config_text: Option<ConfigText>,
@@ -217,7 +225,7 @@ pub struct Model {
     pub detached_jobs: Vec<operation::DetachedJob>,
     /// The last accepted change, and its progress.
     pub last_change: Option<FollowedChanges>,
-    /// Those before it that are still under way.
+    /// The earlier changes that are still under way.
     pub earlier_changes: Vec<FollowedChanges>,
     /// Set while the connected manager is locked. The unlock screen then hides all others.
     pub lock: Option<Box<Locked>>,
@@ -225,19 +233,19 @@ pub struct Model {
     pub finished_lessons: BTreeSet<String>,
     pub demo_reset: DemoReset,
     pub messages: VecDeque<Message>,
-    /// When the user last opened a screen or a page, or ran a command. Of earlier messages only errors stay.
+    /// When the user last opened a screen or a page, or ran a command. Older messages are hidden, except for errors.
     pub opened_ms: i64,
     pub access: Access,
     pub dirty: Dirty,
     /// Whether the user has pressed a key or used the mouse since the start.
     pub has_had_input: bool,
-    /// ctrl-c was pressed once.
+    /// Whether the last key was ctrl-c, so that another ctrl-c quits.
     pub quit_armed: bool,
     /// Keys before this time are dropped, because they belong to a paste that ended early.
-    pub swallow_until_ms: i64,
+    pub drop_keys_until_ms: i64,
     pub unmarked_paste: Option<UnmarkedPaste>,
     pub next_request_id: RequestId,
-    /// What the last message has caused and the event loop has to execute.
+    /// The effects that the current message has caused. `update` returns them to the event loop.
     pub effects: Vec<Effect>,
 }
 
@@ -248,41 +256,55 @@ impl Model {
         Self { address: address.to_owned(), terminal: size, size, now_ms, rebuild, dirty, ..Self::default() }
     }
 
+    // RENAME: with_options
     pub fn with(self, options: TuiOptions) -> Self {
         let is_viewer = options.myself.as_ref().is_some_and(|myself| myself.role == "viewer");
-        Self {
-            access: match (options.read_only, is_viewer) {
-                (true, _) => Access::Locked,
-                (false, true) => Access::Viewer,
-                (false, false) => Access::ReadWrite,
-            },
-            options,
-            ..self
-        }
+        let access = if options.read_only {
+            Access::Locked
+        } else if is_viewer {
+            Access::Viewer
+        } else {
+            Access::ReadWrite
+        };
+        Self { options, access, ..self }
     }
 
-    /// The operator of this session. `None` for an admin whom no operator names, and until the cluster is known.
+    /// The operator of this session. `None` for an admin who is not registered as an operator, and until the view has
+    /// arrived.
+    // RENAME: current_operator
     pub fn myself(&self) -> Option<&Operator> {
-        let by_certificate = self.options.myself.as_ref().map(|myself| &myself.id);
-        self.cluster.operators.get(by_certificate.or(self.cluster.caller.as_ref().map(|caller| &caller.operator_id))?)
+        let operator_id = match &self.options.myself {
+            Some(certificate_identity) => &certificate_identity.id,
+            None => &self.cluster.caller.as_ref()?.operator_id,
+        };
+        self.cluster.operators.get(operator_id)
     }
 
-    /// Who uses this session: `ada, admin`, or `ben, team shop`. Only the role while the name is unknown.
+    /// Describes who uses this session: `ada, admin`, or `ben, team shop`, or only the role while the name is unknown.
+    // RENAME: identity_label
     pub fn identity(&self) -> Option<String> {
-        match (self.myself(), &self.options.myself) {
-            (Some(myself), _) if myself.team.is_empty() => Some(format!("{}, {}", myself.name, myself.role().word())),
-            (Some(myself), _) => Some(format!("{}, team {}", myself.name, myself.team)),
-            (None, Some(myself)) => Some(myself.role.to_owned()),
-            // Whoever runs a cluster of their own knows who they are.
-            (None, None) if self.is_demo || self.options.is_own => None,
-            (None, None) => self.cluster.caller.as_ref().map(|caller| format!("{}, admin", caller.name)),
+        if let Some(operator) = self.myself() {
+            return Some(if operator.team.is_empty() {
+                format!("{}, {}", operator.name, operator.role().word())
+            } else {
+                format!("{}, team {}", operator.name, operator.team)
+            });
         }
+        if let Some(certificate_identity) = &self.options.myself {
+            return Some(certificate_identity.role.to_owned());
+        }
+        // Users of a demo or of their own cluster need not be told who they are.
+        if self.is_demo || self.options.is_own {
+            return None;
+        }
+        self.cluster.caller.as_ref().map(|caller| format!("{}, admin", caller.name))
     }
 
     fn is_viewer(&self) -> bool {
         self.myself().is_some_and(|myself| myself.role() == OperatorRole::Viewer)
     }
 
+    // RENAME: is_read_only
     pub fn read_only(&self) -> bool {
         self.access != Access::ReadWrite || self.is_viewer()
     }
@@ -297,6 +319,7 @@ impl Model {
     }
 
     /// The list that receives the keys.
+    // RENAME: focused_list
     pub fn focused(&self) -> ListId {
         let lists = self.screen().lists();
         lists[self.history.here().focus.min(lists.len() - 1)]
@@ -311,19 +334,27 @@ impl Model {
         self.history.here_mut().lists.entry(id).or_default()
     }
 
+    /// The key of the selected row in a list of this screen.
     pub fn selected(&self, id: ListId) -> Option<&str> {
-        self.list(id).and_then(|list| list.selected.as_deref())
+        self.list(id)?.selected.as_deref()
     }
 
+    /// Asks for a new frame, unless a more urgent one was already requested.
+    // RENAME: request_frame
     pub fn wants_frame(&mut self, dirty: Dirty) {
         self.dirty = self.dirty.max(dirty);
     }
 
+    /// Shows a message and adds it to the history. A repetition of the latest message is counted instead of added.
     pub fn show_message(&mut self, level: Level, text: impl Into<String>) {
         let message = Message { at_ms: self.now_ms, level, text: text.into(), times: 1 };
-        match self.messages.back_mut().filter(|last| (last.level, &last.text) == (level, &message.text)) {
-            Some(last) => *last = Message { times: last.times + 1, ..message },
-            None => self.messages.push_back(message),
+        if let Some(latest) = self.messages.back_mut()
+            && latest.level == level
+            && latest.text == message.text
+        {
+            *latest = Message { times: latest.times + 1, ..message };
+        } else {
+            self.messages.push_back(message);
         }
         if self.messages.len() > MESSAGES_MAX {
             self.messages.pop_front();
@@ -331,11 +362,13 @@ impl Model {
         self.wants_frame(Dirty::Now);
     }
 
-    /// The latest message, while it is shown.
+    /// The latest message, unless it has timed out. Opening a screen or a page also hides it, unless it is an error.
+    // RENAME: visible_message
     pub fn message(&self) -> Option<&Message> {
-        let last = self.messages.back()?;
-        let is_over = last.level != Level::Bad && last.at_ms < self.opened_ms;
-        (!is_over && self.now_ms.saturating_sub(last.at_ms) < MESSAGE_SHOWN_MS).then_some(last)
+        let latest = self.messages.back()?;
+        let is_dismissed = latest.level != Level::Bad && latest.at_ms < self.opened_ms;
+        let has_timed_out = self.now_ms.saturating_sub(latest.at_ms) >= MESSAGE_VISIBLE_MS;
+        if is_dismissed || has_timed_out { None } else { Some(latest) }
     }
 
     pub fn warn_read_only(&mut self) {
@@ -347,61 +380,68 @@ impl Model {
         self.show_message(Level::Warn, text);
     }
 
+    // RENAME: new_request_id
     pub fn request_id(&mut self) -> RequestId {
         self.next_request_id += 1;
         self.next_request_id
     }
 
-    /// Makes a call. The answer comes with the returned ticket.
+    /// Requests an API call. Its response will carry the returned id.
     pub fn call(&mut self, call: Call) -> RequestId {
         let request_id = self.request_id();
         self.effects.push(Effect::Call(request_id, call));
         request_id
     }
 
+    /// Asks for rows to be rebuilt before the next frame or key, unless a larger rebuild was already requested.
+    // RENAME: request_rebuild
     pub fn needs(&mut self, rebuild: Rebuild) {
         self.rebuild = self.rebuild.max(rebuild);
     }
 
-    /// Applies a message about the cluster. Returns false if it changed nothing.
+    /// Applies a message of the watch stream to the view. Returns false if it changed nothing.
     pub fn apply(&mut self, message: WatchMessage) -> bool {
-        let is_whole = matches!(message.body, Some(watch_message::Body::Snapshot(_)));
+        let is_snapshot = matches!(message.body, Some(watch_message::Body::Snapshot(_)));
         if self.shows_motion() {
             self.motions.observe(&self.cluster, &message, self.now_ms);
         }
-        let moved = self.states.take(&mut self.cluster, message, self.now_ms);
-        if is_whole {
+        let has_changed = self.states.take(&mut self.cluster, message, self.now_ms);
+
+        if is_snapshot {
             self.older_records = OlderRecords::NotRead;
-        }
-        if !is_whole {
-            self.refresh_states();
-        } else if self.cluster.left_out.all > 0 {
-            // The rows come with the first page, so that no row is inserted above the selected one.
-            self.secrets = SecretOrder::default();
+            if self.cluster.left_out.all > 0 {
+                // The snapshot lacks some secrets. List none until their first page arrives, so that no row is inserted
+                // above the selected one.
+                self.secrets = SecretOrder::default();
+            } else {
+                self.order_secrets();
+            }
         } else {
-            self.order_secrets();
+            self.refresh_states();
         }
-        moved
+        has_changed
     }
 
-    /// Only the map has motion.
+    /// Whether events are animated. Only the map has animations, and the user can turn them off.
     pub fn shows_motion(&self) -> bool {
         *self.screen() == ScreenId::Cluster && !self.options.no_motion
     }
 
-    /// Whether the console has a later status of that manager. After a reconnection, the next manager passes on the
-    /// last status that it has heard, which lacks what a cut-off leader has added to its log.
+    /// Whether the console already has a later status of the same manager. This happens after a reconnection: the newly
+    /// connected manager forwards the last status that it received, but an isolated leader may have added entries to
+    /// its log since then.
     pub fn has_later_status(&self, status: &ManagerStatus) -> bool {
-        self.cluster.managers.get(&status.node_id).is_some_and(|known| {
-            known.term == status.term && known.at_ms > status.at_ms && known.last_index > status.last_index
-        })
+        let Some(existing) = self.cluster.managers.get(&status.node_id) else { return false };
+        existing.term == status.term && existing.at_ms > status.at_ms && existing.last_index > status.last_index
     }
 
+    /// Sorts all secrets from scratch.
     pub fn order_secrets(&mut self) {
-        self.secrets = SecretOrder::of(&self.cluster, &self.states, self.now_ms);
+        self.secrets = SecretOrder::new(&self.cluster, &self.states, self.now_ms);
     }
 
     /// Replaces the whole view of the cluster.
+    // RENAME: replace_view
     pub fn show(&mut self, view: ClusterView) {
         self.cluster = view;
         self.older_records = OlderRecords::NotRead;
@@ -413,24 +453,25 @@ impl Model {
         self.needs(Rebuild::Rows);
     }
 
-    /// Puts the secrets at their places whose state has changed, by a message or in time.
+    /// Updates the states and the sorted entries of the secrets that a message or the passing of time has changed.
     pub fn refresh_states(&mut self) {
-        let changed = self.states.refresh(&self.cluster, self.now_ms);
+        let changed_ids = self.states.refresh(&self.cluster, self.now_ms);
         #[cfg(test)]
-        count_visits(changed.len());
-        self.secrets.place(&self.cluster, &self.states, &changed, self.now_ms);
+        count_visits(changed_ids.len());
+        self.secrets.update(&self.cluster, &self.states, &changed_ids, self.now_ms);
         self.states.new.clear();
     }
 
-    /// Searches the rest of a list after its filter was typed.
+    /// Requests a full rebuild if a filter was applied to only a part of its list, as it is while the user types it.
     pub fn finish_search(&mut self) {
-        let has_more = |id: &ListId| self.list(*id).is_some_and(|list| list.has_more);
-        if matches!(self.rebuild, Rebuild::Filter(_)) || self.screen().lists().iter().any(has_more) {
+        let has_partial_list = self.screen().lists().iter().any(|id| self.list(*id).is_some_and(|list| list.has_more));
+        if has_partial_list || matches!(self.rebuild, Rebuild::Filter(_)) {
             self.needs(Rebuild::Rows);
         }
     }
 
-    /// When the data on the screen was last known to be current, if it is not now.
+    /// Since when the data on the screen may be out of date, because the connection or the leader was lost.
+    // RENAME: stale_since_ms
     pub fn old_since_ms(&self) -> Option<i64> {
         match self.link {
             Link::Stale { since_ms, .. } => Some(since_ms),
@@ -439,42 +480,66 @@ impl Model {
         }
     }
 
-    /// Whether a page of secrets has to be requested again.
-    pub fn lacks_secrets(&self) -> bool {
-        self.link == Link::Live && self.unread.as_ref().is_some_and(|unread| unread.call.is_none())
+    /// Whether the request for a page of secrets has failed, and can be repeated.
+    pub fn must_retry_secret_page(&self) -> bool {
+        self.link == Link::Live && self.unread.as_ref().is_some_and(|unread| unread.request_id.is_none())
     }
 
     /// The next time at which the screen changes without an event, in Unix milliseconds.
     pub fn next_change_ms(&self, now_ms: i64) -> Option<i64> {
         if let Some(locked) = &self.lock {
-            return (locked.until_ms > 0).then(|| locked.until_ms.max(now_ms));
+            return if locked.until_ms > 0 { Some(locked.until_ms.max(now_ms)) } else { None };
         }
         if matches!(self.link, Link::Connecting(_)) {
             return None;
         }
-        let minute = wardroom_view::time::next_minute(now_ms);
-        // The next whole second, so that keys in between do not delay it.
-        let second = now_ms.saturating_sub(now_ms.rem_euclid(1000)).saturating_add(1000);
-        let is_rotating = |id| self.cluster.rotations.get(id).is_some_and(rotations::is_running);
-        let counts = self.followed_changes().any(FollowedChanges::is_under_way)
-            || self.lacks_secrets()
-            || self.old_since_ms().is_some_and(|since| now_ms.saturating_sub(since) < 60_000)
-            || matches!(self.screen(), ScreenId::Rotation(id) if is_rotating(id))
-            || matches!(&self.overlay, Some(Overlay::Shown(shown)) if shown.until_ms().is_some());
-        let fades = self.messages.back().map(|message| message.at_ms.saturating_add(MESSAGE_SHOWN_MS));
-        let lagging = self.lagging.as_ref().map(|lagging| lagging.until_ms);
 
-        let frame = self.motions.next_frame_ms(now_ms);
-        let soon =
-            [fades.filter(|at| *at > now_ms), lagging, frame, counts.then_some(second), self.next_lesson_key_ms()];
-        soon.into_iter().flatten().min().map_or(Some(minute), |soon| Some(soon.min(minute)))
+        let mut next_ms = wardroom_view::time::next_minute(now_ms);
+        if self.needs_tick_every_second(now_ms) {
+            // Round to the next whole second, so that keys in between do not delay the tick.
+            let next_second_ms = now_ms.saturating_sub(now_ms.rem_euclid(1000)).saturating_add(1000);
+            next_ms = next_ms.min(next_second_ms);
+        }
+        if let Some(message) = self.messages.back() {
+            let hide_at_ms = message.at_ms.saturating_add(MESSAGE_VISIBLE_MS);
+            if hide_at_ms > now_ms {
+                next_ms = next_ms.min(hide_at_ms);
+            }
+        }
+        if let Some(lagging) = &self.lagging {
+            next_ms = next_ms.min(lagging.until_ms);
+        }
+        if let Some(frame_ms) = self.motions.next_frame_ms(now_ms) {
+            next_ms = next_ms.min(frame_ms);
+        }
+        if let Some(key_ms) = self.next_lesson_key_ms() {
+            next_ms = next_ms.min(key_ms);
+        }
+        Some(next_ms)
+    }
+
+    /// Whether the screen counts seconds, or something has to be checked or retried every second.
+    fn needs_tick_every_second(&self, now_ms: i64) -> bool {
+        let has_just_become_stale =
+            self.old_since_ms().is_some_and(|since_ms| now_ms.saturating_sub(since_ms) < 60_000);
+        let shows_running_rotation = match self.screen() {
+            ScreenId::Rotation(id) => self.cluster.rotations.get(id).is_some_and(rotations::is_running),
+            _ => false,
+        };
+        let shows_countdown = matches!(&self.overlay, Some(Overlay::Shown(reveal)) if reveal.until_ms().is_some());
+
+        self.followed_changes().any(FollowedChanges::is_under_way)
+            || self.must_retry_secret_page()
+            || has_just_become_stale
+            || shows_running_rotation
+            || shows_countdown
     }
 }
 
 #[cfg(test)]
 thread_local! {
-    /// The number of rows that were built, compared with a filter, or changed by a message: the work that a frame
-    /// causes.
+    /// The number of rows that were built, compared with a filter, or changed by a message. Tests use it to measure how
+    /// much work a frame causes.
     pub static VISITED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 

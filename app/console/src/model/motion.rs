@@ -1,11 +1,11 @@
-//! Remembers the events of the last moment, which the map shows as motion. Nothing moves without an event.
+//! Remembers the latest events, which the map animates. Nothing moves without an event.
 
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, FileRecordState, WatchMessage, change, object, watch_message};
 
-/// How long one event is shown as motion.
+/// How long the animation of one event lasts.
 pub const DURATION_MS: i64 = 700;
 const FRAME_MS: i64 = 100;
 
@@ -17,20 +17,23 @@ pub enum Motion {
     Delivered { secret_id: String, node_id: String },
     /// A worker has confirmed the erasure of a task's file.
     Erased { secret_id: String, task_id: String },
-    /// Another manager leads instead of this one.
+    /// Another manager has replaced this one as the leader.
+    // RENAME: LeaderReplaced
     Replaced { node_id: String },
 }
 
-/// How far a motion is.
+/// The progress of one animation.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
     elapsed_ms: i64,
 }
 
 impl Progress {
-    /// The step that the motion has reached on a way of so many steps. It is less than `steps`, unless that is 0.
-    pub fn of(self, steps: usize) -> usize {
-        steps * usize::try_from(self.elapsed_ms).unwrap_or(0) / usize::try_from(DURATION_MS).unwrap_or(1)
+    /// Returns the step that the animation has reached, if it has `step_count` steps in all. The result is less than
+    /// `step_count`, unless that is 0.
+    // RENAME: current_step
+    pub fn of(self, step_count: usize) -> usize {
+        step_count * usize::try_from(self.elapsed_ms).unwrap_or(0) / usize::try_from(DURATION_MS).unwrap_or(1)
     }
 }
 
@@ -41,7 +44,7 @@ pub struct Motions {
 }
 
 impl Motions {
-    /// Finds the events in a message. Has to be called before the message is applied to the view.
+    /// Starts an animation for each event in a message. Must be called before the message is applied to the view.
     pub fn observe(&mut self, view: &ClusterView, message: &WatchMessage, now_ms: i64) {
         let Some(watch_message::Body::Changes(changes)) = &message.body else { return };
         for change in &changes.changes {
@@ -49,7 +52,7 @@ impl Motions {
             match &object.kind {
                 Some(object::Kind::FileRecord(file_record)) => self.observe_file_record(view, file_record, now_ms),
                 Some(object::Kind::Secret(secret))
-                    if view.secrets.get(&secret.id).is_some_and(|known| known.current < secret.current) =>
+                    if view.secrets.get(&secret.id).is_some_and(|previous| previous.current < secret.current) =>
                 {
                     self.start(Motion::Stored { secret_id: secret.id.clone() }, now_ms);
                 }
@@ -58,10 +61,14 @@ impl Motions {
         }
     }
 
+    /// Starts an animation if the record reports a new delivery or a new erasure.
     fn observe_file_record(&mut self, view: &ClusterView, file_record: &FileRecord, now_ms: i64) {
         let id = file_record.id();
-        let known = view.file_records.get(&id).or_else(|| view.insertions.get(&id));
-        if known.is_some_and(|known| known.state == file_record.state) {
+        let previous_record = match view.file_records.get(&id) {
+            Some(record) => Some(record),
+            None => view.insertions.get(&id),
+        };
+        if previous_record.is_some_and(|previous| previous.state == file_record.state) {
             return;
         }
         let secret_id = file_record.secret_id.clone();
@@ -70,13 +77,13 @@ impl Motions {
                 self.start(Motion::Delivered { secret_id, node_id: file_record.node_id.clone() }, now_ms);
             }
             FileRecordState::Erased => {
-                self.start(Motion::Erased { secret_id, task_id: file_record.task_id.clone() }, now_ms)
+                self.start(Motion::Erased { secret_id, task_id: file_record.task_id.clone() }, now_ms);
             }
             _ => {}
         }
     }
 
-    /// A motion that is under way goes on, so that the receipts of several tasks do not make it start again and again.
+    /// Starts an animation, unless it is already running. Otherwise the receipt of each task would restart it.
     pub fn start(&mut self, motion: Motion, now_ms: i64) {
         if self.progress(&motion, now_ms).is_none() {
             self.started_ms.insert(motion, now_ms);
@@ -84,10 +91,10 @@ impl Motions {
         }
     }
 
-    /// `None` unless the motion is under way.
+    /// Returns the progress of an animation, or `None` if it is not running.
     pub fn progress(&self, motion: &Motion, now_ms: i64) -> Option<Progress> {
         let elapsed_ms = now_ms.saturating_sub(*self.started_ms.get(motion)?);
-        (0..DURATION_MS).contains(&elapsed_ms).then_some(Progress { elapsed_ms })
+        if (0..DURATION_MS).contains(&elapsed_ms) { Some(Progress { elapsed_ms }) } else { None }
     }
 
     /// Forgets the motions that have ended.
@@ -100,8 +107,8 @@ impl Motions {
         if self.started_ms.is_empty() {
             return None;
         }
-        // The next whole step, so that messages in between do not delay it.
-        let next = now_ms.saturating_sub(now_ms.rem_euclid(FRAME_MS)).saturating_add(FRAME_MS);
-        Some(next.min(self.ends_ms.max(now_ms)))
+        // Round to the next multiple of the frame time, so that messages in between do not delay the frame.
+        let next_frame_ms = now_ms.saturating_sub(now_ms.rem_euclid(FRAME_MS)).saturating_add(FRAME_MS);
+        Some(next_frame_ms.min(self.ends_ms.max(now_ms)))
     }
 }

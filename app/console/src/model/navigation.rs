@@ -14,16 +14,18 @@ use crate::operations::Pair;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListId {
     Attention,
-    /// On the map: the secrets in memory, the machines, and the tasks of the selected worker.
+    /// The secrets that workers have in memory, on the map.
     Memory,
+    /// The managers and workers on the map.
     Machines,
+    /// The tasks of the worker that is selected on the map.
     MachineTasks,
     Managers,
     Changes,
     Keys,
     /// The secrets, one of which is drawn inside the layers of keys.
     KeyValues,
-    /// What a thief could take, and what it opens.
+    /// What a thief could steal, and which secrets that would expose.
     Stolen,
     Certificates,
     Tokens,
@@ -62,7 +64,7 @@ pub enum ListId {
     RotationTasks,
     Tasks,
     Logs,
-    /// The chains from the grants to the programs.
+    /// The chains of steps from a grant to the program that reads the secret.
     Why,
 }
 
@@ -81,11 +83,11 @@ pub enum ScreenId {
     Secret(String),
     /// Who had the value of this version, and the steps that close its leak.
     Leak {
-        /// The name, because the report outlasts the secret.
+        /// The name of the secret. It is not an id, because the report remains after the secret is removed.
         secret: String,
-        /// 0 for all of a revoked secret, or for the last one of a removed secret.
+        /// 0 stands for all versions of a revoked secret, or for the last version of a removed secret.
         version: u32,
-        /// Whether the screen follows a revocation, and not a report of a leak.
+        /// Whether the screen shows the result of a revocation, instead of the report about a leak.
         is_result: bool,
     },
     Rotation(String),
@@ -93,7 +95,7 @@ pub enum ScreenId {
     Service(String),
     /// The matrix of services and secrets.
     Grants,
-    /// Why services can read secrets, or cannot: for these pairs, and optionally for one task.
+    /// Explains for each pair of a service and a secret why the service can or cannot read it, optionally for one task.
     Why {
         pairs: Vec<Pair>,
         task: Option<String>,
@@ -128,21 +130,21 @@ impl AuditView {
     pub const ALL: [Self; 3] = [Self::People, Self::Everything, Self::Refused];
 }
 
-/// How a digit and `:` reach a screen.
+/// A screen that the user can open with a digit, or by its name after `:`.
 pub struct Tab {
     pub digit: usize,
-    /// `:` accepts it in any case, and in the singular.
+    /// The name of the tab. After `:`, it may be typed in upper or lower case, and in the singular.
     pub name: &'static str,
     pub screen: ScreenId,
-    /// Other words for it after `:`, such as those that users of k9s type.
+    /// Other names that `:` accepts, such as those that users of k9s type.
     pub aliases: &'static [&'static str],
-    /// `:NOUN` and `:NOUN ls` open it.
+    /// The noun of the matching wardroom commands. `:NOUN` and `:NOUN ls` open the tab.
     pub noun: Option<&'static str>,
     /// The screen exists only on a cluster that meets this requirement.
     pub requirement: Requirement,
-    /// Whether its name is shown among the tabs of its digit. Otherwise only `:` and other screens lead to it.
+    /// Whether the name is shown among the tabs of its digit. Otherwise only `:` and other screens lead to the tab.
     pub is_listed: bool,
-    /// The part of the screen that the name stands for, if it is not the whole screen.
+    /// The list that the name stands for, if it does not stand for the whole screen.
     pub part: Option<ListId>,
 }
 
@@ -237,6 +239,7 @@ impl ScreenId {
     }
 
     /// The screen that shows more about a problem.
+    // RENAME: for_problem
     pub fn about(about: &About) -> Self {
         match about {
             About::Managers => Self::Raft,
@@ -257,23 +260,32 @@ impl ScreenId {
     }
 }
 
+/// One screen in the history, with the state of its lists.
 #[derive(Debug)]
 pub struct Visit {
     pub screen: ScreenId,
     /// The filter that was set when this screen was opened. `esc` goes back without clearing it first.
-    pub given: String,
-    /// The index of the list that receives the keys. A new screen starts with the first list that has rows.
+    pub initial_filter: String,
+    /// The index of the list that receives the keys.
     pub focus: usize,
-    pub is_new: bool,
+    /// Whether the focus still has to move to the first list that has rows, as it does on a newly opened screen.
+    pub needs_initial_focus: bool,
     pub opened_ms: i64,
     pub lists: BTreeMap<ListId, List>,
 }
 
 impl Visit {
     fn new(screen: ScreenId) -> Self {
-        // The map begins at its secrets even if there are none, because `n` creates one there.
-        let is_new = screen != ScreenId::Cluster;
-        Self { screen, given: String::new(), focus: 0, is_new, opened_ms: 0, lists: BTreeMap::new() }
+        // The map starts with the focus on its secrets even if there are none, because `n` creates one there.
+        let needs_initial_focus = screen != ScreenId::Cluster;
+        Self {
+            screen,
+            initial_filter: String::new(),
+            focus: 0,
+            needs_initial_focus,
+            opened_ms: 0,
+            lists: BTreeMap::new(),
+        }
     }
 }
 
@@ -290,20 +302,25 @@ impl Default for History {
 }
 
 impl History {
+    // RENAME: current
     pub fn here(&self) -> &Visit {
         self.0.last().expect("the history is never empty")
     }
 
+    // RENAME: current_mut
     pub fn here_mut(&mut self) -> &mut Visit {
         self.0.last_mut().expect("the history is never empty")
     }
 
+    /// Makes this screen the current one. If the history is full, its oldest screen is forgotten.
     pub fn visit(&mut self, screen: ScreenId) {
         if self.here().screen == screen {
             return;
         }
         // Drop the rows, which are rebuilt when the user comes back.
-        self.here_mut().lists.values_mut().for_each(|list| list.keys = Rc::default());
+        for list in self.here_mut().lists.values_mut() {
+            list.keys = Rc::default();
+        }
         self.0.push(Visit::new(screen));
         if self.0.len() > VISITS_MAX {
             self.0.remove(0);
@@ -312,13 +329,18 @@ impl History {
 
     /// Removes the marks on all visited screens, after the marked rows have been changed.
     pub fn forget_marks(&mut self) {
-        let lists = self.0.iter_mut().flat_map(|visit| visit.lists.values_mut());
-        lists.for_each(|list| list.marked.clear());
+        for list in self.0.iter_mut().flat_map(|visit| visit.lists.values_mut()) {
+            list.marked.clear();
+        }
     }
 
     /// Goes back to the previous screen. Returns false if there is none.
     pub fn back(&mut self) -> bool {
-        self.0.len() > 1 && self.0.pop().is_some()
+        if self.0.len() <= 1 {
+            return false;
+        }
+        self.0.pop();
+        true
     }
 }
 

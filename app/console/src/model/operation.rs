@@ -15,38 +15,43 @@ use crate::widgets::Text;
 #[derive(Debug)]
 pub struct OperationPage {
     pub page: Page,
-    /// What the form describes, or the mistake in it.
+    /// The operation that the form describes, or the error in the form.
     pub operation: Result<Operation, OperationError>,
     /// The command lines from which `operation` was made.
     pub lines: Vec<Vec<String>>,
-    /// It stays on the screen until the plan for newer input arrives. See [`Self::current_plan`].
+    /// The latest plan. It stays on the screen until the plan for newer input arrives. See [`Self::current_plan`].
     pub plan: Option<ShownPlan>,
     pub is_plan_outdated: bool,
-    /// The plan in sentences, and when it appeared.
+    /// The description of the plan that the user reads.
     pub overview: Option<Overview>,
+    /// When `overview` last changed.
     pub planned_ms: i64,
-    /// The job that makes a plan, and whether the input has changed since it began.
+    /// The running job that computes a plan, and whether the input has changed since that job began.
     pub planning: Option<(RequestId, bool)>,
     /// What a command has printed before it failed.
+    // RENAME: failure_output
     pub printed: Vec<Text>,
-    /// What is at the path that the user types.
+    /// The lookup of the path that the user has typed last.
+    // RENAME: path_lookup
     pub path: Option<PathLookup>,
-    /// The change was confirmed, and the console waits for its result.
+    /// The job that runs the confirmed change, while the console waits for its result.
+    // RENAME: running_job
     pub sent: Option<RequestId>,
-    /// What the attempts so far have done to the cluster.
+    /// What the failed attempts so far have done to the cluster.
     pub changed: Changed,
-    /// What is odd about the typed value, as the plan shows it.
+    /// Warnings about the typed value, which are shown with the plan.
     pub value_warnings: Vec<String>,
     /// The name that the user types to confirm a change that cannot be undone.
     pub confirmation: LineInput,
 
     pub last_key: LastKey,
     pub note: Option<(Level, String)>,
-    /// Whether the last key was an `esc` that would have discarded typed input.
-    pub was_asked_to_leave: bool,
+    /// Whether the last key was `esc`. Typed input is discarded only by a second `esc`.
+    pub was_esc_pressed: bool,
     /// The first visible line of the plan.
     pub top: usize,
-    /// The largest value of `top` in the last frame.
+    /// The largest value of `top` that the last frame allowed.
+    // RENAME: max_top
     pub last_top: usize,
 }
 
@@ -54,23 +59,24 @@ pub struct OperationPage {
 pub enum Changed {
     Nothing,
     Partly,
-    /// A change was sent, and nobody has said if it was made.
+    /// A change was sent but timed out, so the cluster may or may not have made it.
     Unknown,
 }
 
-/// Tells whether the next character continues a text that no field has taken.
+/// The kind of the previous key on a page. It tells whether the next character is probably part of a text that no field
+/// accepts. Such a character must not confirm the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastKey {
-    /// A character that no field took.
+    /// A character that no field accepted.
     Stray,
-    /// A confirmation that was refused. It may be pressed again, or have been the first letter of a word.
+    /// A confirmation that was refused. The user may press it again, or may have typed it as the start of a word.
     RefusedRun,
-    /// A key that has led to another field, where the user may expect to type.
+    /// A key that moved the focus to another field, where the user may expect to type.
     MovedFocus,
     Other,
 }
 
-/// A job whose page is closed, or that had none.
+/// A running job that has no page, or whose page was closed.
 #[derive(Debug)]
 pub struct DetachedJob {
     pub request_id: RequestId,
@@ -79,22 +85,22 @@ pub struct DetachedJob {
 
 #[derive(Debug)]
 pub struct PathLookup {
-    pub typed: String,
+    pub typed_path: String,
     pub request_id: RequestId,
-    /// `None` until the answer has arrived.
-    pub found: Option<PathInfo>,
+    /// The result of the lookup, or `None` until it has arrived.
+    pub info: Option<PathInfo>,
 }
 
 /// What is open in the user's editor.
 #[derive(Debug)]
 pub enum Editing {
     Service(Edited),
-    /// The editor opens when this call has read the config with this id.
+    /// This call is reading the config with this id. The editor opens when the text arrives.
     Reading(RequestId, String),
     Config(EditedConfig),
 }
 
-/// The latest paste that arrived as keys. More of it may follow.
+/// The latest paste that the terminal delivered as plain keys. More parts of it may follow.
 #[derive(Clone, Copy, Debug)]
 pub struct UnmarkedPaste {
     pub at_ms: i64,
@@ -121,7 +127,7 @@ impl OperationPage {
 
             last_key: LastKey::Other,
             note: None,
-            was_asked_to_leave: false,
+            was_esc_pressed: false,
             top: 0,
             last_top: 0,
         }
@@ -133,35 +139,42 @@ impl OperationPage {
         self.describe_plan(view, now_ms);
     }
 
-    /// Puts the plan and the warnings about the value into sentences.
+    /// Rebuilds the overview from the plan and from the warnings about the value.
     pub fn describe_plan(&mut self, view: &ClusterView, now_ms: i64) {
-        if let (Ok(_), Some(shown)) = (&self.operation, &self.plan) {
-            self.overview = Some(shown.plan.overview(&self.value_warnings, view, now_ms));
+        if self.operation.is_ok()
+            && let Some(page_plan) = &self.plan
+        {
+            self.overview = Some(page_plan.plan.overview(&self.value_warnings, view, now_ms));
             self.planned_ms = now_ms;
         }
     }
 
     /// The plan, if it was made for the present input.
     pub fn current_plan(&self) -> Option<&ShownPlan> {
-        self.plan.as_ref().filter(|_| !self.is_plan_outdated)
+        if self.is_plan_outdated { None } else { self.plan.as_ref() }
     }
 
+    /// Whether the current plan says that the change cannot run.
     pub fn is_refused(&self) -> bool {
-        self.current_plan().is_some_and(|shown| !shown.plan.effects.runnable)
+        self.current_plan().is_some_and(|page_plan| !page_plan.plan.effects.runnable)
     }
 
-    /// Whether the plan is made only once the focus has left this field, because it would read a half typed path.
+    /// Whether planning has to wait until the focus leaves the current field, because the plan is slow to compute or
+    /// would read a path that is only half typed.
+    // RENAME: is_planning_deferred
     pub fn plan_waits(&self) -> bool {
         let form = &self.page.form;
         (self.page.has_slow_plan && form.takes_text()) || form.focused_path_use() == Some(PathUse::Existing)
     }
 
     /// Whether the change is confirmed with the name of its object, because it cannot be undone.
+    // RENAME: needs_name_confirmation
     pub fn needs_name(&self) -> bool {
         self.operation.as_ref().is_ok_and(|operation| operation.command.destroys)
     }
 
-    /// Whether a shell can do the same. Without a choice, the line would name an object that nobody has chosen.
+    /// Whether the page has an equivalent command line. It has none while a choice is missing, because the line would
+    /// name an object that the user has not chosen.
     pub fn has_command_line(&self) -> bool {
         let lacks_choice = matches!(
             self.operation,
@@ -170,35 +183,42 @@ impl OperationPage {
         !lacks_choice && !self.lines.iter().all(Vec::is_empty)
     }
 
-    /// What is known about this path.
+    /// Returns the result of the latest lookup, if that lookup was for this path.
+    // RENAME: path_info
     pub fn found_at(&self, path: &str) -> Option<&PathInfo> {
-        self.path.as_ref().filter(|lookup| lookup.typed == path)?.found.as_ref()
+        let lookup = self.path.as_ref()?;
+        if lookup.typed_path == path { lookup.info.as_ref() } else { None }
     }
 
-    /// If a field names a file to create that exists: the place of that field, and what to tell the user.
+    /// Finds a field that should name a new file, but names an existing one. Returns its position and an error message.
+    // RENAME: existing_file_error
     pub fn taken_path(&self) -> Option<(usize, String)> {
-        let is_taken = |path: &str| self.found_at(path).is_some_and(|found| found.file.is_ok());
-        let (place, path) = self.page.form.new_paths().find(|(_, path)| is_taken(path))?;
-        Some((place, format!("{path} already exists; specify a new file")))
+        for (position, path) in self.page.form.new_paths() {
+            if self.found_at(path).is_some_and(|info| info.file.is_ok()) {
+                return Some((position, format!("{path} already exists; specify a new file")));
+            }
+        }
+        None
     }
 
     /// Whether the change needs a typed value, and has none yet.
     pub fn lacks_value(&self) -> bool {
-        let is_typed = self.operation.as_ref().is_ok_and(|operation| operation.reads_input);
-        is_typed && self.page.typed_value().is_none_or(SecretInput::is_empty)
+        let needs_value = self.operation.as_ref().is_ok_and(|operation| operation.reads_input);
+        needs_value && self.page.typed_value().is_none_or(SecretInput::is_empty)
     }
 
     /// The name that has to be typed, if the focus is on its field. It is empty until the plan has arrived.
     pub fn name_to_confirm(&self) -> Option<&str> {
+        // The field for the name comes after all fields of the form.
         if !self.needs_name() || self.page.form.focus < self.page.form.visible().len() {
             return None;
         }
-        Some(self.plan.as_ref().map_or("", ShownPlan::name))
+        Some(self.plan.as_ref().map(ShownPlan::name).unwrap_or_default())
     }
 
-    /// Whether the next `esc` only asks, because it would discard typed input.
-    pub fn asks_before_leaving(&self) -> bool {
-        !self.was_asked_to_leave && self.sent.is_none() && self.page.form.has_typed_input()
+    /// Whether the next `esc` only shows a warning, because leaving the page would discard typed input.
+    pub fn warns_before_leaving(&self) -> bool {
+        !self.was_esc_pressed && self.sent.is_none() && self.page.form.has_typed_input()
     }
 
     /// Whether typed characters go into a field instead of being commands.
@@ -206,11 +226,11 @@ impl OperationPage {
         self.name_to_confirm().is_some() || self.page.form.takes_text()
     }
 
-    /// Whether a letter is input, although it is a key of the page. One that `would_run` the change never begins a
-    /// value, because it is pressed out of habit.
-    pub fn takes_letter(&self, letter: char, would_run: bool) -> bool {
+    /// Whether a letter goes to the form, even if it is also bound to an action. The key that runs the change never
+    /// starts a value, because users press it routinely.
+    pub fn takes_letter(&self, letter: char, is_run_key: bool) -> bool {
         let form = &self.page.form;
-        self.takes_text() || form.claims(letter) || (form.awaits_value_below() && !would_run)
+        self.takes_text() || form.claims(letter) || (form.awaits_value_below() && !is_run_key)
     }
 
     pub fn wipe(&mut self) {
@@ -219,9 +239,15 @@ impl OperationPage {
 }
 
 impl Model {
-    /// The changes that have begun and are not finished. Each may consist of several calls.
+    /// The ids of the running jobs that change the cluster. Each may consist of several calls.
     pub fn changes_under_way(&self) -> Vec<RequestId> {
-        let detached = self.detached_jobs.iter().filter(|job| !job.operation.only_reads()).map(|job| job.request_id);
-        detached.chain(self.operation.as_ref().and_then(|page| page.sent)).collect()
+        let detached_changes = self.detached_jobs.iter().filter(|job| !job.operation.only_reads());
+        let mut request_ids: Vec<RequestId> = detached_changes.map(|job| job.request_id).collect();
+        if let Some(page) = &self.operation
+            && let Some(request_id) = page.sent
+        {
+            request_ids.push(request_id);
+        }
+        request_ids
     }
 }

@@ -14,9 +14,10 @@ pub enum Overlay {
     Filter(ListId, LineInput),
     Page(TextPage),
     Columns(Columns),
-    /// All that can be done with the selected row, and which of that is selected.
+    /// The menu of actions for the selected row, with the index of its selected entry.
     Menu(usize),
-    /// A revealed join token or unlock key.
+    /// The page that reveals a join token or an unlock key.
+    // RENAME: Reveal
     Shown(Reveal),
 }
 
@@ -24,7 +25,8 @@ pub enum Overlay {
 pub struct Columns {
     pub list: ListId,
     pub titles: Vec<String>,
-    /// The selected column.
+    /// The index of the selected column.
+    // RENAME: selected
     pub at: usize,
 }
 
@@ -32,10 +34,16 @@ pub struct Columns {
 pub struct Command {
     pub input: LineInput,
     pub suggestions: Vec<Suggestion>,
-    /// `None` if no suggestion is selected.
+    /// The index of the selected suggestion, if one is selected.
     pub selected: Option<usize>,
-    /// The last word for which all secrets were searched, and the ids of those with its letters.
-    pub found: Option<(String, Vec<String>)>,
+    pub last_search: Option<SecretSearch>,
+}
+
+/// The result of searching all secrets for suggestions. While the user extends the query, only these are searched.
+#[derive(Debug)]
+pub struct SecretSearch {
+    pub query: String,
+    pub matching_ids: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,15 +60,18 @@ pub struct TextPage {
     pub lines: Vec<Text>,
     pub top: usize,
     /// The number of columns that are scrolled out of view.
+    // RENAME: scrolled_columns
     pub left: usize,
     /// The number of lines that the last frame showed, for the keys that scroll by a page.
     pub height: usize,
-    /// The search that is being typed.
+    /// The input line of the search, while the user is typing in it.
+    // RENAME: search_input
     pub typed: Option<LineInput>,
-    /// The text that is marked, in lower case.
+    /// The text whose occurrences are highlighted, in lower case.
     pub search: String,
     pub links: Vec<Link>,
-    /// The selected link.
+    /// The index of the selected link.
+    // RENAME: selected_link
     pub link: Option<usize>,
 }
 
@@ -78,36 +89,40 @@ impl TextPage {
         Self { title: title.into(), lines, ..Self::default() }
     }
 
+    // RENAME: with_links
     pub fn linked(self, links: Vec<Link>) -> Self {
         Self { links, ..self }
     }
 
-    /// The last value of `top` that leaves no empty line.
+    /// The largest useful value of `top`, at which the last line is at the bottom of the page.
+    // RENAME: max_top
     pub fn last_top(&self) -> usize {
         self.lines.len().saturating_sub(self.height)
     }
 
-    /// Moves the lines so that this one is visible.
-    pub fn reveal(&mut self, line: usize) {
+    /// Scrolls a line into the upper third of the page, unless it is already visible.
+    pub fn scroll_into_view(&mut self, line: usize) {
         let height = self.height.max(1);
         if line < self.top || line >= self.top + height {
             self.top = line.saturating_sub(height / 3).min(self.last_top());
         }
     }
 
+    /// The indexes of the lines that match the search.
     fn hits(&self) -> Vec<usize> {
-        (0..self.lines.len()).filter(|at| self.lines[*at].has(&self.search)).collect()
+        (0..self.lines.len()).filter(|index| self.lines[*index].has(&self.search)).collect()
     }
 
-    /// Moves to the next line behind `from` with the searched text. After the last one comes the first.
-    pub fn next_hit(&mut self, from: usize) {
+    /// Scrolls to the first matching line at or after `start_line`. If there is none, wraps around to the first match.
+    pub fn scroll_to_next_hit(&mut self, start_line: usize) {
         let hits = self.hits();
-        if let Some(line) = hits.iter().find(|hit| **hit >= from).or(hits.first()) {
-            self.top = (*line).min(self.last_top());
-        }
+        let Some(first_hit) = hits.first() else { return };
+        let line = hits.iter().find(|hit| **hit >= start_line).unwrap_or(first_hit);
+        self.top = (*line).min(self.last_top());
     }
 
-    /// The number of lines, or of hits.
+    /// Formats the number of lines, or the number of matching lines during a search.
+    // RENAME: line_count_label
     pub fn position(&self) -> String {
         if self.search.is_empty() {
             return format::count(self.lines.len(), "line");
@@ -116,27 +131,34 @@ impl TextPage {
     }
 }
 
-/// How long the text stays on the screen.
-pub const SHOWN_MS: i64 = 30_000;
-/// Longer than every token or key. A longer text cannot be one.
+/// How long a revealed token or key stays on the screen.
+pub const REVEAL_MS: i64 = 30_000;
+/// Every token or key is shorter than this number of bytes.
 const LENGTH_MAX: usize = 1024;
 
-/// Accepts a join token or unlock key. Wipes and refuses text that is not a single word.
+/// Returns the text if it can be a token or an unlock key, which is a single word of printable ASCII. Any other text is
+/// dropped, and thereby wiped.
+// RENAME: validate_token
 pub fn word(text: Option<Confidential>) -> Option<Confidential> {
-    let fits = |text: &Confidential| (1..=LENGTH_MAX).contains(&text.bytes.len());
-    text.filter(|text| fits(text) && text.bytes.iter().all(u8::is_ascii_graphic))
+    let text = text?;
+    let is_valid = (1..=LENGTH_MAX).contains(&text.bytes.len()) && text.bytes.iter().all(u8::is_ascii_graphic);
+    if is_valid { Some(text) } else { None }
 }
 
-/// Splits a word into lines of at most `width` columns, after a dash where possible.
-pub fn word_lines(mut rest: &[u8], width: usize) -> Vec<&[u8]> {
+/// Splits a token or key into lines of at most `width` columns, after a dash where possible.
+// RENAME: token_lines
+pub fn word_lines(token: &[u8], width: usize) -> Vec<&[u8]> {
     let mut lines = Vec::new();
-    while width > 0 && rest.len() > width {
-        let dash = rest[..width].iter().rposition(|byte| *byte == b'-');
-        let (line, after) = rest.split_at(dash.map_or(width, |at| at + 1));
-        lines.push(line);
-        rest = after;
+    let mut remainder = token;
+    while width > 0 && remainder.len() > width {
+        let line_length = match remainder[..width].iter().rposition(|byte| *byte == b'-') {
+            Some(last_dash) => last_dash + 1,
+            None => width,
+        };
+        lines.push(&remainder[..line_length]);
+        remainder = &remainder[line_length..];
     }
-    lines.push(rest);
+    lines.push(remainder);
     lines
 }
 
@@ -150,35 +172,38 @@ pub enum RevealKind {
 
 #[derive(Debug)]
 pub enum RevealStage {
-    /// Contains a message about the last event.
+    /// The text is not on the screen. Contains a message that says why, which may be empty.
     Hidden(String),
     Waiting(RequestId),
     Open {
         text: Confidential,
         /// The address that a machine joins at, `host:port`. Empty for an unlock key.
         address: String,
-        /// The number of the unlock key.
+        /// The epoch of the unlock key, or 0 for a token.
         epoch: u32,
+        /// When the text is hidden again.
         until_ms: i64,
     },
 }
 
 #[derive(Debug)]
 pub struct Reveal {
+    // RENAME: kind
     pub what: RevealKind,
     pub stage: RevealStage,
 }
 
 impl Reveal {
-    pub fn new(what: RevealKind) -> Self {
-        Self { what, stage: RevealStage::Hidden(String::new()) }
+    pub fn new(kind: RevealKind) -> Self {
+        Self { what: kind, stage: RevealStage::Hidden(String::new()) }
     }
 
-    /// Wipes the text, and ignores an answer that is on its way.
+    /// Wipes the text and shows `message` instead. A response that is still on its way will be ignored.
     pub fn hide(&mut self, message: &str) {
         self.stage = RevealStage::Hidden(message.to_owned());
     }
 
+    /// When the text is hidden again, or `None` if it is not on the screen.
     pub fn until_ms(&self) -> Option<i64> {
         match self.stage {
             RevealStage::Open { until_ms, .. } => Some(until_ms),

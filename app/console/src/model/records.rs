@@ -11,65 +11,82 @@ pub enum OlderRecords {
     NotRead,
     Reading(RequestId),
     Read(ReadRecords),
-    /// With the cause.
+    /// The records could not be read, for this reason.
     Failed(String),
 }
 
 #[derive(Debug)]
 pub struct ReadRecords {
-    /// Oldest first: the earlier changes by operators, which have gaps, and then the chain.
+    /// The records, oldest first. They start with earlier changes by operators, whose sequence numbers have gaps. After
+    /// those comes the chain of consecutive records.
     records: Vec<AuditRecord>,
-    /// The number of the earlier changes.
+    /// The number of records before the chain of consecutive records starts.
+    // RENAME: earlier_change_count
     pub earlier: usize,
-    /// The first record that does not contain the hash of the one before it.
+    /// The sequence number of the first record that does not contain the hash of the one before it.
+    // RENAME: broken_record
     pub broken: Option<u64>,
 }
 
 impl ReadRecords {
-    /// Keeps the records before the first one of the stream.
+    /// Keeps the records that are older than the watch stream's first one, and checks their hash chain up to that one.
     pub fn new(mut records: Vec<AuditRecord>, first_of_stream: Option<&AuditRecord>) -> Self {
-        records.retain(|record| first_of_stream.is_none_or(|first| record.sequence < first.sequence));
+        if let Some(first) = first_of_stream {
+            records.retain(|record| record.sequence < first.sequence);
+        }
         records.sort_by_key(|record| record.sequence);
-        let pairs = || records.iter().zip(records.iter().skip(1).chain(first_of_stream));
-        let is_next = |(older, newer): &(&AuditRecord, &AuditRecord)| older.sequence + 1 == newer.sequence;
-        let broken = pairs().filter(is_next).find(|(older, newer)| older.hash != newer.previous);
-        let broken = broken.map(|(_, newer)| newer.sequence);
-        let last_gap = pairs().enumerate().filter(|(_, pair)| !is_next(pair)).last();
-        let earlier = last_gap.map_or(0, |(at, _)| at + 1);
-        Self { records, earlier, broken }
+
+        let mut earlier_change_count = 0;
+        let mut broken_record = None;
+        let successors = records.iter().skip(1).chain(first_of_stream);
+        for (index, (record, successor)) in records.iter().zip(successors).enumerate() {
+            let has_gap = record.sequence + 1 != successor.sequence;
+            if has_gap {
+                earlier_change_count = index + 1;
+            } else if broken_record.is_none() && record.hash != successor.previous {
+                broken_record = Some(successor.sequence);
+            }
+        }
+        Self { records, earlier: earlier_change_count, broken: broken_record }
     }
 }
 
 impl Model {
-    fn older(&self) -> &[AuditRecord] {
+    /// The audit records that are older than those of the watch stream. It is empty until they have been read.
+    fn records_before_stream(&self) -> &[AuditRecord] {
         match &self.older_records {
-            OlderRecords::Read(read) => &read.records,
+            OlderRecords::Read(older) => &older.records,
             _ => &[],
         }
     }
 
     /// The audit records that the console has, oldest first.
     pub fn records(&self) -> impl DoubleEndedIterator<Item = &AuditRecord> {
-        self.older().iter().chain(self.cluster.audit.values())
+        self.records_before_stream().iter().chain(self.cluster.audit.values())
     }
 
     pub fn record_count(&self) -> usize {
-        self.older().len() + self.cluster.audit.len()
+        self.records_before_stream().len() + self.cluster.audit.len()
     }
 
     pub fn record(&self, sequence: u64) -> Option<&AuditRecord> {
-        let older = || self.older().get(self.older().binary_search_by_key(&sequence, |record| record.sequence).ok()?);
-        self.cluster.audit.get(&sequence).or_else(older)
+        if let Some(record) = self.cluster.audit.get(&sequence) {
+            return Some(record);
+        }
+        let older_records = self.records_before_stream();
+        let index = older_records.binary_search_by_key(&sequence, |record| record.sequence).ok()?;
+        older_records.get(index)
     }
 
-    /// The record of a row. For a burst, its oldest record.
+    /// The audit record of the row with this key. For a row that groups a burst of records, returns the oldest one.
     pub fn record_of(&self, key: &str) -> Option<&AuditRecord> {
-        self.record(group_name(key).unwrap_or(key).parse().ok()?)
+        let sequence = group_name(key).unwrap_or(key).parse().ok()?;
+        self.record(sequence)
     }
 
     /// Whether the console has every record that the cluster keeps.
     pub fn has_all_records(&self) -> bool {
-        matches!(self.older_records, OlderRecords::Read(_))
-            || self.cluster.audit.keys().next().is_none_or(|it| *it <= 1)
+        let stream_has_all = self.cluster.audit.keys().next().is_none_or(|first_sequence| *first_sequence <= 1);
+        stream_has_all || matches!(self.older_records, OlderRecords::Read(_))
     }
 }

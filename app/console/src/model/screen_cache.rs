@@ -1,5 +1,5 @@
-//! Keeps what the current screen has gathered from many objects. It is built with the rows, so that a frame or a key
-//! does not go through all secrets or all audit records.
+//! Caches what the current screen has computed from many objects. The cache is built together with the rows, so that a
+//! frame or a key does not have to go through all secrets or all audit records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,20 +18,21 @@ use crate::effect::RequestId;
 pub struct ScreenCache {
     pub map: super::map::MapCache,
     pub environments: Environments,
-    /// The secrets that follow a source, by its name in lower case.
+    /// The secrets that follow each source, by the source's name in lower case.
     pub followers: BTreeMap<String, Followers>,
     pub stacks: BTreeMap<String, Stack>,
     pub grants: GrantIndex,
     pub calendar: Calendar,
-    /// The secrets that each team owns, by its name.
+    /// The secrets that each team owns, by the team's name.
     pub secrets_of_team: BTreeMap<String, OwnedSecrets>,
-    /// By the id of an operator: how many secrets of each team it can read, then how many of the others.
+    /// How many secrets each operator can read, by the operator's id: one count for each team, then one for the rest.
     pub readable: BTreeMap<String, Vec<usize>>,
-    /// By hostname, newest first: the recent changes of a node's state, and those of its availability.
+    /// The recent changes of each node's state, by hostname, newest first.
     pub outages: BTreeMap<String, Vec<NodeChange>>,
+    /// The recent changes of each node's availability, by hostname, newest first.
     pub drains: BTreeMap<String, Vec<NodeChange>>,
     pub audit: AuditIndex,
-    /// The audit records of the current view, by the start of their bar in the chart.
+    /// The number of audit records in each bar of the audit chart, by the start time of the bar.
     pub audit_counts: BTreeMap<i64, AuditCount>,
     pub audit_step: AuditStep,
     pub exposure: Option<Exposure>,
@@ -41,21 +42,21 @@ pub struct ScreenCache {
     pub disruptions: Vec<Remainder>,
     pub checklist: Vec<Checked>,
     pub keys: KeyCache,
-    /// For each pair of the Why screen.
+    /// One explanation for each pair of the Why screen.
     pub whys: Vec<Why>,
     pub revoked: Vec<RevokedValue>,
-    /// The entry that the Raft screen has selected by itself. `None` once the user has chosen another one.
+    /// The log entry that the Raft screen has selected automatically. `None` once the user has chosen another one.
     pub followed_entry: Option<u64>,
 }
 
 /// The secrets and configs that are granted.
 #[derive(Debug, Default)]
 pub struct GrantIndex {
-    /// By the id of a secret: the ids of its services.
+    /// The ids of the services that are granted each secret, by the secret's id.
     pub services: BTreeMap<String, BTreeSet<String>>,
-    /// The ids of the secrets that share a prefix, by name. Empty while there are few.
+    /// The ids of the secrets whose names share a prefix, by that prefix. It is empty while there are few secrets.
     pub groups: BTreeMap<String, Vec<String>>,
-    /// By the id of a secret in a group: its prefix.
+    /// The prefix of each secret that is in a group, by the secret's id.
     pub prefixes: BTreeMap<String, String>,
     pub grant_count: usize,
     pub config_count: usize,
@@ -63,53 +64,56 @@ pub struct GrantIndex {
 
 #[derive(Debug, Default)]
 pub struct Environments {
-    /// The first one is that with which the others are compared.
+    /// The names of the environments. The first one is the reference, with which the others are compared.
     pub names: Vec<String>,
     /// For each variable, the id of its secret in each environment that has it.
     pub variables: BTreeMap<String, BTreeMap<String, String>>,
-    /// The ids of the secrets without a value, and of those that have the value of another environment.
+    /// The ids of the secrets that have no value.
     pub revoked: BTreeSet<String>,
+    /// The ids of the secrets that have the same value in another environment.
     pub shared: BTreeSet<String>,
     /// The number of cells that are [`Presence::Missing`].
     pub missing: usize,
 }
 
-/// What an environment has of a variable.
+/// The state of one variable in one environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     Set,
     /// Another environment has the same value.
     Shared,
-    /// The value is revoked, or the reference has the variable and this environment does not.
+    /// The value is revoked, or the reference environment has the variable and this environment does not.
     Missing,
-    /// The reference does not have it either.
+    /// Neither this environment nor the reference environment has the variable.
     Absent,
 }
 
 impl Environments {
+    /// The name of the environment with which the others are compared.
     pub fn reference(&self) -> &str {
-        self.names.first().map_or("", String::as_str)
+        self.names.first().map(String::as_str).unwrap_or_default()
     }
 
     pub fn presence(&self, variable: &str, environment: &str) -> Presence {
-        let Some(in_each) = self.variables.get(variable) else { return Presence::Absent };
-        match in_each.get(environment) {
+        let Some(secret_ids) = self.variables.get(variable) else { return Presence::Absent };
+        match secret_ids.get(environment) {
             Some(id) if self.revoked.contains(id) => Presence::Missing,
             Some(id) if self.shared.contains(id) => Presence::Shared,
             Some(_) => Presence::Set,
-            None if in_each.contains_key(self.reference()) => Presence::Missing,
+            None if secret_ids.contains_key(self.reference()) => Presence::Missing,
             None => Presence::Absent,
         }
     }
 }
 
+/// The secrets that follow one source.
 #[derive(Debug, Default)]
 pub struct Followers {
-    /// In the order of their names.
+    /// The ids of the secrets, in the order of their names.
     pub ids: Vec<String>,
-    /// The shortest time between two checks, if one of them is copied from the source.
+    /// The shortest interval at which the source is checked, if any of the secrets is copied from it.
     pub every_ms: Option<i64>,
-    /// When the source has to create the next value for one of them.
+    /// The earliest time at which the source has to create a new value for one of the secrets.
     pub next_value_ms: Option<i64>,
 }
 
@@ -117,7 +121,7 @@ pub struct Followers {
 #[derive(Debug, Default)]
 pub struct Stack {
     pub services: Vec<String>,
-    /// The first ones. Configs too.
+    /// The ids of the first few secrets and configs. `secret_count` has the total.
     pub secrets: Vec<String>,
     pub secret_count: usize,
 }
@@ -125,16 +129,17 @@ pub struct Stack {
 #[derive(Clone, Copy, Debug)]
 pub struct NodeChange {
     pub at_ms: i64,
-    /// Whether the node was down, or drained, until then.
+    /// Whether the node was down (for an outage) or drained (for a drain) before this change.
+    // RENAME: was_unavailable
     pub was_so: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct OwnedSecrets {
     pub count: usize,
-    /// How many of them none of the owner's services reads.
+    /// The number of these secrets that no service of the owner reads.
     pub unread_count: usize,
-    /// The names of a few of those.
+    /// The names of a few of the unread secrets.
     pub unread_names: Vec<String>,
 }
 
@@ -149,13 +154,13 @@ pub enum AuditStep {
 }
 
 impl AuditStep {
-    /// A narrow chart has room for so many bars.
+    /// The number of bars that fit into a narrow chart.
     const BARS: i64 = 24;
 
-    /// The shortest step with which a history of this length fits.
+    /// Returns the shortest step at which a history of this length fits into a narrow chart.
     pub fn for_history(length_ms: i64) -> Self {
-        let short = [Self::TenSeconds, Self::Minute, Self::FiveMinutes];
-        short.into_iter().find(|step| length_ms < Self::BARS * step.ms()).unwrap_or(Self::Hour)
+        let short_steps = [Self::TenSeconds, Self::Minute, Self::FiveMinutes];
+        short_steps.into_iter().find(|step| length_ms < Self::BARS * step.ms()).unwrap_or(Self::Hour)
     }
 
     pub fn ms(self) -> i64 {
@@ -167,6 +172,7 @@ impl AuditStep {
         }
     }
 
+    // RENAME: label
     pub fn words(self) -> &'static str {
         match self {
             Self::TenSeconds => "10 seconds",
@@ -176,6 +182,7 @@ impl AuditStep {
         }
     }
 
+    /// Returns the start time of the bar that contains `at_ms`.
     pub fn start_of(self, at_ms: i64) -> i64 {
         at_ms - at_ms.rem_euclid(self.ms())
     }
@@ -194,9 +201,9 @@ pub struct ConfigText {
     pub id: String,
     pub version: u32,
     pub request_id: RequestId,
-    /// `None` until the answer has arrived. The error is a sentence.
+    /// The text, or an error message for the user. `None` until the response has arrived.
     pub data: Option<Result<Vec<u8>, String>>,
-    /// `None` until the previous version is read too, or if there is none.
+    /// The changes since the previous version. `None` until that version has been read, or if there is none.
     pub difference: Option<Difference>,
 }
 
@@ -208,7 +215,7 @@ pub struct Difference {
     pub lines: Vec<(similar::ChangeTag, String)>,
 }
 
-/// Something that is left to the operator after a leak or a revocation, beside the steps that close the leak.
+/// Something that the operator still has to do after a leak or a revocation, besides the steps that close the leak.
 #[derive(Clone, Debug)]
 pub struct Remainder {
     pub key: &'static str,

@@ -1,8 +1,8 @@
-//! Keeps the secrets in the natural order of their names, each with what filters, orders and counts need. A change
-//! moves only the secrets that it concerns.
+//! Keeps the secrets in the natural order of their names, each with the data that filtering, sorting and counting need.
+//! A change updates only the entries of the secrets that it affects.
 //!
-//! Whatever a screen needs from all secrets comes from these entries. They lie side by side in memory, and 100,000 of
-//! them are read in a millisecond. Going through the secrets of the view takes longer than a key may.
+//! Whatever a screen needs from all secrets comes from these entries. They are contiguous in memory, so 100,000 of them
+//! are read in a millisecond. Going through the secrets of the view instead would delay every key noticeably.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -20,15 +20,18 @@ use wardroom_view::{environments, keys, sources};
 
 use super::Fields;
 
-/// How many digits after a prefix are searched for.
+/// The most digits that may follow a prefix in a name for a search by that prefix to find it.
 const DIGITS_MAX: usize = 20;
 
 #[derive(Debug, Default)]
 pub struct SecretOrder {
-    /// The ids of all secrets, and of those that a worker has in memory.
+    /// The ids of all secrets, in order.
+    // RENAME: ids
     pub all: Rc<Vec<String>>,
+    /// The ids of the secrets that a worker has in memory, in order.
+    // RENAME: in_memory_ids
     pub held: Rc<Vec<String>>,
-    /// More about each of `all`.
+    /// One entry for each secret, in the same order as the ids.
     entries: Vec<Entry>,
 }
 
@@ -57,16 +60,20 @@ impl Origin {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Entry {
-    /// The name, then the labels and the source.
+    /// The fields that a filter searches: the name, then the labels and the source.
+    // RENAME: fields
     pub text: Fields,
+    /// Whether a worker has the secret in memory.
+    // RENAME: is_in_memory
     pub is_held: bool,
     pub is_config: bool,
     /// Whether it belongs to an environment.
     pub is_variable: bool,
     pub has_labels: bool,
     pub is_granted: bool,
-    /// The number and the size of the current version. 0 if there is none.
+    /// The number of the current version, or 0 if there is none.
     pub version: u32,
+    /// The size of the current version, or 0 if there is none.
     pub size: u32,
     pub data_keys: usize,
     pub origin: Origin,
@@ -74,7 +81,7 @@ pub struct Entry {
     pub files: FileCounts,
     pub state: SecretState,
     pub at_ms: i64,
-    /// Since when the current value exists, also as an earlier version. `None` if there is none.
+    /// When the first version with the current value was created. `None` if there is no current value.
     pub value_since_ms: Option<i64>,
     pub stack: Option<Box<str>>,
 }
@@ -87,10 +94,12 @@ impl Entry {
         if let Some(source) = sources::source_of(secret) {
             text.add("source", source);
         }
+
         let files = states.files(&secret.id);
         let is_config = secret.name.starts_with(CONFIG);
-        let first =
-            secret.current_version().map(|current| secret.version(current.first_with_value()).unwrap_or(current));
+        let current_version = secret.current_version();
+        let first_with_current_value =
+            current_version.map(|current| secret.version(current.first_with_value()).unwrap_or(current));
         Self {
             text,
             is_held: files.sum() > 0,
@@ -99,19 +108,19 @@ impl Entry {
             has_labels: !secret.labels.is_empty(),
             is_granted: !states.readers(&secret.id).is_empty(),
             version: secret.current,
-            size: secret.current_version().map_or(0, |version| version.size),
+            size: current_version.map(|version| version.size).unwrap_or_default(),
             data_keys: keys::data_keys(secret),
             origin: Origin::of(secret),
             due: due::of_secret(secret),
             files,
             state: states.state(secret, now_ms),
             at_ms: created_at_ms(secret),
-            value_since_ms: first.map(|version| version.created_at_ms),
+            value_since_ms: first_with_current_value.map(|version| version.created_at_ms),
             stack: secret.labels.get(NAMESPACE).map(|stack| stack.as_str().into()),
         }
     }
 
-    /// In lower case.
+    /// The name of the secret, in lower case.
     pub fn name(&self) -> &str {
         self.text.first()
     }
@@ -122,42 +131,48 @@ impl Entry {
 }
 
 impl SecretOrder {
-    pub fn of(view: &ClusterView, states: &States, now_ms: i64) -> Self {
-        let secrets = view.secrets.values().map(|secret| (Entry::new(secret, states, now_ms), &secret.id));
-        let mut secrets: Vec<(Entry, &String)> = secrets.collect();
+    /// Builds and sorts the entries of all secrets in the view.
+    pub fn new(view: &ClusterView, states: &States, now_ms: i64) -> Self {
+        let mut secrets: Vec<(Entry, &String)> =
+            view.secrets.values().map(|secret| (Entry::new(secret, states, now_ms), &secret.id)).collect();
         secrets.sort_unstable_by(|(a, _), (b, _)| a.text.compare(&b.text));
-        let (entries, all): (_, Vec<String>) = secrets.into_iter().map(|(entry, id)| (entry, id.clone())).unzip();
-        let mut order = Self { all: Rc::new(all), held: Rc::default(), entries };
-        order.collect_held();
+        let (entries, ids): (_, Vec<String>) = secrets.into_iter().map(|(entry, id)| (entry, id.clone())).unzip();
+
+        let mut order = Self { all: Rc::new(ids), held: Rc::default(), entries };
+        order.rebuild_in_memory_ids();
         order
     }
 
+    /// Returns the id and the entry of each secret, in order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&String, &Entry)> {
         self.all.iter().zip(&self.entries)
     }
 
-    /// In the order of `all`.
+    /// The entries of all secrets, in the same order as their ids.
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
-    /// The ids of the secrets whose names begin with this word, which is in lower case.
-    pub fn beginning_with<'a>(&'a self, word: &'a str) -> impl Iterator<Item = &'a String> {
-        self.entries_beginning_with(word).map(|(id, _)| id)
+    /// The ids of the secrets whose names start with `prefix`, which must be in lower case.
+    // RENAME: ids_with_prefix
+    pub fn beginning_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a String> {
+        self.entries_with_prefix(prefix).map(|(id, _)| id)
     }
 
-    fn entries_beginning_with<'a>(&'a self, word: &str) -> impl Iterator<Item = (&'a String, &'a Entry)> {
-        // `key_1` begins `key_1`, `key_10` to `key_19` and so on: one range for each number of further digits.
-        let ends_in_number = word.ends_with(|last: char| last.is_ascii_digit());
-        let most_digits = if ends_in_number { DIGITS_MAX } else { 0 };
-        (0..=most_digits).flat_map(move |digits| {
-            let first = format!("{word}{}", "0".repeat(digits));
-            let from = self.entries.partition_point(|entry| natural_order(entry.name(), &first).is_lt());
-            let is_in_range = move |(_, entry): &(&String, &Entry)| {
-                let Some(rest) = entry.name().strip_prefix(word) else { return false };
-                !ends_in_number || rest.bytes().take_while(u8::is_ascii_digit).count() == digits
-            };
-            self.all[from..].iter().zip(&self.entries[from..]).take_while(is_in_range)
+    /// Finds the secrets whose names start with `prefix`, by binary search.
+    ///
+    /// If the prefix ends with a digit, these names are not adjacent in natural order: `key_2` lies between `key_1` and
+    /// `key_10`. They then form one range for each number of additional digits, and each range is searched separately.
+    fn entries_with_prefix<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a String, &'a Entry)> {
+        let ends_with_digit = prefix.ends_with(|last: char| last.is_ascii_digit());
+        let extra_digits_max = if ends_with_digit { DIGITS_MAX } else { 0 };
+        (0..=extra_digits_max).flat_map(move |extra_digits| {
+            let lowest_name = format!("{prefix}{}", "0".repeat(extra_digits));
+            let start = self.entries.partition_point(|entry| natural_order(entry.name(), &lowest_name).is_lt());
+            self.all[start..].iter().zip(&self.entries[start..]).take_while(move |(_, entry)| {
+                let Some(suffix) = entry.name().strip_prefix(prefix) else { return false };
+                !ends_with_digit || suffix.bytes().take_while(u8::is_ascii_digit).count() == extra_digits
+            })
         })
     }
 
@@ -165,9 +180,15 @@ impl SecretOrder {
     pub fn matching(&self, patterns: &[String]) -> Vec<&String> {
         let patterns: Vec<String> = patterns.iter().map(|pattern| pattern.to_lowercase()).collect();
         let mut ids = Vec::new();
-        for (at, pattern) in patterns.iter().enumerate() {
-            for (id, entry) in self.entries_beginning_with(pattern.split('*').next().unwrap_or_default()) {
-                if !entry.is_config && patterns.iter().position(|first| glob(first, entry.name())) == Some(at) {
+        for (index, pattern) in patterns.iter().enumerate() {
+            let literal_prefix = pattern.split('*').next().unwrap_or_default();
+            for (id, entry) in self.entries_with_prefix(literal_prefix) {
+                if entry.is_config {
+                    continue;
+                }
+                // A secret that matches several patterns is added only for the first of them.
+                let first_match = patterns.iter().position(|pattern| glob(pattern, entry.name()));
+                if first_match == Some(index) {
                     ids.push(id);
                 }
             }
@@ -179,74 +200,90 @@ impl SecretOrder {
         self.beginning_with(CONFIG).next().is_some()
     }
 
-    /// The names of the configs follow each other, so they need not be visited.
+    /// Counts the configs by binary search. They are adjacent, because their names have a common prefix.
     pub fn config_count(&self) -> usize {
-        let from = self.entries.partition_point(|entry| natural_order(entry.name(), CONFIG).is_lt());
-        self.entries[from..].partition_point(|entry| entry.name().starts_with(CONFIG))
+        let start = self.entries.partition_point(|entry| natural_order(entry.name(), CONFIG).is_lt());
+        self.entries[start..].partition_point(|entry| entry.name().starts_with(CONFIG))
     }
 
-    fn collect_held(&mut self) {
-        let held = self.iter().filter(|(_, entry)| entry.is_held).map(|(id, _)| id.clone()).collect();
-        self.held = Rc::new(held);
+    fn rebuild_in_memory_ids(&mut self) {
+        let ids = self.iter().filter(|(_, entry)| entry.is_held).map(|(id, _)| id.clone()).collect();
+        self.held = Rc::new(ids);
     }
 
-    /// Puts the secrets that have changed at their places.
-    pub fn place(&mut self, view: &ClusterView, states: &States, changed: &BTreeSet<String>, now_ms: i64) {
-        let mut other_held = false;
-        let mut added = Vec::new();
-        for id in changed {
-            let new = view.secrets.get(id).map(|secret| Entry::new(secret, states, now_ms));
-            let at = new.as_ref().map(|new| self.place_of(new)).filter(|at| self.all.get(*at) == Some(id));
-            // It may be new, or have another name.
-            let search = || self.all.iter().position(|known| known == id);
-            let before = if states.new.contains(id) { None } else { at.or_else(search) };
-            match (before, new) {
-                (Some(at), Some(new)) if self.entries[at].text == new.text => {
-                    other_held |= self.entries[at].is_held != new.is_held;
-                    self.entries[at] = new;
+    /// Updates the entries of the secrets that were added, changed or removed, and keeps all entries sorted.
+    pub fn update(&mut self, view: &ClusterView, states: &States, changed_ids: &BTreeSet<String>, now_ms: i64) {
+        let mut in_memory_ids_changed = false;
+        let mut insertions = Vec::new();
+        for id in changed_ids {
+            let new_entry = view.secrets.get(id).map(|secret| Entry::new(secret, states, now_ms));
+            let old_index = if states.new.contains(id) { None } else { self.find_index(id, new_entry.as_ref()) };
+            match (old_index, new_entry) {
+                // The fields that decide the order are unchanged, so the entry keeps its index.
+                (Some(index), Some(new_entry)) if self.entries[index].text == new_entry.text => {
+                    in_memory_ids_changed |= self.entries[index].is_held != new_entry.is_held;
+                    self.entries[index] = new_entry;
                 }
-                (before, new) => {
-                    if let Some(at) = before {
-                        Rc::make_mut(&mut self.all).remove(at);
-                        other_held |= self.entries.remove(at).is_held;
+                (old_index, new_entry) => {
+                    if let Some(index) = old_index {
+                        Rc::make_mut(&mut self.all).remove(index);
+                        let old_entry = self.entries.remove(index);
+                        in_memory_ids_changed |= old_entry.is_held;
                     }
-                    if let Some(new) = new {
-                        other_held |= new.is_held;
-                        added.push((id.clone(), new));
+                    if let Some(new_entry) = new_entry {
+                        in_memory_ids_changed |= new_entry.is_held;
+                        insertions.push((id.clone(), new_entry));
                     }
                 }
             }
         }
-        self.insert(added);
-        if other_held {
-            self.collect_held();
+
+        self.insert_sorted(insertions);
+        if in_memory_ids_changed {
+            self.rebuild_in_memory_ids();
         }
     }
 
-    fn place_of(&self, entry: &Entry) -> usize {
-        self.entries.partition_point(|known| known.text.compare(&entry.text).is_lt())
+    /// Returns the current index of a secret. A binary search with its new entry usually finds it. A linear search is
+    /// needed only if the secret was removed, or now sorts differently.
+    fn find_index(&self, id: &String, new_entry: Option<&Entry>) -> Option<usize> {
+        if let Some(entry) = new_entry {
+            let index = self.sorted_index(entry);
+            if self.all.get(index) == Some(id) {
+                return Some(index);
+            }
+        }
+        self.all.iter().position(|other_id| other_id == id)
     }
 
-    /// Merges in one pass. Pages of secrets come in alphabetical order, so each may belong before most of the others.
-    fn insert(&mut self, mut added: Vec<(String, Entry)>) {
-        added.sort_unstable_by(|(_, a), (_, b)| a.text.compare(&b.text));
-        let places: Vec<usize> = added.iter().map(|(_, entry)| self.place_of(entry)).collect();
-        let (ids, entries) = added.into_iter().unzip();
-        if !places.is_empty() {
-            insert_at(Rc::make_mut(&mut self.all), &places, ids);
-            insert_at(&mut self.entries, &places, entries);
+    /// Returns the index at which this entry belongs.
+    fn sorted_index(&self, entry: &Entry) -> usize {
+        self.entries.partition_point(|other| other.text.compare(&entry.text).is_lt())
+    }
+
+    /// Inserts new secrets in a single pass. Inserting them one by one would be slow: pages of secrets arrive in
+    /// alphabetical order, not in natural order, so each new secret may belong before most of the others.
+    fn insert_sorted(&mut self, mut insertions: Vec<(String, Entry)>) {
+        if insertions.is_empty() {
+            return;
         }
+        insertions.sort_unstable_by(|(_, a), (_, b)| a.text.compare(&b.text));
+        let indexes: Vec<usize> = insertions.iter().map(|(_, entry)| self.sorted_index(entry)).collect();
+        let (ids, entries) = insertions.into_iter().unzip();
+        insert_at(Rc::make_mut(&mut self.all), &indexes, ids);
+        insert_at(&mut self.entries, &indexes, entries);
     }
 }
 
-/// Inserts each new item before the one that is at its place now. There is at least one place, and they ascend.
-fn insert_at<T>(items: &mut Vec<T>, places: &[usize], new: Vec<T>) {
-    let mut taken = places[0];
-    let mut rest = items.split_off(taken).into_iter();
-    for (place, item) in places.iter().zip(new) {
-        items.extend(rest.by_ref().take(place - taken));
-        items.push(item);
-        taken = *place;
+/// Inserts each new item before the item that is currently at the corresponding index. `indexes` must be ascending, and
+/// must not be empty.
+fn insert_at<T>(items: &mut Vec<T>, indexes: &[usize], new_items: Vec<T>) {
+    let mut previous_index = indexes[0];
+    let mut tail = items.split_off(previous_index).into_iter();
+    for (index, new_item) in indexes.iter().zip(new_items) {
+        items.extend(tail.by_ref().take(index - previous_index));
+        items.push(new_item);
+        previous_index = *index;
     }
-    items.extend(rest);
+    items.extend(tail);
 }

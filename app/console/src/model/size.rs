@@ -7,15 +7,17 @@ pub const MIN_TERMINAL_SIZE: Size = Size { width: 40, height: 10 };
 
 /// Minimum width for two parts side by side.
 pub const WIDE: u16 = 110;
-/// Minimum width for a list with the page of its selected row beside it.
+/// Minimum width for a list with the details of its selected row beside it.
 pub const WIDEST: u16 = 140;
 
-/// From this width on, the lesson stands beside the screen.
+/// Minimum width for showing a lesson beside the screen.
+// RENAME: LESSON_AT_SIDE_MIN_WIDTH
 pub const LESSON_AT_SIDE_FROM: u16 = 110;
-/// The columns beside the screen, with two of air.
+/// The width of a lesson beside the screen, including a margin of two columns.
 pub const LESSON_WIDTH: u16 = 43;
 
-/// The width that the lists of a screen get.
+/// Returns the width of a screen's lists. On a very wide screen they get 55%, and the details get the rest.
+// RENAME: lists_width
 pub fn left_width(width: u16) -> u16 {
     if width >= WIDEST { width / 20 * 11 } else { width }
 }

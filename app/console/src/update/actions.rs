@@ -1,5 +1,5 @@
-//! Executes the action of a key on a screen, such as to move, open, sort or copy. None of these actions changes the
-//! cluster.
+//! Executes the action of a key on a screen, such as moving, opening, sorting or copying. An action that changes the
+//! cluster is passed on to `operation`.
 
 use wardroom_commands::advice::quoted;
 use wardroom_commands::nouns::secret::requests::exposed_version;
@@ -16,12 +16,14 @@ use crate::operations::{Call, Operation, OperationId};
 use crate::rows::lists::secrets::prefixes;
 use crate::rows::{Destination, lists, selection};
 
+/// Executes an action on the current screen.
 pub fn perform(model: &mut Model, action: Action) {
     let list = keymap::movement_list(model);
-    logs::moved(model, action);
-    if super::map::step(model, action) {
+    logs::hold_or_follow(model, action);
+    if super::map::handle_movement(model, action) {
         return;
     }
+
     match action {
         Action::Down => model.list_mut(list).step(1),
         Action::Up => model.list_mut(list).step(-1),
@@ -32,53 +34,45 @@ pub fn perform(model: &mut Model, action: Action) {
             let rows = list.page();
             list.step(if action == Action::PageDown { rows } else { -rows });
         }
-        Action::Left | Action::Right => sideways(model, list, action),
+        Action::Left | Action::Right => move_sideways(model, list, action),
         Action::Wrap => logs::adjust_view(model, action),
-        Action::NextHit => logs::next_hit(model, true),
-        Action::PreviousHit => logs::next_hit(model, false),
-        Action::Next => navigation::part(model, 1),
-        Action::Previous => navigation::part(model, -1),
-        Action::Tab(at) => navigation::tab(model, at),
+        Action::NextHit => logs::select_next_hit(model, logs::Direction::Older),
+        Action::PreviousHit => logs::select_next_hit(model, logs::Direction::Newer),
+        Action::Next => navigation::step_focus(model, 1),
+        Action::Previous => navigation::step_focus(model, -1),
+        Action::Tab(index) => navigation::show_main_screen(model, index),
         Action::NextTab => navigation::step_tab(model, 1),
         Action::PreviousTab => navigation::step_tab(model, -1),
-        Action::Back => navigation::back(model),
+        Action::Back => navigation::go_back(model),
         Action::Command => command::open(model),
         Action::Filter => {
-            model.overlay = Some(Overlay::Filter(navigation::filtered_list(model), LineInput::default()));
+            model.overlay = Some(Overlay::Filter(navigation::list_to_filter(model), LineInput::default()));
         }
         Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder => {
             sort(model, list, action);
         }
         Action::Columns => columns::open(model),
-        Action::Fix => match selection::fix(model) {
-            Some(line) => fix(model, &line),
-            None if selection::of(model).finding.is_some() => open(model),
-            None => model.show_message(Level::Info, "there is no suggested fix for this row; press d for details"),
-        },
+        Action::Fix => start_fix(model),
         Action::QuitHint => model.show_message(Level::Info, "to quit, type :q or press ctrl-c twice; esc goes back"),
         Action::ProblemsOnly => {
             model.problems_only = !model.problems_only;
             model.needs(Rebuild::Rows);
         }
         Action::Help => help::open(model),
-        Action::Open => open(model),
-        Action::Details => text_pages::details(model),
-        Action::Why => text_pages::why(model),
+        Action::Open => open_selected_row(model),
+        Action::Details => text_pages::show_details(model),
+        Action::Why => text_pages::show_why(model),
         Action::Logs => logs::open(model),
-        Action::Hold => logs::hold(model),
+        Action::Hold => logs::toggle_hold(model),
         Action::Join => navigation::show(model, ScreenId::Join),
         Action::Matrix => navigation::show(model, ScreenId::Grants),
-        Action::NextGrant | Action::PreviousGrant => other_grant(model, action == Action::NextGrant),
-        Action::UsedBy => {
-            if let Some(name) = selection::secret(model).map(|secret| secret.name.clone()) {
-                navigation::filtered(model, ScreenId::Services, &format!("secrets={name}"));
-            }
-        }
-        Action::AuditOf => history(model),
+        Action::NextGrant | Action::PreviousGrant => select_adjacent_grant(model, action),
+        Action::UsedBy => show_services_of_secret(model),
+        Action::AuditOf => show_audit_records(model),
         Action::Menu => model.overlay = Some(Overlay::Menu(0)),
-        Action::Leak => leak(model),
-        Action::Test => test(model),
-        Action::WhoCanRead => who_can_read(model),
+        Action::Leak => show_leak(model),
+        Action::Test => test_source_or_receiver(model),
+        Action::WhoCanRead => show_secret_in_matrix(model),
         Action::Checks => navigation::show(model, ScreenId::Checks),
         Action::Start(command) if model.is_first_visit() => model.effects.push(Effect::Start(command)),
         Action::Start(command) => {
@@ -86,24 +80,19 @@ pub fn perform(model: &mut Model, action: Action) {
         }
         Action::ToggleColumn => grants::toggle_column(model),
         Action::NextAuditView => navigation::next_audit_view(model),
-        Action::NextRefused => next_refused(model),
+        Action::NextRefused => select_next_refused_call(model),
         Action::ShowToken => reveal::open(model, RevealKind::Token(selection::token_role(model))),
         Action::ShowUnlockKey => reveal::open(model, RevealKind::UnlockKey),
-        Action::Change(OperationId::RotateUnlockKey)
-            if selection::of(model).key == lists::access::keys::layers::MASTER =>
-        {
-            model.show_message(Level::Info, "the master key is never rotated; you can rotate the keys that protect it");
-        }
-        Action::Change(OperationId::RotateUnlockKey) => operation::open_selected(model, key_rotation(model)),
+        Action::Change(OperationId::RotateUnlockKey) => open_key_rotation(model),
         Action::Change(id) => operation::open_selected(model, id),
-        Action::Mark | Action::MarkAll => mark(model, list, action),
-        Action::Edit => edit::service(model),
-        Action::EditSecret if selection::secret(model).is_some_and(is_config) => edit::config(model),
+        Action::Mark | Action::MarkAll => toggle_marks(model, list, action),
+        Action::Edit => edit::open_selected_service(model),
+        Action::EditSecret if selection::secret(model).is_some_and(is_config) => edit::open_selected_config(model),
         Action::EditSecret => operation::open_selected(model, OperationId::EditPolicy),
         Action::Toggle => grants::toggle(model),
         Action::Undo => grants::undo(model),
-        Action::Plan => grants::plan(model),
-        Action::Copy => copy(model),
+        Action::Plan => grants::open_plan(model),
+        Action::Copy => copy_selection(model),
         Action::SlowMotion => toggle_slow_motion(model),
         Action::Refresh => _ = model.call(Call::Status),
         Action::Redraw
@@ -114,38 +103,57 @@ pub fn perform(model: &mut Model, action: Action) {
         | Action::Clear
         | Action::Erase => {}
     }
+
     if list == ListId::MatrixSecrets {
-        follow_grants(model, action);
+        scroll_to_grants(model, action);
     }
 }
 
-/// Answers a key that has no meaning in this list. As in k9s, a capital letter sorts by the column that begins with it.
-pub fn unknown(model: &mut Model, key: Key) {
+/// Handles a key that has no action in this list. It either sorts by a column, or shows a message that says what to
+/// press instead.
+pub fn handle_unbound_key(model: &mut Model, key: Key) {
     let list = model.focused();
-    let titles = lists::titles(model, list);
-    let is_free = |letter: &char| letter.is_uppercase() && !keymap::changes_somewhere(&model.options.keys, key);
-    let letter = key.typed().filter(is_free);
-    if let Some(at) = titles.iter().skip(1).position(|title| letter.is_some_and(|letter| title.starts_with(letter))) {
-        model.list_mut(list).toggle_sort(Sort::Column(at + 1));
+    if let Some(column) = column_to_sort_by(model, list, key) {
+        model.list_mut(list).toggle_sort(Sort::Column(column));
         return model.needs(Rebuild::Rows);
     }
-    // `y` runs a change. Pressed twice, it must not hide the progress.
-    if key == char_key('y') && model.last_change.as_ref().is_some_and(|it| it.is_shown(model.now_ms)) {
+
+    // `y` confirms a change. If the user presses it twice, no message must hide the progress of that change.
+    let shows_progress = model.last_change.as_ref().is_some_and(|change| change.is_shown(model.now_ms));
+    if key == char_key('y') && shows_progress {
         return;
     }
-    let former = keymap::former::action(list, key);
-    let offers = keymap::offers(model, keymap::list_context(model));
-    let next = match offers.iter().find(|offer| Some(offer.binding.action) == former) {
-        Some(Offer { keys, binding }) => {
-            let now = keys.first().map_or_else(|| "the . menu".to_owned(), |key| key.name());
-            format!("use {now} for \"{}\"", binding.word)
-        }
-        None => "press . (dot) to list the actions".to_owned(),
-    };
-    model.show_message(Level::Info, format!("{} does nothing here; {next}", key.name()));
+
+    let advice = unbound_key_advice(model, list, key);
+    model.show_message(Level::Info, format!("{} does nothing here; {advice}", key.name()));
 }
 
-/// Asks no question, because the same key undoes it.
+/// As in k9s, a capital letter sorts by the column whose title starts with it. This does not apply to the first column,
+/// or to a letter that starts a change in some other list.
+fn column_to_sort_by(model: &Model, list: ListId, key: Key) -> Option<usize> {
+    let letter = key.typed()?;
+    if !letter.is_uppercase() || keymap::changes_somewhere(&model.options.keys, key) {
+        return None;
+    }
+    let titles = lists::titles(model, list);
+    (1..titles.len()).find(|column| titles[*column].starts_with(letter))
+}
+
+/// Says what to press instead of an unbound key. If the key had an action in earlier releases, names its current key.
+fn unbound_key_advice(model: &Model, list: ListId, key: Key) -> String {
+    let former_action = keymap::former::action(list, key);
+    let offers = keymap::offers(model, keymap::list_context(model));
+    let Some(Offer { keys, binding }) = offers.iter().find(|offer| Some(offer.binding.action) == former_action) else {
+        return "press . (dot) to list the actions".to_owned();
+    };
+    let current_key = match keys.first() {
+        Some(key) => key.name(),
+        None => "the . menu".to_owned(),
+    };
+    format!("use {current_key} for \"{}\"", binding.word)
+}
+
+/// Turns the slow motion of a demo on or off. It needs no confirmation, because the same key undoes it.
 fn toggle_slow_motion(model: &mut Model) {
     if !model.is_demo {
         return model.show_message(Level::Info, "slow motion works only in `wardroom demo` and in lessons");
@@ -168,207 +176,273 @@ fn sort(model: &mut Model, list: ListId, action: Action) {
     model.needs(Rebuild::Rows);
 }
 
-/// Marks the selected row or all rows. A fold stands for its secrets.
-fn mark(model: &mut Model, id: ListId, action: Action) {
+/// Marks or unmarks all rows, or the selected row and then moves down. A fold stands for all secrets inside it.
+fn toggle_marks(model: &mut Model, id: ListId, action: Action) {
     let Some(list) = model.list(id) else { return };
-    let is_folded = !list.prefixes.is_empty();
-    let key = list.selected.as_deref().unwrap_or_default();
-    match action {
-        Action::MarkAll if is_folded => {
-            let secrets =
-                model.secrets.iter().filter(|(_, entry)| !entry.is_config).map(|(id, _)| id.clone()).collect();
-            model.list_mut(id).toggle_marks(secrets);
+    let has_folds = !list.prefixes.is_empty();
+    let selected_key = list.selected.as_deref().unwrap_or_default();
+
+    if action == Action::MarkAll {
+        if has_folds {
+            let secrets = model.secrets.iter().filter(|(_, entry)| !entry.is_config);
+            let secret_ids = secrets.map(|(id, _)| id.clone()).collect();
+            model.list_mut(id).toggle_marks(secret_ids);
+        } else {
+            model.list_mut(id).mark_all();
         }
-        Action::MarkAll => model.list_mut(id).mark_all(),
-        _ if list.prefixes.contains_key(key) => {
-            let secrets = prefixes::members(model, key).cloned().collect();
-            model.list_mut(id).toggle_marks(secrets);
+    } else {
+        if list.prefixes.contains_key(selected_key) {
+            let secret_ids = prefixes::members(model, selected_key).cloned().collect();
+            model.list_mut(id).toggle_marks(secret_ids);
+        } else {
+            model.list_mut(id).mark();
         }
-        _ => model.list_mut(id).mark(),
-    }
-    if action == Action::Mark {
         model.list_mut(id).step(1);
     }
-    if is_folded {
+
+    // Each fold keeps a copy of the marks inside it.
+    if has_folds {
         model.needs(Rebuild::Rows);
     }
 }
 
-/// The rotation for the selected row of the key tree.
-fn key_rotation(model: &Model) -> OperationId {
-    let row = model.selected(ListId::Keys).filter(|_| model.focused() == ListId::Keys);
-    match row.and_then(|row| row.split_once('/')) {
+/// Opens the page that rotates the key which is selected in the key tree. The default is the unlock key.
+fn open_key_rotation(model: &mut Model) {
+    if selection::of(model).key == lists::access::keys::layers::MASTER {
+        let text = "the master key is never rotated; you can rotate the keys that protect it";
+        return model.show_message(Level::Info, text);
+    }
+    let row_key = if model.focused() == ListId::Keys { model.selected(ListId::Keys) } else { None };
+    let rotation = match row_key.unwrap_or_default().split_once('/') {
         Some(("disk", _)) => OperationId::RotateDiskKeys,
         Some(("secret", _)) => OperationId::RotateSecret,
         _ => OperationId::RotateUnlockKey,
-    }
+    };
+    operation::open_selected(model, rotation);
 }
 
-/// Shows the audit records of the selected row. Those of a task or node are mostly deliveries.
-fn history(model: &mut Model) {
+/// Shows the audit records of the selected row. For a task or a node this includes the receipts, because most of their
+/// records are deliveries.
+fn show_audit_records(model: &mut Model) {
     let Some(filter) = selection::history_filter(model) else {
         return model.show_message(Level::Info, "this row has no audit records of its own; press 7 to see all records");
     };
-    let has_receipts = selection::of(model).task.is_some() || selection::of(model).node.is_some();
-    let view = if has_receipts { AuditView::Everything } else { AuditView::People };
-    navigation::filtered(model, ScreenId::Audit(view), &filter);
+    let row = selection::of(model);
+    let view = if row.task.is_some() || row.node.is_some() { AuditView::Everything } else { AuditView::People };
+    navigation::show_filtered(model, ScreenId::Audit(view), &filter);
 }
 
-fn test(model: &mut Model) {
-    let source = selection::of(model).source.map(|source| format!("source test {}", quoted(source.name())));
-    let receiver = || selection::of(model).receiver.map(|receiver| format!("alert test {}", quoted(&receiver.name)));
-    if let Some(line) = source.or_else(receiver) {
-        command::run(model, &line);
+/// Runs `source test` or `alert test` for the selected source or receiver.
+fn test_source_or_receiver(model: &mut Model) {
+    let row = selection::of(model);
+    let line = if let Some(source) = row.source {
+        format!("source test {}", quoted(source.name()))
+    } else if let Some(receiver) = row.receiver {
+        format!("alert test {}", quoted(&receiver.name))
+    } else {
+        return;
+    };
+    command::run(model, &line);
+}
+
+/// Starts the suggested fix of the selected row. A finding without a fix is opened instead.
+fn start_fix(model: &mut Model) {
+    if let Some(command_line) = selection::fix(model) {
+        match lists::secrets::leak::restart_page(model) {
+            Some(page) => operation::open(model, page),
+            None => command::run(model, &command_line),
+        }
+    } else if selection::of(model).finding.is_some() {
+        open_selected_row(model);
+    } else {
+        model.show_message(Level::Info, "there is no suggested fix for this row; press d for details");
     }
 }
 
-fn fix(model: &mut Model, line: &str) {
-    match lists::secrets::leak::restart_page(model) {
-        Some(page) => operation::open(model, page),
-        None => command::run(model, line),
-    }
+fn show_services_of_secret(model: &mut Model) {
+    let Some(secret) = selection::secret(model) else { return };
+    let filter = format!("secrets={}", secret.name);
+    navigation::show_filtered(model, ScreenId::Services, &filter);
 }
 
-fn who_can_read(model: &mut Model) {
-    if let Some(id) = selection::secret(model).map(|secret| secret.id.clone()) {
-        navigation::selecting(model, ScreenId::Grants, &id);
-    }
+fn show_secret_in_matrix(model: &mut Model) {
+    let Some(secret) = selection::secret(model) else { return };
+    let secret_id = secret.id.clone();
+    navigation::show_with_selection(model, ScreenId::Grants, &secret_id);
 }
 
-/// Scrolls to the grants of the newly selected row. While changes are marked, the selected service stays.
-fn follow_grants(model: &mut Model, action: Action) {
+/// After a move to another secret in the matrix, selects a service that is granted this secret. While changes are
+/// staged, the selected service stays.
+fn scroll_to_grants(model: &mut Model, action: Action) {
     let is_vertical =
         matches!(action, Action::Down | Action::Up | Action::Top | Action::Bottom | Action::PageDown | Action::PageUp);
     if is_vertical
         && model.staged.is_empty()
-        && let Some(at) = lists::services::grants::grant_to_follow(model)
+        && let Some(position) = lists::services::grants::grant_to_follow(model)
     {
-        model.list_mut(ListId::Matrix).select_at(at);
+        model.list_mut(ListId::Matrix).select_at(position);
     }
 }
 
-fn other_grant(model: &mut Model, is_next: bool) {
-    if let Some(at) = lists::services::grants::other_grant(model, is_next) {
-        model.list_mut(ListId::Matrix).select_at(at);
+/// Selects the next or the previous service in the matrix that is granted the selected secret.
+fn select_adjacent_grant(model: &mut Model, action: Action) {
+    if let Some(position) = lists::services::grants::other_grant(model, action == Action::NextGrant) {
+        model.list_mut(ListId::Matrix).select_at(position);
     }
 }
 
-fn leak(model: &mut Model) {
-    let Some(secret) = selection::secret(model).filter(|secret| !is_config(secret)) else {
-        return model.show_message(Level::Info, "select the leaked secret, or type :leak to find it by its value");
+/// Opens the Leak screen for the selected secret or version.
+fn show_leak(model: &mut Model) {
+    let secret = match selection::secret(model) {
+        Some(secret) if !is_config(secret) => secret,
+        _ => return model.show_message(Level::Info, "select the leaked secret, or type :leak to find it by its value"),
     };
     match exposed_version(secret, selection::of(model).version.unwrap_or(0)) {
-        Ok(version) => navigation::show(
-            model,
-            ScreenId::Leak { secret: secret.name.clone(), version: version.number, is_result: false },
-        ),
+        Ok(version) => {
+            let screen = ScreenId::Leak { secret: secret.name.clone(), version: version.number, is_result: false };
+            navigation::show(model, screen);
+        }
         Err(report) => model.show_message(Level::Warn, report.message),
     }
 }
 
-/// Selects the newest record of the day before the selected one, or of the day after it.
-fn other_day(model: &mut Model, is_later: bool) {
+/// Selects the newest audit record of the next later day that has records, or of the next earlier one.
+fn select_adjacent_day(model: &mut Model, is_later: bool) {
     let Some(list) = model.list(ListId::Audit) else { return };
-    let day = |key: &String| model.record_of(key).map_or(0, |record| midnight(record.at_ms));
-    let Some(selected) = list.selected.as_ref().map(day) else { return };
-    let at = if is_later {
-        let later = list.keys[..list.keys.partition_point(|key| day(key) > selected)].last().map_or(selected, day);
-        list.keys.partition_point(|key| day(key) > later)
+    let Some(selected_key) = &list.selected else { return };
+    let selected_day = day_of_row(model, selected_key);
+
+    // The rows are sorted newest first.
+    let position = if is_later {
+        let start_of_selected_day = list.keys.partition_point(|key| day_of_row(model, key) > selected_day);
+        let target_day = match list.keys[..start_of_selected_day].last() {
+            Some(key) => day_of_row(model, key),
+            None => selected_day,
+        };
+        list.keys.partition_point(|key| day_of_row(model, key) > target_day)
     } else {
-        list.keys.partition_point(|key| day(key) >= selected)
+        list.keys.partition_point(|key| day_of_row(model, key) >= selected_day)
     };
-    model.list_mut(ListId::Audit).select_at(at);
+    model.list_mut(ListId::Audit).select_at(position);
 }
 
-/// Scrolls long lines or hidden columns. If everything is shown, moves to the next part of the screen.
-fn sideways(model: &mut Model, list: ListId, action: Action) {
-    let right = action == Action::Right;
-    if let Some(across) = lists::of(list).across {
-        return model.list_mut(across).step(if right { 1 } else { -1 });
+/// Returns the midnight before the audit record in this row, or 0 if the row has no record.
+fn day_of_row(model: &Model, key: &str) -> i64 {
+    match model.record_of(key) {
+        Some(record) => midnight(record.at_ms),
+        None => 0,
     }
+}
+
+/// Handles the left and right keys. Most lists scroll their columns, and pass the focus on if none are out of view.
+fn move_sideways(model: &mut Model, list: ListId, action: Action) {
+    let to_right = action == Action::Right;
+    let step = if to_right { 1 } else { -1 };
+    if let Some(horizontal_axis) = lists::of(list).across {
+        return model.list_mut(horizontal_axis).step(step);
+    }
+
     match list {
         ListId::Variables => {
-            let environments = model.screen_cache.environments.names.len();
-            model.list_mut(list).step_cell(right, environments);
+            let environment_count = model.screen_cache.environments.names.len();
+            model.list_mut(list).step_cell(step, environment_count);
         }
         ListId::Logs => logs::adjust_view(model, action),
-        ListId::Audit => other_day(model, right),
-        list if model.list_mut(list).scroll_sideways(right) => {}
-        ListId::Secrets if !right => close_fold(model),
-        _ => navigation::part(model, if right { 1 } else { -1 }),
+        ListId::Audit => select_adjacent_day(model, to_right),
+        _ => {
+            if model.list_mut(list).scroll_sideways(to_right) {
+                return;
+            }
+            if list == ListId::Secrets && !to_right {
+                close_enclosing_fold(model);
+            } else {
+                navigation::step_focus(model, step);
+            }
+        }
     }
 }
 
-/// Closes the fold around the selected row, which may be thousands of rows below that of the fold.
-fn close_fold(model: &mut Model) {
+/// Closes the fold that contains the selected row, and selects the fold. Its own row may be thousands of rows above.
+fn close_enclosing_fold(model: &mut Model) {
     let name = match (selection::secret(model), prefixes::selected(model)) {
         (Some(secret), _) => &secret.name,
         (None, Some(fold)) => &fold.text,
         (None, None) => return,
     };
-    let Some(key) = prefixes::around(model, name).map(|(key, _)| key.clone()) else { return };
+    let Some(fold_key) = prefixes::around(model, name).map(|(key, _)| key.clone()) else { return };
     let list = model.list_mut(ListId::Secrets);
-    list.open_folds.remove(&key);
-    list.select(&key);
+    list.open_folds.remove(&fold_key);
+    list.select(&fold_key);
     model.needs(Rebuild::Rows);
 }
 
-fn open(model: &mut Model) {
-    let focused = model.focused();
-    if model.selected(focused) == Some(FOLD) {
-        let list = model.list_mut(focused);
-        list.unfolded = !list.unfolded;
-        model.needs(Rebuild::Rows);
-        return;
-    }
-    let list = model.list_mut(focused);
+/// Handles `enter`. Opens or closes a fold. For any other row, shows the screen that it leads to, or else its details.
+fn open_selected_row(model: &mut Model) {
+    let list = model.list_mut(model.focused());
     let Some(key) = list.selected.clone() else { return };
+    if key == FOLD {
+        list.unfolded = !list.unfolded;
+        return model.needs(Rebuild::Rows);
+    }
     if list.folds.contains_key(&key) || list.prefixes.contains_key(&key) {
-        if !list.open_folds.remove(&key) {
+        let was_open = list.open_folds.remove(&key);
+        if !was_open {
             list.open_folds.insert(key);
         }
         return model.needs(Rebuild::Rows);
     }
+
     match selection::destination(model) {
         Some(Destination::Screen(screen)) => navigation::show(model, screen),
-        Some(Destination::Filtered(screen, filter)) => navigation::filtered(model, screen, &filter),
-        Some(Destination::Row(screen, key)) => navigation::selecting(model, screen, &key),
-        Some(Destination::Part(screen, list)) => navigation::show_part(model, screen, list, ""),
+        Some(Destination::Filtered(screen, filter)) => navigation::show_filtered(model, screen, &filter),
+        Some(Destination::Row(screen, key)) => navigation::show_with_selection(model, screen, &key),
+        Some(Destination::Part(screen, list)) => navigation::show_list(model, screen, list, ""),
         Some(Destination::UnlockKey) => reveal::open(model, RevealKind::UnlockKey),
-        None => text_pages::details(model),
+        None => text_pages::show_details(model),
     }
 }
 
-fn copy(model: &mut Model) {
-    // On the map, the fix belongs to a finding, and not to the selected secret.
-    let fix = selection::fix(model).filter(|_| model.focused() != ListId::Memory);
-    let Some(name) = lists::secrets::leak::statement(model).or(fix).or_else(|| selection::name(model)) else {
-        model.show_message(Level::Info, "nothing is selected");
-        return;
+fn copy_selection(model: &mut Model) {
+    let Some(text) = text_to_copy(model) else {
+        return model.show_message(Level::Info, "nothing is selected");
     };
-    model.show_message(Level::Info, format!("'{name}' was sent to the terminal's clipboard, if it has one"));
-    model.effects.push(Effect::Copy(name));
+    model.show_message(Level::Info, format!("'{text}' was sent to the terminal's clipboard, if it has one"));
+    model.effects.push(Effect::Copy(text));
+}
+
+/// Returns the statement that performs the selected step of a leak, else the fix of the selected row, else its name.
+fn text_to_copy(model: &Model) -> Option<String> {
+    if let Some(statement) = lists::secrets::leak::statement(model) {
+        return Some(statement);
+    }
+    // In the map's list of secrets, the fix belongs to a finding and not to the selected secret.
+    if model.focused() != ListId::Memory
+        && let Some(fix) = selection::fix(model)
+    {
+        return Some(fix);
+    }
+    selection::name(model)
 }
 
 /// Selects the next audit record of a refused or failed call.
-fn next_refused(model: &mut Model) {
+fn select_next_refused_call(model: &mut Model) {
     let Some(list) = model.list(ListId::Audit) else { return };
-    let from = list.position().unwrap_or(0);
-    let refused = |key: &&String| model.record_of(key).is_some_and(|record| record.outcome != "ok");
-    match list.keys.iter().skip(from + 1).find(refused).cloned() {
+    let mut keys_below = list.keys.iter().skip(list.position().unwrap_or(0) + 1);
+    let refused_key = keys_below.find(|key| model.record_of(key).is_some_and(|record| record.outcome != "ok"));
+    match refused_key.cloned() {
         Some(key) => model.list_mut(ListId::Audit).select(&key),
         None => model.show_message(Level::Info, "there are no older refused calls"),
     }
 }
 
-/// Turns read-only mode on, or off where that is allowed.
-pub fn read_only(model: &mut Model, wanted: bool) {
-    match (wanted, model.access) {
-        (true, Access::ReadWrite) => model.access = Access::ReadOnly,
-        (false, Access::ReadOnly) => model.access = Access::ReadWrite,
-        (false, Access::Locked | Access::Viewer) => return model.warn_read_only(),
+/// Turns read-only mode on or off. A viewer, or a session started with `--read-only`, cannot turn it off.
+pub fn set_read_only(model: &mut Model, is_read_only: bool) {
+    match model.access {
+        Access::ReadWrite if is_read_only => model.access = Access::ReadOnly,
+        Access::ReadOnly if !is_read_only => model.access = Access::ReadWrite,
+        Access::Locked | Access::Viewer if !is_read_only => return model.warn_read_only(),
         _ => {}
     }
-    let text = if wanted { "read-only: nothing can be changed from here" } else { "changes are allowed again" };
+    let text = if is_read_only { "read-only: nothing can be changed from here" } else { "changes are allowed again" };
     model.show_message(Level::Info, text);
 }

@@ -1,30 +1,32 @@
-//! Decides whether keys that arrived together are a paste, or were typed ahead on a slow connection. In neither case do
-//! they confirm anything.
+//! Decides whether keys that arrived together (a burst) are a paste, or were typed ahead on a slow connection. In
+//! neither case may they confirm anything.
 
 use wardroom_api::v1::Confidential;
 
-use super::operation;
+use super::{bound_action, operation};
 use crate::input::Key;
 use crate::input::burst::may_be_typed;
 use crate::keymap::{self, Action, Context};
 use crate::model::{Level, Model, UnmarkedPaste};
 use crate::operations::OperationId;
 
-/// A burst within this time after a paste is its next part.
+/// A burst that arrives within this time after a paste is the next part of that paste.
 const NEXT_PART_MS: i64 = 500;
 
+/// Handles a burst piece by piece, because each piece can change the screen that receives the following keys.
 pub fn handle(model: &mut Model, keys: &[Key]) {
-    let mut rest = keys;
-    while !rest.is_empty() {
-        let text = &rest[..rest.iter().take_while(|key| key.text().is_some()).count()];
-        let length = if text.is_empty() || moves_focus(model, text) {
-            type_ahead(model, &rest[..1])
+    let mut remaining_keys = keys;
+    while !remaining_keys.is_empty() {
+        let text_length = remaining_keys.iter().take_while(|key| key.text().is_some()).count();
+        let text = &remaining_keys[..text_length];
+        let handled_count = if text.is_empty() || starts_with_focus_tab(model, text) {
+            type_ahead(model, &remaining_keys[..1])
         } else if is_paste(model, text) {
-            paste(model, rest)
+            paste(model, remaining_keys)
         } else {
             type_ahead(model, text)
         };
-        rest = &rest[length..];
+        remaining_keys = &remaining_keys[handled_count..];
     }
 }
 
@@ -32,98 +34,120 @@ fn is_line_end(key: &Key) -> bool {
     matches!(key.text(), Some('\r' | '\n'))
 }
 
-fn is_in_value(key: &Key) -> bool {
+fn is_text_except_tab(key: &Key) -> bool {
     key.text().is_some_and(|character| character != '\t')
 }
 
-fn hides_input(model: &Model) -> bool {
+fn is_focus_on_hidden_field(model: &Model) -> bool {
     model.operation.as_ref().is_some_and(|page| page.page.form.hides_input())
 }
 
-/// Whether the first key is a tab that leads to another field. Only a long value, or a later part of one, begins with a
-/// tab.
-fn moves_focus(model: &Model, text: &[Key]) -> bool {
-    let may_be_value = || (hides_input(model) || earlier_part(model).is_some()) && !may_be_typed(text);
-    text.first().is_some_and(|key| key.text() == Some('\t')) && !may_be_value()
-}
-
-fn is_paste(model: &Model, text: &[Key]) -> bool {
-    if !text.iter().any(is_in_value) {
+/// Whether the text starts with a tab that is meant to move the focus. A leading tab is part of a value only if the
+/// text is too long to be typed, and either goes into a hidden field or continues a paste.
+fn starts_with_focus_tab(model: &Model, text: &[Key]) -> bool {
+    if text.first().is_none_or(|key| key.text() != Some('\t')) {
         return false;
     }
-    if earlier_part(model).is_some() {
+    let expects_value = is_focus_on_hidden_field(model) || recent_paste(model).is_some();
+    !expects_value || may_be_typed(text)
+}
+
+/// Whether these characters were pasted instead of typed ahead.
+fn is_paste(model: &Model, text: &[Key]) -> bool {
+    if !text.iter().any(is_text_except_tab) {
+        return false;
+    }
+    if recent_paste(model).is_some() {
         return true;
     }
-    let (line, later_lines) = text.split_at(text.iter().position(is_line_end).map_or(text.len(), |end| end + 1));
+
+    let (first_line, later_lines) = match text.iter().position(is_line_end) {
+        Some(line_end) => text.split_at(line_end + 1),
+        None => text.split_at(text.len()),
+    };
     match keymap::context(model) {
-        // A command only opens a page, and a line is visible, so one line can be taken as it was typed.
+        // One line of any length counts as typed here. That is safe for a command, which only opens a page.
         Context::Line | Context::Lock => !may_be_typed(later_lines),
-        Context::List(_) if opens_line(model, line) => !may_be_typed(later_lines),
-        Context::Change if continues_name(model, line) => !later_lines.is_empty(),
+        Context::List(_) if opens_input_line(model, first_line) => !may_be_typed(later_lines),
+        Context::Change if continues_name(model, first_line) => !later_lines.is_empty(),
         Context::Change if keymap::takes_text(model) && !later_lines.is_empty() => true,
         _ => !may_be_typed(text),
     }
 }
 
-fn earlier_part(model: &Model) -> Option<UnmarkedPaste> {
-    model.unmarked_paste.filter(|paste| (0..NEXT_PART_MS).contains(&model.now_ms.saturating_sub(paste.at_ms)))
+/// The latest unmarked paste, if it is so recent that the current keys are its next part.
+fn recent_paste(model: &Model) -> Option<UnmarkedPaste> {
+    let paste = model.unmarked_paste?;
+    let age_ms = model.now_ms.saturating_sub(paste.at_ms);
+    if (0..NEXT_PART_MS).contains(&age_ms) { Some(paste) } else { None }
 }
 
-/// Whether the keys begin a command or a filter, perhaps on another screen.
-fn opens_line(model: &Model, keys: &[Key]) -> bool {
-    let action = |key: &Key| keymap::binding(&model.options.keys, keymap::context(model), *key).map(|it| it.action);
-    let mut actions = keys.iter().take(2).map(action).skip_while(|action| matches!(action, Some(Action::Tab(_))));
-    matches!(actions.next(), Some(Some(Action::Command | Action::Filter)))
+/// Whether the keys start by opening the command line or the filter, possibly after a digit that switches the screen.
+fn opens_input_line(model: &Model, keys: &[Key]) -> bool {
+    for key in keys.iter().take(2) {
+        match bound_action(model, *key) {
+            Some(Action::Tab(_)) => {}
+            action => return matches!(action, Some(Action::Command | Action::Filter)),
+        }
+    }
+    false
 }
 
-/// Whether the keys are the next letters of the name that the page asks for.
+/// Whether the keys are the next letters of the name that the user has to type to confirm a change.
 fn continues_name(model: &Model, keys: &[Key]) -> bool {
     let Some(page) = &model.operation else { return false };
-    let typed: String = page.confirmation.text().chars().chain(keys.iter().filter_map(|key| key.typed())).collect();
-    page.name_to_confirm().is_some_and(|name| name.starts_with(&typed))
+    let new_letters = keys.iter().filter_map(|key| key.typed());
+    let typed_name: String = page.confirmation.text().chars().chain(new_letters).collect();
+    page.name_to_confirm().is_some_and(|name| name.starts_with(&typed_name))
 }
 
-/// Pastes the keys up to the last character. Returns their number.
+/// Pastes the keys up to the last character that is not a tab. Returns how many keys were pasted.
 fn paste(model: &mut Model, keys: &[Key]) -> usize {
-    let keys = &keys[..keys.iter().rposition(is_in_value).map_or(keys.len(), |last| last + 1)];
-    let follows_line = earlier_part(model).is_some_and(|earlier| earlier.has_line_end);
+    let keys = match keys.iter().rposition(is_text_except_tab) {
+        Some(last_character) => &keys[..=last_character],
+        None => keys,
+    };
+    let follows_line_end = recent_paste(model).is_some_and(|paste| paste.has_line_end);
+
+    // Reserve the maximum size, so that growing the string leaves no copy of a secret value on the heap.
     let mut text = String::with_capacity(keys.len() * 4 + 1);
-    // Fields that show their text refuse several lines, and must refuse each later line of the same paste.
-    if follows_line && !hides_input(model) {
+    // Visible fields refuse text with several lines. The added line end makes them refuse the later parts of it too.
+    if follows_line_end && !is_focus_on_hidden_field(model) {
         text.push('\r');
     }
-    // A value with a key that is no character is refused as binary, because the terminal's bytes for it are lost.
+    // The original bytes of a key that is not a character are lost. The replacement character marks the value as
+    // binary, so that it is refused.
     text.extend(keys.iter().map(|key| key.text().unwrap_or(char::REPLACEMENT_CHARACTER)));
-    let has_line_end = follows_line || keys.iter().any(is_line_end);
+
+    let has_line_end = follows_line_end || keys.iter().any(is_line_end);
     model.unmarked_paste = Some(UnmarkedPaste { at_ms: model.now_ms, has_line_end });
-    super::paste(model, Confidential::new(text.into_bytes()));
+    super::handle_paste(model, Confidential::new(text.into_bytes()));
     keys.len()
 }
 
-/// Presses the keys, except those that confirm. Returns their number.
+/// Handles the keys as if they were typed, but refuses those that would confirm something. Returns the number of keys.
 fn type_ahead(model: &mut Model, keys: &[Key]) -> usize {
-    const REFUSED: &str = "fast input is treated as a paste: press the key again";
+    const REFUSAL: &str = "fast input is treated as a paste: press the key again";
     for key in keys {
-        if !confirms(model, *key) {
-            super::pressed(model, *key);
+        if !is_confirmation(model, *key) {
+            super::handle_user_key(model, *key);
         } else if keymap::context(model) == Context::Change {
-            operation::refuse(model, REFUSED);
+            operation::show_warning(model, REFUSAL);
         } else {
-            model.show_message(Level::Warn, REFUSED);
+            model.show_message(Level::Warn, REFUSAL);
         }
     }
     keys.len()
 }
 
-/// Whether the key changes the cluster, shows a key or a token, or replaces the clipboard.
-fn confirms(model: &Model, key: Key) -> bool {
+/// Whether the key would change the cluster, reveal a key or a token, or replace the clipboard.
+fn is_confirmation(model: &Model, key: Key) -> bool {
     if key.typed().is_some() && keymap::takes_text(model) {
         return false;
     }
-    let context = keymap::context(model);
-    match keymap::binding(&model.options.keys, context, key).map(|binding| binding.action) {
+    match bound_action(model, key) {
         Some(Action::Run | Action::Copy | Action::Change(OperationId::PauseOrResumeRotation)) => true,
-        Some(Action::Accept) if context == Context::Change => {
+        Some(Action::Accept) if keymap::context(model) == Context::Change => {
             model.operation.as_ref().is_some_and(|page| page.name_to_confirm().is_some())
         }
         _ => false,

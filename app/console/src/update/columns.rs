@@ -14,26 +14,27 @@ pub fn open(model: &mut Model) {
     model.overlay = Some(Overlay::Columns(Columns { list, titles, at: 0 }));
 }
 
-pub fn key(model: &mut Model, action: Option<Action>) {
+/// Handles a key in the dialog that lists the columns.
+pub fn handle_key(model: &mut Model, action: Option<Action>) {
     let Some(Overlay::Columns(columns)) = &mut model.overlay else { return };
-    let id = columns.list;
-    let at = columns.at;
-    let count = columns.titles.len();
+    let list = columns.list;
+    let selected = columns.at;
     match action {
-        Some(Action::Down) => columns.at = (at + 1).min(count - 1),
-        Some(Action::Up) => columns.at = at.saturating_sub(1),
+        Some(Action::Down) => columns.at = (selected + 1).min(columns.titles.len() - 1),
+        Some(Action::Up) => columns.at = selected.saturating_sub(1),
         Some(Action::Back) => model.overlay = None,
         Some(Action::Open) => {
-            model.list_mut(id).toggle_sort(Sort::Column(at));
+            model.list_mut(list).toggle_sort(Sort::Column(selected));
             model.needs(Rebuild::Rows);
         }
-        // The first column names the row, so it always stays.
-        Some(Action::Toggle) if at > 0 => {
-            let title = columns.titles[at].clone();
-            let hidden = model.hidden_columns.entry(id).or_default();
-            match hidden.iter().position(|known| *known == title) {
-                Some(known) => drop(hidden.remove(known)),
-                None => hidden.push(title),
+        // The first column identifies the row, so it cannot be hidden.
+        Some(Action::Toggle) if selected > 0 => {
+            let title = columns.titles[selected].clone();
+            let hidden_titles = model.hidden_columns.entry(list).or_default();
+            if let Some(index) = hidden_titles.iter().position(|hidden_title| *hidden_title == title) {
+                hidden_titles.remove(index);
+            } else {
+                hidden_titles.push(title);
             }
         }
         _ => {}

@@ -1,4 +1,4 @@
-//! Opens the help, which the table of keys provides.
+//! Builds the help page from the key bindings.
 
 use crate::keymap::{self, Action, Binding, Offer};
 use crate::model::overlay::TextPage;
@@ -27,10 +27,12 @@ impl Group {
     }
 }
 
-/// `None` for a key that needs no line of its own.
-fn group(binding: &Binding) -> Option<Group> {
+/// Returns the section of the help that lists a binding, or `None` if the binding is not listed.
+fn group_of(binding: &Binding) -> Option<Group> {
+    if binding.writes {
+        return Some(Group::Change);
+    }
     Some(match binding.action {
-        _ if binding.writes => Group::Change,
         Action::Tab(_) | Action::Help | Action::QuitHint | Action::Redraw => return None,
         Action::Command
         | Action::Filter
@@ -74,7 +76,7 @@ const SYMBOLS: [(&str, Tone, &str); 8] = [
     (symbol::UNVERIFIED, Tone::Accent, "not verified"),
     (symbol::NOTHING, Tone::Dim, "none, or ended"),
 ];
-const SYMBOL_COLUMN: usize = 19;
+const LEGEND_COLUMN_WIDTH: usize = 19;
 
 const COMMANDS: [(&str, &str); 6] = [
     (":db_pass", "go to a name"),
@@ -85,7 +87,7 @@ const COMMANDS: [(&str, &str); 6] = [
     (":ro :rw :ctx", "read-only, read-write, switch cluster"),
 ];
 
-const WORDS: [(&str, &str); 4] = [
+const TERMS: [(&str, &str); 4] = [
     ("verified", "the worker's file matches the stored value"),
     ("read", "the task's program has opened the file"),
     ("kept", "an old version that you can roll back to with b"),
@@ -94,24 +96,26 @@ const WORDS: [(&str, &str); 4] = [
 
 /// The space between two columns.
 const GAP: usize = 2;
-/// The least width of a column.
-const COLUMN_MIN: usize = 56;
+const COLUMN_WIDTH_MIN: usize = 56;
 
-/// Keys or a word, and what they mean.
+/// One entry of the help: keys, a command or a term, and its meaning.
 struct Entry {
     term: String,
     meaning: Text,
 }
 
 impl Entry {
-    fn of_offer(Offer { keys, binding }: &Offer) -> Self {
-        let term = match keymap::menu_key(binding) {
-            _ if !keys.is_empty() => keys.iter().map(|key| key.name()).collect::<Vec<_>>().join(" "),
-            Some(letter) => format!(". {}", letter.name()),
-            None => ".".to_owned(),
+    /// Describes an action. One that has no key of its own is listed with its way through the `.` menu.
+    fn from_offer(Offer { keys, binding }: &Offer) -> Self {
+        let term = if !keys.is_empty() {
+            keys.iter().map(|key| key.name()).collect::<Vec<_>>().join(" ")
+        } else if let Some(menu_key) = keymap::menu_key(binding) {
+            format!(". {}", menu_key.name())
+        } else {
+            ".".to_owned()
         };
-        let word = if binding.word.is_empty() { Text::default() } else { strong(format!("{}: ", binding.word)) };
-        Self { term, meaning: word + plain(binding.help) }
+        let label = if binding.word.is_empty() { Text::default() } else { strong(format!("{}: ", binding.word)) };
+        Self { term, meaning: label + plain(binding.help) }
     }
 
     fn new((term, meaning): (&str, &str)) -> Self {
@@ -119,79 +123,84 @@ impl Entry {
     }
 }
 
-/// Shows what the symbols mean, every key that works here in groups, and what the words on the screens mean.
+/// Opens the help. It explains the symbols, every key that works here, the commands, and the terms on the screens.
 pub fn open(model: &mut Model) {
     let offers = keymap::offers(model, keymap::context(model));
-    let width = usize::from(model.size.width.saturating_sub(2));
     let mut sections = Vec::new();
-    for wanted in [Group::Change, Group::Look, Group::Find, Group::Move] {
-        let of_group = offers.iter().filter(|offer| group(offer.binding) == Some(wanted));
-        let mut entries: Vec<Entry> = of_group.map(Entry::of_offer).collect();
-        if wanted == Group::Move {
+    for group in [Group::Change, Group::Look, Group::Find, Group::Move] {
+        let offers_of_group = offers.iter().filter(|offer| group_of(offer.binding) == Some(group));
+        let mut entries: Vec<Entry> = offers_of_group.map(Entry::from_offer).collect();
+        if group == Group::Move {
             entries.insert(0, Entry::new(("1 to 9", "switch between the main screens")));
         }
-        sections.push((wanted.title(), entries));
+        sections.push((group.title(), entries));
     }
     sections.push(("Commands", COMMANDS.map(Entry::new).into()));
-    sections.push(("Terms", WORDS.map(Entry::new).into()));
+    sections.push(("Terms", TERMS.map(Entry::new).into()));
     sections.retain(|(_, entries)| !entries.is_empty());
+
+    let width = usize::from(model.size.width.saturating_sub(2));
     let grid = Grid::new(width, sections.iter().flat_map(|(_, entries)| entries));
     let mut lines = legend(width);
     for (title, entries) in &sections {
+        lines.push(Text::default());
         lines.push(strong(*title));
         lines.extend(grid.lines(entries));
-        lines.push(Text::default());
     }
-    lines.pop();
     model.overlay = Some(Overlay::Page(TextPage::new("Symbols and keys", lines)));
 }
 
-/// The symbols in as many columns as fit, and an empty line.
+/// Lists the symbols and their meanings, in as many columns as fit into `width`.
 fn legend(width: usize) -> Vec<Text> {
     let mut lines = Vec::new();
-    for symbols in SYMBOLS.chunks((width / SYMBOL_COLUMN).max(1)) {
+    for symbols in SYMBOLS.chunks((width / LEGEND_COLUMN_WIDTH).max(1)) {
         let mut line = Text::default();
         for (symbol, tone, meaning) in symbols {
-            line = line + (styled(*symbol, *tone) + plain(format!(" {meaning}"))).padded(SYMBOL_COLUMN);
+            let entry = styled(*symbol, *tone) + plain(format!(" {meaning}"));
+            line = line + entry.padded(LEGEND_COLUMN_WIDTH);
         }
         lines.push(line);
     }
-    lines.push(Text::default());
     lines
 }
 
-/// The columns that all sections share.
+/// The layout of the columns, which is the same for all sections.
 struct Grid {
-    columns: usize,
+    column_count: usize,
     column_width: usize,
-    /// With the space before the meaning.
+    /// The width of the widest term, including the gap before its meaning.
     term_width: usize,
 }
 
 impl Grid {
     fn new<'a>(width: usize, entries: impl Iterator<Item = &'a Entry>) -> Self {
-        let columns = (width / COLUMN_MIN).max(1);
-        let widest = entries.map(|entry| entry.term.len()).max().unwrap_or(0);
-        Self { columns, column_width: (width + GAP) / columns, term_width: widest + GAP }
+        let column_count = (width / COLUMN_WIDTH_MIN).max(1);
+        let widest_term = entries.map(|entry| entry.term.len()).max().unwrap_or(0);
+        Self { column_count, column_width: (width + GAP) / column_count, term_width: widest_term + GAP }
     }
 
-    /// Fills the columns from the top, one after the other.
+    /// Lays out the entries of one section. Each column is filled from top to bottom before the next one starts.
     fn lines(&self, entries: &[Entry]) -> Vec<Text> {
+        let entries_per_column = entries.len().div_ceil(self.column_count);
         let mut lines = Vec::new();
-        for (at, column) in entries.chunks(entries.len().div_ceil(self.columns)).enumerate() {
-            let texts: Vec<Text> = column.iter().flat_map(|entry| self.entry_lines(entry)).collect();
-            lines.resize(lines.len().max(texts.len()), Text::default());
-            for (line, text) in lines.iter_mut().zip(texts) {
-                *line = std::mem::take(line).padded(at * self.column_width) + text;
+        for (column_index, column) in entries.chunks(entries_per_column).enumerate() {
+            let column_lines: Vec<Text> = column.iter().flat_map(|entry| self.entry_lines(entry)).collect();
+            lines.resize(lines.len().max(column_lines.len()), Text::default());
+            for (line, column_line) in lines.iter_mut().zip(column_lines) {
+                *line = std::mem::take(line).padded(column_index * self.column_width) + column_line;
             }
         }
         lines
     }
 
+    /// Wraps the meaning of an entry to the width of a column, and puts the term before its first line.
     fn entry_lines(&self, entry: &Entry) -> Vec<Text> {
-        let room = self.column_width.saturating_sub(self.term_width + GAP).max(1);
-        let mut term = key_text(&entry.term);
-        let parts = wrapped(&entry.meaning, room).into_iter();
-        parts.map(|part| std::mem::take(&mut term).padded(self.term_width) + part).collect()
+        let meaning_width = self.column_width.saturating_sub(self.term_width + GAP).max(1);
+        let mut lines = Vec::new();
+        for meaning_line in wrapped(&entry.meaning, meaning_width) {
+            let term = if lines.is_empty() { key_text(&entry.term) } else { Text::default() };
+            lines.push(term.padded(self.term_width) + meaning_line);
+        }
+        lines
     }
 }

@@ -9,7 +9,7 @@ use wardroom_view::managers::Quorum;
 use wardroom_view::{members, sources};
 
 use super::operation;
-use super::{actions, rebuild_rows};
+use super::{actions, bound_action, rebuild_rows};
 use crate::effect::{Effect, RequestId};
 use crate::input::{Code, Key, key};
 use crate::keymap::{self, Action, Context};
@@ -23,97 +23,102 @@ use crate::model::{Dirty, History, Level, Link, Model, Rebuild};
 use crate::rows::lesson::facts;
 use crate::widgets::Text;
 
-/// The pause after a key that the coach presses, so that its effect can be seen. Longer than the time for which a new
-/// plan has to be shown.
-const KEY_MS: i64 = 700;
-/// The pause between two letters of a text that the coach types.
-const LETTER_MS: i64 = 30;
-/// The default of a new cluster.
-const HEARTBEAT_MS: u64 = 5_000;
-/// The managers and workers of the cluster that lessons are written for.
+/// The pause after each step of a demonstration, so that the user can see its effect. It must be longer than the time
+/// for which a new plan has to be on the screen before it can be confirmed.
+const STEP_PAUSE_MS: i64 = 700;
+/// The pause between two letters of a text that a demonstration types.
+const LETTER_PAUSE_MS: i64 = 30;
+/// The heartbeat interval of a new cluster.
+const DEFAULT_HEARTBEAT_MS: u64 = 5_000;
+/// The numbers of managers and workers in the cluster that lessons are written for.
 const MANAGERS: usize = 3;
 const WORKERS: usize = 2;
-const PREPARING: &str = "this lesson is still being prepared: try again in a moment";
+const STILL_PREPARING: &str = "this lesson is still being prepared: try again in a moment";
 
-/// Opens the lesson and the page that the console was started with.
-pub fn open(model: &mut Model, finished: BTreeSet<String>) {
-    model.finished_lessons = finished;
-    if let Some(opened) = model.options.lesson.take() {
-        set_lesson(model, opened, LessonStage::Starting);
-        fit(model);
+/// Opens the lesson and the notice that the console was started with, if any.
+pub fn open(model: &mut Model, finished_lessons: BTreeSet<String>) {
+    model.finished_lessons = finished_lessons;
+    if let Some(lesson) = model.options.lesson.take() {
+        set_lesson(model, lesson, LessonStage::Starting);
+        fit_screen(model);
     }
-    let lines = std::mem::take(&mut model.options.notice);
-    if !lines.is_empty() {
-        for line in &lines {
+
+    let notice = std::mem::take(&mut model.options.notice);
+    if !notice.is_empty() {
+        for line in &notice {
             model.show_message(Level::Info, line);
         }
-        let lines = lines.into_iter().map(Text::from).collect();
+        let lines = notice.into_iter().map(Text::from).collect();
         model.overlay = Some(Overlay::Page(TextPage::new("Others can watch this demo", lines)));
     }
 }
 
-/// `:learn`, `:learn 5`, `:learn list`, `:learn off`.
-pub fn command(model: &mut Model, words: &[&str]) {
-    if matches!(words, ["list" | "--list"]) {
-        return list(model);
+/// Runs `:learn`, `:learn 5`, `:learn list` or `:learn off`. `args` are the arguments after `learn`.
+pub fn run_command(model: &mut Model, args: &[&str]) {
+    if matches!(args, ["list" | "--list"]) {
+        return show_lesson_list(model);
     }
     if !model.is_demo || model.read_only() {
         return model.show_message(Level::Info, "lessons need their own cluster: run `wardroom learn` in a shell");
     }
-    let opened = match words {
-        // While the commands of a lesson run, another lesson cannot begin.
-        ["off"] if !is_preparing(model) => {
-            model.lesson_state = None;
-            return fit(model);
-        }
-        [] => Some(next_after(&model.finished_lessons)),
-        [number] => number.parse().ok().and_then(opened),
-        _ => None,
-    };
     if is_preparing(model) {
-        return model.show_message(Level::Info, PREPARING);
+        return model.show_message(Level::Info, STILL_PREPARING);
     }
-    let nodes = || model.cluster.nodes.values().filter(|node| !node.has_left());
-    let count = |role: Role| nodes().filter(|node| node.role() == role).count();
-    if count(Role::Manager) != MANAGERS || count(Role::Worker) != WORKERS {
+    if args == ["off"] {
+        model.lesson_state = None;
+        return fit_screen(model);
+    }
+    if count_nodes(&model.cluster, Role::Manager) != MANAGERS || count_nodes(&model.cluster, Role::Worker) != WORKERS {
         let text = "lessons need three managers and two workers: run `wardroom learn` in a shell";
         return model.show_message(Level::Warn, text);
     }
-    let Some(opened) = opened else {
+
+    let lesson = match args {
+        [] => Some(next_after(&model.finished_lessons)),
+        [number] => number.parse().ok().and_then(built_in_lesson),
+        _ => None,
+    };
+    let Some(lesson) = lesson else {
         let text = format!("type `learn` and a number from 1 to {}, `learn list` or `learn off`", LESSONS.len());
         return model.show_message(Level::Warn, text);
     };
-    set_lesson(model, opened, LessonStage::Confirming);
-    fit(model);
+    set_lesson(model, lesson, LessonStage::Confirming);
+    fit_screen(model);
 }
 
-fn list(model: &mut Model) {
+/// Counts the nodes with this role that have not left the cluster.
+fn count_nodes(view: &ClusterView, role: Role) -> usize {
+    view.nodes.values().filter(|node| !node.has_left() && node.role() == role).count()
+}
+
+fn show_lesson_list(model: &mut Model) {
     let table = table(&model.finished_lessons).render();
     let text = format!("{table}\n{}\nType :learn and a number to open a lesson.", route());
     model.overlay = Some(Overlay::Page(TextPage::new("Lessons", text.lines().map(Text::from).collect())));
 }
 
+/// Makes this lesson the current one. Keys of earlier releases in it are translated to the current keys.
 fn set_lesson(model: &mut Model, mut opened: Opened, stage: LessonStage) {
     keymap::former::translate(&mut opened.lesson);
     model.lesson_state = Some(Box::new(LessonState::new(opened, stage)));
 }
 
-fn opened(number: usize) -> Option<Opened> {
+fn built_in_lesson(number: usize) -> Option<Opened> {
     numbered(number).map(|lesson| Opened { lesson, number: Some(number) })
 }
 
-/// Applies a key that the user has pressed. Returns false if it is none of the coach's.
-pub fn pressed(model: &mut Model, key: Key) -> bool {
-    let Some(lesson_state) = &mut model.lesson_state else { return restore_samples(model, key) };
-    // The user goes on alone.
+/// Handles the function keys that control a lesson or reset a demo. Returns false for any other key.
+pub fn handle_key(model: &mut Model, key: Key) -> bool {
+    let Some(lesson_state) = &mut model.lesson_state else { return handle_demo_reset_key(model, key) };
+    // Any key of the user stops a running demonstration.
     lesson_state.typing.clear();
-    let Code::F(number) = key.code else { return false };
-    match number {
-        1 => lesson_state.shows_hint = !lesson_state.shows_hint,
-        2 => show(model),
-        3 => next(model),
-        4 => begin(model),
-        5 => {
+
+    match key.code {
+        Code::F(1) => lesson_state.shows_hint = !lesson_state.shows_hint,
+        Code::F(2) => demonstrate_goal(model),
+        Code::F(3) => open_next_lesson(model),
+        Code::F(4) => prepare_lesson(model),
+        Code::F(5) => {
             lesson_state.is_hidden = !lesson_state.is_hidden;
             if lesson_state.is_hidden {
                 model.show_message(Level::Info, "F5 shows the lesson again");
@@ -121,103 +126,125 @@ pub fn pressed(model: &mut Model, key: Key) -> bool {
         }
         _ => return false,
     }
-    fit(model);
+    fit_screen(model);
     true
 }
 
-/// Brings a demo back to its samples when F4 is pressed twice. Returns false for any other key.
-fn restore_samples(model: &mut Model, key: Key) -> bool {
-    let is_wanted = key.code == Code::F(4) && model.is_demo && !model.read_only() && model.lock.is_none();
-    model.demo_reset = match model.demo_reset {
-        running @ DemoReset::Running(_) => running,
-        _ if !is_wanted => DemoReset::No,
-        DemoReset::No => {
-            model.show_message(
-                Level::Warn,
-                "press F4 again to remove everything from this demo and recreate its samples",
-            );
-            DemoReset::Asked
+/// Resets a demo to its samples when F4 is pressed twice in a row. Returns false for any other key.
+fn handle_demo_reset_key(model: &mut Model, key: Key) -> bool {
+    let is_reset_key = key.code == Code::F(4) && model.is_demo && !model.read_only() && model.lock.is_none();
+    match model.demo_reset {
+        DemoReset::Idle if is_reset_key => {
+            let text = "press F4 again to remove everything from this demo and recreate its samples";
+            model.show_message(Level::Warn, text);
+            model.demo_reset = DemoReset::AwaitingConfirmation;
         }
-        DemoReset::Asked => {
+        DemoReset::AwaitingConfirmation if is_reset_key => {
             let request_id = model.request_id();
-            model.effects.push(Effect::Lesson(request_id, Request::Samples { before: reset(&model.cluster) }));
+            let request = Request::Samples { before: reset_commands(&model.cluster) };
+            model.effects.push(Effect::Lesson(request_id, request));
             model.show_message(Level::Info, "the samples are being created");
-            DemoReset::Running(request_id)
+            model.demo_reset = DemoReset::Running(request_id);
         }
-    };
-    is_wanted
+        DemoReset::AwaitingConfirmation => model.demo_reset = DemoReset::Idle,
+        DemoReset::Idle | DemoReset::Running(_) => {}
+    }
+    is_reset_key
 }
 
-/// Types the keys that reach the current goal, or says that there is nothing to press.
-fn show(model: &mut Model) {
+/// Queues the keys that reach the current goal, or says that there is nothing to press.
+fn demonstrate_goal(model: &mut Model) {
+    let esc_count = esc_presses_to_close_pages(model);
     let Some(lesson_state) = &mut model.lesson_state else { return };
     let Some(steps) = lesson_state.goal().map(|goal| goal.show.clone()) else { return };
     if steps.is_empty() {
         return model.show_message(Level::Info, "this goal has no keys to demonstrate; its hint says what to do");
     }
-    // An open page would take the keys.
-    let asks_first = model.operation.as_ref().is_some_and(|page| page.asks_before_leaving());
-    let pages = usize::from(model.overlay.is_some()) + usize::from(model.operation.is_some()) + usize::from(asks_first);
-    lesson_state.typing = std::iter::repeat_n((key(Code::Esc), KEY_MS), pages).collect();
+
+    // Close the open pages first, because they would receive the keys.
+    lesson_state.typing = std::iter::repeat_n((key(Code::Esc), STEP_PAUSE_MS), esc_count).collect();
     for step in &steps {
         let keys = file::keys(step);
-        let last = keys.len() - 1;
-        let timed = keys.into_iter().enumerate().map(|(at, key)| (key, if at == last { KEY_MS } else { LETTER_MS }));
-        lesson_state.typing.extend(timed);
+        let last_index = keys.len() - 1;
+        for (index, key) in keys.into_iter().enumerate() {
+            let pause_ms = if index == last_index { STEP_PAUSE_MS } else { LETTER_PAUSE_MS };
+            lesson_state.typing.push_back((key, pause_ms));
+        }
     }
-    lesson_state.typed_at_ms = model.now_ms;
+    lesson_state.next_key_at_ms = model.now_ms;
 }
 
-/// Whether the demo is being emptied and filled. A second lesson would mix its commands with those of the first.
+/// Returns how often `esc` has to be pressed to close the overlay and the page of an operation.
+fn esc_presses_to_close_pages(model: &Model) -> usize {
+    let mut presses = match &model.operation {
+        Some(page) if page.warns_before_leaving() => 2,
+        Some(_) => 1,
+        None => 0,
+    };
+    if model.overlay.is_some() {
+        presses += 1;
+    }
+    presses
+}
+
+/// Whether the demo is being emptied and refilled. No other lesson may start meanwhile, or their commands would mix.
 fn is_preparing(model: &Model) -> bool {
-    let prepares = |lesson_state: &LessonState| match lesson_state.stage {
+    if matches!(model.demo_reset, DemoReset::Running(_)) {
+        return true;
+    }
+    let Some(lesson_state) = &model.lesson_state else { return false };
+    match lesson_state.stage {
         LessonStage::Preparing(_) => true,
         LessonStage::CatchingUp(index) => model.cluster.index < index,
         _ => false,
-    };
-    matches!(model.demo_reset, DemoReset::Running(_)) || model.lesson_state.as_deref().is_some_and(prepares)
+    }
 }
 
-fn next(model: &mut Model) {
+/// Opens the next built-in lesson. After the last one, or after a trainer's own lesson, opens the first one.
+fn open_next_lesson(model: &mut Model) {
     if is_preparing(model) {
-        return model.show_message(Level::Info, PREPARING);
+        return model.show_message(Level::Info, STILL_PREPARING);
     }
     let Some(lesson_state) = &model.lesson_state else { return };
-    // The user has agreed already that lessons empty this demo.
-    let is_agreed = lesson_state.stage != LessonStage::Confirming;
-    let number = lesson_state.number.map_or(1, |number| number % LESSONS.len() + 1);
-    if let Some(opened) = opened(number) {
-        set_lesson(model, opened, LessonStage::Confirming);
-        if is_agreed {
-            begin(model);
+    // The user has to confirm only once that lessons empty this demo.
+    let is_confirmed = lesson_state.stage != LessonStage::Confirming;
+    let next_number = lesson_state.number.unwrap_or(0) % LESSONS.len() + 1;
+    if let Some(lesson) = built_in_lesson(next_number) {
+        set_lesson(model, lesson, LessonStage::Confirming);
+        if is_confirmed {
+            prepare_lesson(model);
         }
     }
 }
 
-/// Empties the demo, and creates the lesson's starting state.
-fn begin(model: &mut Model) {
+/// Empties the demo, and creates the starting state of the current lesson.
+fn prepare_lesson(model: &mut Model) {
     if model.lock.is_some() {
-        return model
-            .show_message(Level::Warn, "the cluster is locked: unlock it first, or quit and start the lesson again");
+        let text = "the cluster is locked: unlock it first, or quit and start the lesson again";
+        return model.show_message(Level::Warn, text);
     }
     if is_preparing(model) {
-        return model.show_message(Level::Info, PREPARING);
+        return model.show_message(Level::Info, STILL_PREPARING);
     }
+
     let request_id = model.request_id();
     let Some(lesson_state) = &mut model.lesson_state else { return };
-    let is_new = lesson_state.stage == LessonStage::Starting;
+    let is_new_cluster = lesson_state.stage == LessonStage::Starting;
     lesson_state.stage = LessonStage::Preparing(request_id);
-    // The index is known once the demo is prepared.
-    lesson_state.earlier_index = u64::MAX;
+    // The real index is known once the demo is prepared. Until then, no change belongs to the lesson.
+    lesson_state.start_index = u64::MAX;
     lesson_state.reached = 0;
     lesson_state.shows_hint = false;
-    let lines = reset(&model.cluster).into_iter().chain(lesson_state.lesson.start.iter().cloned()).collect();
+
+    let mut lines = reset_commands(&model.cluster);
+    lines.extend(lesson_state.lesson.start.iter().cloned());
     let request = Request::Prepare { files: lesson_state.lesson.files.clone(), lines };
     model.effects.push(Effect::Lesson(request_id, request));
-    if is_new {
+    if is_new_cluster {
         return;
     }
-    // What was open belongs to the state that is being removed.
+
+    // Close all pages and screens, because they refer to objects that are being removed.
     model.overlay = None;
     model.operation = None;
     model.history = History::default();
@@ -225,84 +252,128 @@ fn begin(model: &mut Model) {
     model.needs(Rebuild::Rows);
 }
 
-/// The commands that end all faults, and remove everything that lessons create.
-fn reset(view: &ClusterView) -> Vec<Line> {
-    let line = |outcome, words: Vec<&str>| Line { words: words.into_iter().map(str::to_owned).collect(), outcome };
-    let mut lines = Vec::new();
-    for node in view.nodes.values() {
-        let name = node.hostname.as_str();
-        let is_lost = view.lost_managers.contains_key(&node.id) || node.state() != NodeState::Ready;
-        let has_disk_problem = view.managers.get(&node.id).is_some_and(|status| !status.troubles.is_empty());
-        let ends = [("start", is_lost), ("thaw", is_lost), ("join", is_lost), ("free-disk", has_disk_problem)];
-        // Only the right one of these is accepted.
-        let ends = ends.into_iter().filter(|(_, applies)| *applies);
-        lines.extend(ends.map(|(end, _)| line(Outcome::Any, vec!["demo", "fault", end, name])));
-    }
+/// Returns the commands that end all faults, restore the settings, and remove everything that lessons create.
+fn reset_commands(view: &ClusterView) -> Vec<Line> {
+    let mut lines = fault_recovery_commands(view);
+
     for node in view.nodes.values().filter(|node| node.availability() != Availability::Active) {
-        lines.push(line(Outcome::Success, vec!["node", "update", "--availability", "active", &node.id]));
+        lines.push(command_line(Outcome::Success, &["node", "update", "--availability", "active", &node.id]));
     }
     if let Some(cluster) = &view.cluster {
-        let settings = [
-            (cluster.autolock, "--autolock=false"),
-            (cluster.heartbeat_ms != HEARTBEAT_MS, "--dispatcher-heartbeat=5s"),
-        ];
-        let changed = settings.into_iter().filter(|(is_changed, _)| *is_changed);
-        lines.extend(changed.map(|(_, setting)| line(Outcome::Success, vec!["swarm", "update", setting])));
+        if cluster.autolock {
+            lines.push(command_line(Outcome::Success, &["swarm", "update", "--autolock=false"]));
+        }
+        if cluster.heartbeat_ms != DEFAULT_HEARTBEAT_MS {
+            lines.push(command_line(Outcome::Success, &["swarm", "update", "--dispatcher-heartbeat=5s"]));
+        }
     }
+
     let operators = view.operators.values().filter(|operator| operator.name != WATCHER);
-    let groups: [(&[&str], Vec<&str>); 5] = [
+    let removals: [(&[&str], Vec<&str>); 5] = [
         (&["service", "rm"], view.services.keys().map(String::as_str).collect()),
         (&["secret", "rm"], view.secrets.keys().map(String::as_str).collect()),
         (&["source", "rm"], view.sources.values().map(sources::name).collect()),
         (&["operator", "rm", "--yes"], operators.map(|operator| operator.id.as_str()).collect()),
         (&["team", "rm"], wardroom_view::access::teams(view).iter().map(|team| team.name.as_str()).collect()),
     ];
-    let groups = groups.into_iter().filter(|(_, ids)| !ids.is_empty());
-    lines.extend(groups.map(|(command, ids)| line(Outcome::Success, [command, &ids].concat())));
+    for (command, objects) in removals {
+        if !objects.is_empty() {
+            lines.push(command_line(Outcome::Success, &[command, &objects].concat()));
+        }
+    }
     lines
 }
 
-/// The demo is prepared, or the lesson is recorded as finished.
-pub fn prepared(model: &mut Model, request_id: RequestId, response: Result<u64, RequestError>) {
+/// Returns the commands that end the simulated faults of all nodes.
+fn fault_recovery_commands(view: &ClusterView) -> Vec<Line> {
+    let mut lines = Vec::new();
+    for node in view.nodes.values() {
+        let is_unreachable = view.lost_managers.contains_key(&node.id) || node.state() != NodeState::Ready;
+        if is_unreachable {
+            // The view does not say which fault the node has, so try every recovery. The wrong ones are refused.
+            for recovery in ["start", "thaw", "join"] {
+                lines.push(command_line(Outcome::Any, &["demo", "fault", recovery, &node.hostname]));
+            }
+        }
+        let has_disk_problem = view.managers.get(&node.id).is_some_and(|status| !status.troubles.is_empty());
+        if has_disk_problem {
+            lines.push(command_line(Outcome::Any, &["demo", "fault", "free-disk", &node.hostname]));
+        }
+    }
+    lines
+}
+
+fn command_line(expected_outcome: Outcome, args: &[&str]) -> Line {
+    Line { words: args.iter().map(|arg| (*arg).to_owned()).collect(), outcome: expected_outcome }
+}
+
+/// Handles the result of a request that has prepared a lesson, reset the demo, or recorded a lesson as finished.
+pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<u64, RequestError>) {
     if model.demo_reset == DemoReset::Running(request_id) {
-        model.demo_reset = DemoReset::No;
+        model.demo_reset = DemoReset::Idle;
         if response.is_ok() {
             model.show_message(Level::Good, "the samples have been restored");
         }
     }
-    let waits =
-        model.lesson_state.as_mut().filter(|lesson_state| lesson_state.stage == LessonStage::Preparing(request_id));
-    match (waits, response) {
-        (Some(lesson_state), Ok(index)) => {
-            lesson_state.stage = LessonStage::CatchingUp(index);
-            lesson_state.earlier_index = index;
+
+    if let Some(lesson_state) = &mut model.lesson_state
+        && lesson_state.stage == LessonStage::Preparing(request_id)
+    {
+        match response {
+            Ok(index) => {
+                lesson_state.stage = LessonStage::CatchingUp(index);
+                lesson_state.start_index = index;
+            }
+            Err(error) => {
+                lesson_state.stage = LessonStage::Failed(error.to_string());
+                lesson_state.start_index = 0;
+            }
         }
-        (Some(lesson_state), Err(error)) => {
-            lesson_state.stage = LessonStage::Failed(error.to_string());
-            lesson_state.earlier_index = 0;
-        }
-        (None, Err(error)) => model.show_message(Level::Warn, error.to_string()),
-        (None, Ok(_)) => {}
+    } else if let Err(error) = response {
+        model.show_message(Level::Warn, error.to_string());
     }
     model.wants_frame(Dirty::Now);
 }
 
-/// Checks the current goal. Must be called after every message.
-pub fn observe(model: &mut Model) {
+/// Advances the lesson to its next stage or goal, if the cluster is ready for that. Must be called after every message.
+pub fn check_progress(model: &mut Model) {
     let Some(mut lesson_state) = model.lesson_state.take() else { return };
-    let before = (lesson_state.stage.clone(), lesson_state.reached);
-    let source = facts(model);
-    let mut begins = false;
+    let should_prepare = lesson_state.stage == LessonStage::Starting && is_cluster_ready(model);
+    let previous_stage = lesson_state.stage.clone();
+    let previous_goal_count = lesson_state.reached;
+
+    advance(model, &mut lesson_state);
+    let has_advanced = lesson_state.stage != previous_stage || lesson_state.reached != previous_goal_count;
+    if has_advanced
+        && lesson_state.stage == LessonStage::Ended
+        && let Some(number) = lesson_state.number
+    {
+        record_as_finished(model, number);
+    }
+    model.lesson_state = Some(lesson_state);
+
+    if should_prepare {
+        prepare_lesson(model);
+    }
+    if has_advanced || should_prepare {
+        model.wants_frame(Dirty::Now);
+    }
+}
+
+/// Starts a prepared lesson once the view has caught up, or moves a running lesson past every goal that is reached.
+fn advance(model: &Model, lesson_state: &mut LessonState) {
+    let fact_source = facts(model);
+    // A page accepts no keys while its change is running, so the user could not start on the next goal yet.
+    let is_change_running = model.operation.as_ref().is_some_and(|page| page.sent.is_some());
     match lesson_state.stage {
-        LessonStage::Starting => begins = is_ready(model),
-        LessonStage::CatchingUp(index) if model.cluster.index >= index && is_ready(model) => {
-            lesson_state.lesson.goals.iter_mut().for_each(|goal| goal.begin(&source));
+        LessonStage::CatchingUp(index) if model.cluster.index >= index && is_cluster_ready(model) => {
+            for goal in &mut lesson_state.lesson.goals {
+                goal.begin(&fact_source);
+            }
             lesson_state.stage = LessonStage::Running;
         }
-        // A page takes no keys until its change has been answered, so the next goal could not be begun.
-        LessonStage::Running if model.operation.as_ref().is_some_and(|page| page.sent.is_some()) => {}
-        LessonStage::Running if model.link == Link::Live => {
-            while lesson_state.goal().is_some_and(|goal| goal.until.holds(&source)) {
+        LessonStage::Running if model.link == Link::Live && !is_change_running => {
+            while lesson_state.goal().is_some_and(|goal| goal.until.holds(&fact_source)) {
                 lesson_state.reached += 1;
                 lesson_state.shows_hint = false;
             }
@@ -312,25 +383,20 @@ pub fn observe(model: &mut Model) {
         }
         _ => {}
     }
-    let is_changed = before != (lesson_state.stage.clone(), lesson_state.reached);
-    let name = lesson_state.number.and_then(|number| LESSONS.get(number - 1)).map(|(name, _)| (*name).to_owned());
-    if let Some(name) = name.filter(|_| is_changed && lesson_state.stage == LessonStage::Ended)
-        && model.finished_lessons.insert(name.clone())
-    {
+}
+
+/// Saves that the user has finished the built-in lesson with this number, unless that is already saved.
+fn record_as_finished(model: &mut Model, number: usize) {
+    let Some((name, _)) = LESSONS.get(number - 1) else { return };
+    let is_first_time = model.finished_lessons.insert((*name).to_owned());
+    if is_first_time {
         let request_id = model.request_id();
-        model.effects.push(Effect::Lesson(request_id, Request::Finish(name)));
-    }
-    model.lesson_state = Some(lesson_state);
-    if begins {
-        begin(model);
-    }
-    if is_changed || begins {
-        model.wants_frame(Dirty::Now);
+        model.effects.push(Effect::Lesson(request_id, Request::Finish((*name).to_owned())));
     }
 }
 
-/// Whether the demo has its leader and all its workers.
-fn is_ready(model: &Model) -> bool {
+/// Whether the view is live, and the demo has a leader and workers, all of which are ready.
+fn is_cluster_ready(model: &Model) -> bool {
     let view = &model.cluster;
     let mut workers = members::workers(view).peekable();
     model.link == Link::Live
@@ -339,61 +405,71 @@ fn is_ready(model: &Model) -> bool {
         && workers.all(|node| node.state() == NodeState::Ready)
 }
 
-/// Presses the next key, if it is time for it.
+/// Presses the next key of a demonstration if it is due. Waits while a plan is computed or a change is running.
 pub fn tick(model: &mut Model) {
-    if model.next_lesson_key_ms().is_none_or(|at| at > model.now_ms) {
+    if model.next_lesson_key_ms().is_none_or(|due_ms| due_ms > model.now_ms) {
         return;
     }
-    let waits = model.operation.as_ref().is_some_and(|page| page.planning.is_some() || page.sent.is_some());
+    let is_page_busy = model.operation.as_ref().is_some_and(|page| page.planning.is_some() || page.sent.is_some());
     let Some(lesson_state) = &mut model.lesson_state else { return };
-    if waits {
-        lesson_state.typed_at_ms = model.now_ms + KEY_MS;
+    if is_page_busy {
+        lesson_state.next_key_at_ms = model.now_ms + STEP_PAUSE_MS;
         return;
     }
-    let Some((key, pause)) = lesson_state.typing.pop_front() else { return };
-    lesson_state.typed_at_ms = model.now_ms + pause;
+
+    let Some((key, pause_ms)) = lesson_state.typing.pop_front() else { return };
+    lesson_state.next_key_at_ms = model.now_ms + pause_ms;
     let format = lesson_state.lesson.format;
-    let context = keymap::context(model);
-    let former = if format == Format::First { former_action(model, key) } else { None };
-    match (former, keymap::binding(&model.options.keys, context, key).map(|binding| binding.action)) {
-        (Some(action), _) => {
-            model.overlay = None;
-            actions::perform(model, action);
-        }
-        // In a lesson, enter goes to the very next field.
-        (None, Some(Action::Accept)) if model.operation.as_ref().is_some_and(|page| page.page.form.takes_text()) => {
-            operation::key(model, Some(Action::Next), key);
-        }
-        // A lesson types no text by mistake, and may have been written for a release that confirmed in more places.
-        (None, Some(Action::Run)) if context == Context::Change => {
-            if let Some(page) = &mut model.operation {
-                page.last_key = LastKey::Other;
-            }
-            super::key(model, key);
-        }
-        (None, _) => super::key(model, key),
-    }
+    press_demonstration_key(model, key, format);
     rebuild_rows(model);
 }
 
-/// What the key did here in earlier versions, if that was something else.
+/// Presses a key on behalf of a lesson. The key keeps the meaning that it had when the lesson's format was current.
+fn press_demonstration_key(model: &mut Model, key: Key, format: Format) {
+    if format == Format::First
+        && let Some(action) = former_action(model, key)
+    {
+        model.overlay = None;
+        return actions::perform(model, action);
+    }
+
+    match bound_action(model, key) {
+        // In a lesson, enter moves to the very next field instead of skipping those that are filled in.
+        Some(Action::Accept) if model.operation.as_ref().is_some_and(|page| page.page.form.takes_text()) => {
+            operation::handle_key(model, Some(Action::Next), key);
+        }
+        // Bypass the protection against accidental confirmations. A lesson types nothing by mistake, and may have been
+        // written for a release that accepted a confirmation in more places.
+        Some(Action::Run) if keymap::context(model) == Context::Change => {
+            if let Some(page) = &mut model.operation {
+                page.last_key = LastKey::Other;
+            }
+            super::handle_key(model, key);
+        }
+        _ => super::handle_key(model, key),
+    }
+}
+
+/// Returns the action that the key had here in earlier releases, if that differs from its current action.
 fn former_action(model: &Model, key: Key) -> Option<Action> {
     match keymap::context(model) {
         Context::List(list) => keymap::former::action(list, key),
         Context::Menu => {
             let offers = keymap::menu(model);
-            let is_offered = |action| offers.iter().any(|offer| offer.binding.action == action);
-            keymap::former::menu_entry(keymap::movement_list(model), key, is_offered)
+            keymap::former::menu_entry(keymap::movement_list(model), key, |action| {
+                offers.iter().any(|offer| offer.binding.action == action)
+            })
         }
         _ => None,
     }
 }
 
-/// Gives the screens the columns that the lesson leaves.
-pub fn fit(model: &mut Model) {
+/// Sets the size of the screens to that of the terminal, minus the width of a lesson that is shown beside them.
+pub fn fit_screen(model: &mut Model) {
     let Size { width, height } = model.terminal;
-    let is_at_side = model.shown_lesson().is_some() && width >= LESSON_AT_SIDE_FROM;
-    model.size = Size::new(if is_at_side { width - LESSON_WIDTH } else { width }, height);
+    let has_lesson_at_side = model.shown_lesson().is_some() && width >= LESSON_AT_SIDE_FROM;
+    let screen_width = if has_lesson_at_side { width - LESSON_WIDTH } else { width };
+    model.size = Size::new(screen_width, height);
     model.needs(Rebuild::Rows);
     model.wants_frame(Dirty::Now);
 }

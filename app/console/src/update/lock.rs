@@ -12,45 +12,49 @@ use crate::keymap::Action;
 use crate::model::{Dirty, Level, Link, Locked, Model, PendingRequest};
 use crate::operations::{Call, Response};
 
-/// Handles a refusal because the manager is locked.
-pub fn refused(model: &mut Model) {
+/// Handles a call that was refused because the manager is locked: opens the unlock screen and requests the status.
+pub fn on_refused_as_locked(model: &mut Model) {
     if model.lock.is_none() {
-        enter(model);
+        open_unlock_screen(model);
         model.show_message(Level::Warn, "the connected manager is locked");
     }
-    request_facts(model);
+    request_status(model);
 }
 
-/// Opens the unlock screen. Closes overlays and pages, and wipes what was typed there.
-fn enter(model: &mut Model) {
+/// Opens the unlock screen. Closes any overlay, and wipes the secret input on the page of an operation.
+fn open_unlock_screen(model: &mut Model) {
     model.lock = Some(Box::new(Locked::new()));
     model.overlay = None;
     if let Some(page) = &mut model.operation {
         page.wipe();
-    }
-    if model.operation.as_ref().is_some_and(|page| page.lines == [["swarm", "lock"]]) {
-        model.operation = None;
+        // The page that locks the manager has done its job. Any other page reappears after the unlock.
+        if page.lines == [["swarm", "lock"]] {
+            model.operation = None;
+        }
     }
     model.wants_frame(Dirty::Now);
 }
 
-/// This console has locked the manager, and the manager has confirmed it.
-pub fn closed(model: &mut Model, facts: LockStatus) {
-    enter(model);
+/// Handles the manager's confirmation that this console has locked it.
+pub fn on_locked(model: &mut Model, status: LockStatus) {
+    open_unlock_screen(model);
     model.show_message(Level::Good, "the manager is locked, and has wiped its keys");
-    apply_facts(model, facts);
+    apply_status(model, status);
 }
 
-/// Asks for the state of the lock, unless a request is running.
-fn request_facts(model: &mut Model) {
+/// Requests the status of the lock, unless another request is running.
+fn request_status(model: &mut Model) {
     let request_id = model.request_id();
-    let Some(locked) = model.lock.as_mut().filter(|locked| locked.pending.is_none()) else { return };
-    locked.pending = Some(PendingRequest::Facts(request_id));
-    model.effects.push(Effect::Call(request_id, Call::GetLock));
+    if let Some(locked) = &mut model.lock
+        && locked.pending.is_none()
+    {
+        locked.pending = Some(PendingRequest::Status(request_id));
+        model.effects.push(Effect::Call(request_id, Call::GetLock));
+    }
 }
 
-/// Connected. The console shows the cluster's data from now on.
-pub fn connected(model: &mut Model) {
+/// Closes the unlock screen when the watch stream connects, because a locked manager would have refused the stream.
+pub fn on_connected(model: &mut Model) {
     if model.lock.take().is_none() {
         return;
     }
@@ -62,158 +66,163 @@ pub fn connected(model: &mut Model) {
     }
 }
 
-/// Closes the unlock screen if the manager is gone, unless the manager is just being unlocked.
-pub fn lost(model: &mut Model) {
+/// Closes the unlock screen because the manager is unreachable, unless that manager has just been unlocked.
+pub fn on_connection_lost(model: &mut Model) {
     if model.lock.as_ref().is_some_and(|locked| !locked.opened) {
         model.lock = None;
     }
 }
 
 /// Wipes the typed key, so that another person at the terminal cannot find it.
-pub fn wipe(model: &mut Model) {
+pub fn wipe_input(model: &mut Model) {
     if let Some(locked) = &mut model.lock {
         locked.input.clear();
     }
 }
 
-/// Redraws when the wait after wrong keys is over.
+/// Redraws the screen when the wait that follows wrong keys is over.
 pub fn tick(model: &mut Model) {
-    let now_ms = model.now_ms;
-    let over = |locked: &&mut Box<Locked>| locked.until_ms > 0 && now_ms >= locked.until_ms;
-    if let Some(locked) = model.lock.as_mut().filter(over) {
+    if let Some(locked) = &mut model.lock
+        && locked.until_ms > 0
+        && model.now_ms >= locked.until_ms
+    {
         locked.until_ms = 0;
         model.wants_frame(Dirty::Now);
     }
 }
 
-pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
+/// Handles a key on the unlock screen.
+pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
     if action == Some(Action::Accept) {
-        return send(model);
+        return send_key(model);
     }
     let Some(locked) = &mut model.lock else { return };
     locked.note = None;
     match action {
         Some(Action::Erase) => locked.input.erase(),
         Some(Action::Clear) => locked.input.clear(),
-        _ => match key.typed() {
-            Some(character) if character.is_ascii_graphic() => {
-                let pushed = locked.input.push(character);
-                let too_long = "the text is too long for an unlock key";
-                locked.note = pushed.err().map(|_too_long| (Level::Warn, too_long.to_owned()));
+        _ => {
+            if let Some(character) = key.typed() {
+                type_character(locked, character);
             }
-            Some(_) => {
-                locked.set_note(Level::Warn, "an unlock key has only ASCII letters, digits and symbols, and no spaces");
-            }
-            None => {}
-        },
+        }
     }
 }
 
-pub fn paste(model: &mut Model, pasted: Vec<u8>) {
+/// Appends a character to the typed key, or shows why it cannot be part of a key.
+fn type_character(locked: &mut Locked, character: char) {
+    if !character.is_ascii_graphic() {
+        return locked.set_note(Level::Warn, "an unlock key has only ASCII letters, digits and symbols, and no spaces");
+    }
+    if locked.input.push(character).is_err() {
+        locked.set_note(Level::Warn, "the text is too long for an unlock key");
+    }
+}
+
+/// Replaces the typed key with the pasted text.
+pub fn paste(model: &mut Model, text: Vec<u8>) {
     let Some(locked) = &mut model.lock else { return };
-    locked.note = match locked.input.replace_trimmed(pasted) {
+    locked.note = match locked.input.replace_trimmed(text) {
         Ok(()) => None,
         Err(error) => Some((Level::Warn, error.to_string())),
     };
 }
 
-/// Sends the typed key to the manager, and wipes it here.
-fn send(model: &mut Model) {
+/// Sends the typed key or share to the manager, and wipes it from the input field.
+fn send_key(model: &mut Model) {
     let request_id = model.request_id();
     let now_ms = model.now_ms;
-    let read_only = model.read_only();
-    let Some(locked) = model.lock.as_mut().filter(|locked| !locked.is_sending() && !locked.opened) else { return };
-    if read_only {
-        locked.input.clear();
-        locked.set_note(
-            Level::Warn,
-            "this session is read-only: run `wardroom swarm unlock` on this machine, then continue here",
-        );
+    let is_read_only = model.read_only();
+    let Some(locked) = &mut model.lock else { return };
+    if locked.is_sending() || locked.opened {
         return;
     }
-    if let Some(text) = locked.refusal(now_ms) {
-        // Keep a key that is sent too early. Wipe other input.
+    if is_read_only {
+        locked.input.clear();
+        let text = "this session is read-only: run `wardroom swarm unlock` on this machine, then continue here";
+        return locked.set_note(Level::Warn, text);
+    }
+    if let Some(reason) = locked.refusal(now_ms) {
+        // Keep a key that was only sent too early. Wipe any other refused input.
         if now_ms >= locked.until_ms {
             locked.input.clear();
         }
-        locked.set_note(Level::Warn, text);
-        return;
+        return locked.set_note(Level::Warn, reason);
     }
+
     let key = Confidential::new(locked.input.copy(false));
     locked.input.clear();
     locked.note = None;
-    // Ignore an answer about the lock's state that is still on its way.
-    locked.pending = Some(PendingRequest::Try(request_id));
+    // This replaces a pending request for the status, whose response will be ignored.
+    locked.pending = Some(PendingRequest::Unlock(request_id));
     model.effects.push(Effect::Call(request_id, Call::Unlock(UnlockRequest { key: Some(key) })));
 }
 
-/// Whether the screen waits for this answer.
+/// Whether the unlock screen waits for the response to this request.
 pub fn awaits(model: &Model, request_id: RequestId) -> bool {
-    let pending = model.lock.as_ref().and_then(|locked| locked.pending);
-    matches!(pending, Some(PendingRequest::Facts(it) | PendingRequest::Try(it)) if it == request_id)
+    let Some(locked) = &model.lock else { return false };
+    matches!(locked.pending, Some(PendingRequest::Status(id) | PendingRequest::Unlock(id)) if id == request_id)
 }
 
+/// Handles the response to an unlock attempt or to a request for the status.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let Some(locked) = &mut model.lock else { return };
-    let tried = locked.is_sending();
+    let was_unlock_attempt = locked.is_sending();
     locked.pending = None;
     match response {
-        Ok(Response::Lock(facts)) => {
-            if tried {
-                describe_attempt(locked, &facts);
+        Ok(Response::Lock(status)) => {
+            if was_unlock_attempt {
+                describe_accepted_attempt(locked, &status);
             }
-            apply_facts(model, facts);
+            apply_status(model, status);
         }
-        Ok(_) => {}
-        Err(error) if tried => {
+        Err(error) if was_unlock_attempt => {
             model.wants_frame(Dirty::Now);
-            failed(model, &error);
+            on_attempt_refused(model, &error);
         }
-        // The watch stream reports in the end whether the manager is unlocked. Until then, show the manager's error.
-        Err(error) => {
-            let known = locked.facts.is_some();
-            if !known {
-                let text = format!("{}; run `wardroom swarm unlock` on its machine", error_text(&error));
-                locked.set_note(Level::Bad, text);
-                model.wants_frame(Dirty::Now);
-            }
+        // Show the error only if there is no status to show. The watch stream will report when the manager is unlocked.
+        Err(error) if locked.facts.is_none() => {
+            let text = format!("{}; run `wardroom swarm unlock` on its machine", error_text(&error));
+            locked.set_note(Level::Bad, text);
+            model.wants_frame(Dirty::Now);
         }
+        Ok(_) | Err(_) => {}
     }
 }
 
-/// Describes the result of an accepted attempt.
-fn describe_attempt(locked: &mut Locked, facts: &LockStatus) {
-    let before = locked.facts.as_ref().map_or(0, |facts| facts.managers.len());
-    let left = facts.managers.len();
-    let text = if !facts.locked || left == 0 {
+/// Sets the note that says what an accepted key or share has achieved. `status` is the status after the attempt.
+fn describe_accepted_attempt(locked: &mut Locked, status: &LockStatus) {
+    let previously_locked = locked.facts.as_ref().map(|previous| previous.managers.len()).unwrap_or_default();
+    let still_locked = status.managers.len();
+    let text = if !status.locked || still_locked == 0 {
         "unlocked: loading the log".to_owned()
-    } else if left < before {
-        let opened = format::count(before - left, "manager");
-        format!("{opened} unlocked; {left} more need a different key")
-    } else if facts.shares_have > 0 {
-        format!("share accepted: {} of {}", facts.shares_have, facts.shares_need)
+    } else if still_locked < previously_locked {
+        let unlocked_managers = format::count(previously_locked - still_locked, "manager");
+        format!("{unlocked_managers} unlocked; {still_locked} more need a different key")
+    } else if status.shares_have > 0 {
+        format!("share accepted: {} of {}", status.shares_have, status.shares_need)
     } else {
         "accepted".to_owned()
     };
     locked.set_note(Level::Good, text);
 }
 
-fn apply_facts(model: &mut Model, facts: LockStatus) {
-    let now_ms = model.now_ms;
+/// Stores the status of the lock, and reconnects the watch stream if the manager has just been unlocked.
+fn apply_status(model: &mut Model, status: LockStatus) {
     let Some(locked) = &mut model.lock else { return };
-    let was_opened = locked.opened;
-    locked.opened = !facts.locked;
-    let opens = locked.opened && !was_opened;
-    if locked.apply_facts(facts, now_ms) || opens {
+    let is_newly_unlocked = !status.locked && !locked.opened;
+    locked.opened = !status.locked;
+    let needs_redraw = locked.apply_status(status, model.now_ms);
+    if needs_redraw || is_newly_unlocked {
         model.wants_frame(Dirty::Now);
     }
-    if opens {
+    if is_newly_unlocked {
         model.effects.push(Effect::Reconnect);
     }
 }
 
-/// An attempt was refused. Shows the reason, and when the next attempt is allowed.
-fn failed(model: &mut Model, error: &CallError) {
+/// Shows why an unlock attempt was refused, and requests the status to learn when the next attempt is allowed.
+fn on_attempt_refused(model: &mut Model, error: &CallError) {
     let Some(locked) = &mut model.lock else { return };
     if error.kind() == CallKind::Precondition {
         // The manager was unlocked by another client meanwhile.
@@ -222,11 +231,11 @@ fn failed(model: &mut Model, error: &CallError) {
         return model.effects.push(Effect::Reconnect);
     }
     locked.set_note(Level::Bad, error_text(error));
-    request_facts(model);
+    request_status(model);
 }
 
-/// Returns the manager's own message, without the general advice about accounts and connections, which does not apply
-/// here.
+/// Returns the text of an error. A refusal by the manager gets no hint, because the general advice about accounts and
+/// connections does not apply to unlocking.
 fn error_text(error: &CallError) -> String {
     match error.kind() {
         CallKind::PermissionDenied | CallKind::Unavailable | CallKind::Invalid | CallKind::Precondition => {

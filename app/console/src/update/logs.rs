@@ -15,86 +15,107 @@ use crate::model::{Dirty, Level, List, ListId, Model, Rebuild, ScreenId};
 use crate::rows::selection;
 
 /// The number of earlier lines that are requested for each task.
-const TAIL: u32 = 500;
-/// The last lines of a failed task.
-const LAST_LINES: u32 = 4;
-/// Only this many failed tasks, and only those of the last hour, are shown with their last lines.
+const TAIL_LINES: u32 = 500;
+/// The number of lines that are shown beside a failed task.
+const FAILURE_TAIL_LINES: u32 = 4;
+/// At most this many failed tasks are shown with their last lines.
 const FAILURES_MAX: usize = 4;
-const FAILURES_SHOWN_MS: i64 = 3_600_000;
-/// How far an arrow key scrolls long lines.
-const SIDEWAYS: usize = 20;
+/// A task that failed longer ago than this is shown without its last lines.
+const FAILURE_AGE_MAX_MS: i64 = 3_600_000;
+/// The number of columns by which an arrow key scrolls long lines.
+const SCROLL_COLUMNS: usize = 20;
 
-/// Starts, ends or replaces the stream, so that it belongs to the current screen.
+/// The direction in which to search for the next matching line.
+#[derive(Clone, Copy)]
+pub enum Direction {
+    Older,
+    Newer,
+}
+
+/// Starts, stops or replaces the log stream, so that it delivers what the current screen needs.
 pub fn sync_stream(model: &mut Model) {
-    let wanted = match model.screen() {
-        _ if model.lock.is_some() => None,
-        screen @ ScreenId::Logs { .. } => Some(Subject::Screen(screen.clone())),
-        _ => Some(failures(model)).filter(|failed| !failed.is_empty()).map(Subject::Failures),
-    };
-    match (&model.logs, wanted) {
+    match (&model.logs, needed_subject(model)) {
         (None, None) => {}
-        (Some(logs), Some(about)) if logs.about == about => {}
+        (Some(logs), Some(subject)) if logs.about == subject => {}
         (Some(_), None) => {
             model.logs = None;
             model.effects.push(Effect::StopLogs);
         }
-        (_, Some(about)) => begin(model, about),
+        (_, Some(subject)) => start_stream(model, subject),
     }
 }
 
-/// The newest failed task of each name, of the service that the screen shows in full, or of those that a rotation
-/// changes.
-fn failures(model: &Model) -> Vec<String> {
-    let wide = model.size.width >= WIDEST;
-    let mut from_ms = model.now_ms.saturating_sub(FAILURES_SHOWN_MS).max(0);
-    let mut to_ms = i64::MAX;
-    let services: BTreeSet<&str> = match model.screen() {
+/// Returns whose logs the current screen shows, or `None` if it shows no logs.
+fn needed_subject(model: &Model) -> Option<Subject> {
+    if model.lock.is_some() {
+        return None;
+    }
+    if matches!(model.screen(), ScreenId::Logs { .. }) {
+        return Some(Subject::Screen(model.screen().clone()));
+    }
+    let task_ids = recently_failed_tasks(model);
+    if task_ids.is_empty() { None } else { Some(Subject::Failures(task_ids)) }
+}
+
+/// Returns the ids of the recently failed tasks of the services that the current screen shows in detail. The screen of
+/// a rotation shows only the failures during that rotation.
+fn recently_failed_tasks(model: &Model) -> Vec<String> {
+    let mut start_ms = model.now_ms.saturating_sub(FAILURE_AGE_MAX_MS).max(0);
+    let mut end_ms = i64::MAX;
+    let shows_details_beside_list = model.size.width >= WIDEST;
+    let service_ids: BTreeSet<&str> = match model.screen() {
         ScreenId::Service(id) => [id.as_str()].into(),
         ScreenId::Why { pairs, .. } => pairs.iter().map(|pair| pair.service_id.as_str()).collect(),
         ScreenId::Rotation(id) => {
             let Some(rotation) = model.cluster.rotations.get(id) else { return Vec::new() };
-            from_ms = from_ms.max(rotation.started_at_ms);
+            start_ms = start_ms.max(rotation.started_at_ms);
             if rotation.finished_at_ms > 0 {
-                to_ms = rotation.finished_at_ms;
+                end_ms = rotation.finished_at_ms;
             }
-            rotation.services.iter().map(|part| part.service_id.as_str()).collect()
+            rotation.services.iter().map(|service| service.service_id.as_str()).collect()
         }
-        ScreenId::Services | ScreenId::Cluster | ScreenId::Tasks if wide => {
+        ScreenId::Services | ScreenId::Cluster | ScreenId::Tasks if shows_details_beside_list => {
             let Some(service) = selection::service(model) else { return Vec::new() };
             [service.id.as_str()].into()
         }
         _ => return Vec::new(),
     };
-    let mut newest: BTreeMap<&str, &Task> = BTreeMap::new();
-    let failed = model.cluster.tasks.values().filter(|task| {
+
+    let failed_tasks = model.cluster.tasks.values().filter(|task| {
         matches!(task.state(), TaskState::Failed | TaskState::Rejected)
-            && (from_ms..=to_ms).contains(&task.state_since_ms)
-            && services.contains(task.service_id.as_str())
+            && (start_ms..=end_ms).contains(&task.state_since_ms)
+            && service_ids.contains(task.service_id.as_str())
     });
-    for task in failed {
-        let kept = newest.entry(&task.name).or_insert(task);
-        if kept.state_since_ms < task.state_since_ms {
-            *kept = task;
-        }
-    }
-    let mut newest: Vec<&Task> = newest.into_values().collect();
-    newest.sort_by_key(|task| (std::cmp::Reverse(task.state_since_ms), &task.id));
-    newest.into_iter().take(FAILURES_MAX).map(|task| task.id.clone()).collect()
+    newest_failure_per_slot(failed_tasks)
 }
 
-fn begin(model: &mut Model, about: Subject) {
+/// Returns the id of the task that failed last in each slot, newest first, and at most `FAILURES_MAX` of them.
+fn newest_failure_per_slot<'a>(failed_tasks: impl Iterator<Item = &'a Task>) -> Vec<String> {
+    let mut newest_by_name: BTreeMap<&str, &Task> = BTreeMap::new();
+    for task in failed_tasks {
+        let newest = newest_by_name.entry(&task.name).or_insert(task);
+        if newest.state_since_ms < task.state_since_ms {
+            *newest = task;
+        }
+    }
+    let mut tasks: Vec<&Task> = newest_by_name.into_values().collect();
+    tasks.sort_by_key(|task| (std::cmp::Reverse(task.state_since_ms), &task.id));
+    tasks.into_iter().take(FAILURES_MAX).map(|task| task.id.clone()).collect()
+}
+
+fn start_stream(model: &mut Model, subject: Subject) {
     let request_id = model.request_id();
-    let request = request(&about, Some(TAIL), 0);
-    model.logs = Some(Box::new(Logs::new(about, request_id)));
+    let request = logs_request(&subject, Some(TAIL_LINES), 0);
+    model.logs = Some(Box::new(Logs::new(subject, request_id)));
     model.needs(Rebuild::Rows);
     model.effects.push(Effect::ReadLogs(request_id, request));
 }
 
-fn request(about: &Subject, tail: Option<u32>, since_ms: i64) -> LogsRequest {
-    let reference = match about {
-        Subject::Failures(tasks) => {
-            let tail = Some(LAST_LINES);
-            return LogsRequest { references: tasks.clone(), tail, ..LogsRequest::default() };
+/// Builds the request for a stream. `tail` and `since_ms` apply only to the Logs screen, which also follows new lines.
+fn logs_request(subject: &Subject, tail: Option<u32>, since_ms: i64) -> LogsRequest {
+    let reference = match subject {
+        Subject::Failures(task_ids) => {
+            return LogsRequest { references: task_ids.clone(), tail: Some(FAILURE_TAIL_LINES), ..Default::default() };
         }
         Subject::Screen(ScreenId::Logs { task: Some(task), .. }) => task.clone(),
         Subject::Screen(ScreenId::Logs { service, .. }) => service.clone(),
@@ -104,32 +125,38 @@ fn request(about: &Subject, tail: Option<u32>, since_ms: i64) -> LogsRequest {
 }
 
 /// Continues an interrupted stream after its last line, once the console is connected again.
-pub fn reconnected(model: &mut Model) {
+pub fn resume_stream(model: &mut Model) {
     let request_id = model.request_id();
-    let Some(logs) = model.logs.as_mut().filter(|logs| matches!(logs.stream, Stream::Broken(_))) else { return };
+    let Some(logs) = &mut model.logs else { return };
+    if !matches!(logs.stream, Stream::Broken(_)) {
+        return;
+    }
     logs.request_id = request_id;
     logs.stream = Stream::Open;
-    let since_ms = logs.newest_ms().saturating_add(1);
-    let tail = (logs.newest_ms() == 0).then_some(TAIL);
-    let request = request(&logs.about, tail, if tail.is_some() { 0 } else { since_ms });
+    let request = match logs.newest_ms() {
+        // No line has arrived yet, so start like a new stream.
+        0 => logs_request(&logs.about, Some(TAIL_LINES), 0),
+        newest_ms => logs_request(&logs.about, None, newest_ms.saturating_add(1)),
+    };
     model.effects.push(Effect::ReadLogs(request_id, request));
 }
 
-fn reading(model: &mut Model, request_id: RequestId) -> Option<&mut Logs> {
-    model.logs.as_deref_mut().filter(|logs| logs.request_id == request_id)
-}
-
+/// Stores the new lines of a stream, unless that stream has been replaced.
 pub fn append(model: &mut Model, request_id: RequestId, lines: Vec<LogLine>) {
-    if let Some(logs) = reading(model, request_id) {
+    if let Some(logs) = &mut model.logs
+        && logs.request_id == request_id
+    {
         logs.append(lines);
         model.cluster_moved = true;
         model.wants_frame(Dirty::Background);
     }
 }
 
-pub fn ended(model: &mut Model, request_id: RequestId, how: Result<(), CallError>) {
-    if let Some(logs) = reading(model, request_id) {
-        logs.stream = match how {
+pub fn on_stream_ended(model: &mut Model, request_id: RequestId, result: Result<(), CallError>) {
+    if let Some(logs) = &mut model.logs
+        && logs.request_id == request_id
+    {
+        logs.stream = match result {
             Ok(()) => Stream::Over,
             Err(error) => Stream::Broken(feed::error_with_hint(&error)),
         };
@@ -137,16 +164,20 @@ pub fn ended(model: &mut Model, request_id: RequestId, how: Result<(), CallError
     }
 }
 
-pub fn hold(model: &mut Model) {
+/// Switches between holding the view still and following new lines.
+pub fn toggle_hold(model: &mut Model) {
     if let Some(logs) = &mut model.logs {
         logs.hold(!logs.is_held());
         model.needs(Rebuild::Rows);
     }
 }
 
-/// Holds the view while the user reads older lines, and follows new lines again when the user goes to the end.
-pub fn moved(model: &mut Model, action: Action) {
-    let Some(logs) = model.logs.as_mut().filter(|logs| matches!(logs.about, Subject::Screen(_))) else { return };
+/// Holds the view when the user scrolls up to older lines, and follows new lines again when the user goes to the end.
+pub fn hold_or_follow(model: &mut Model, action: Action) {
+    let Some(logs) = &mut model.logs else { return };
+    if !matches!(logs.about, Subject::Screen(_)) {
+        return;
+    }
     match action {
         Action::Up | Action::PageUp | Action::Top if !logs.is_held() => logs.hold(true),
         Action::Bottom if logs.is_held() => logs.hold(false),
@@ -155,7 +186,7 @@ pub fn moved(model: &mut Model, action: Action) {
     model.needs(Rebuild::Rows);
 }
 
-/// Scrolls or wraps long lines.
+/// Turns the wrapping of long lines on or off, or scrolls them to the right or to the left.
 pub fn adjust_view(model: &mut Model, action: Action) {
     let Some(logs) = &mut model.logs else { return };
     match action {
@@ -165,48 +196,49 @@ pub fn adjust_view(model: &mut Model, action: Action) {
         }
         Action::Right => {
             logs.wraps = false;
-            logs.shift += SIDEWAYS;
+            logs.shift += SCROLL_COLUMNS;
         }
-        _ => logs.shift = logs.shift.saturating_sub(SIDEWAYS),
+        _ => logs.shift = logs.shift.saturating_sub(SCROLL_COLUMNS),
     }
 }
 
-pub fn find(model: &mut Model, text: &str) {
+pub fn set_search(model: &mut Model, text: &str) {
     if let Some(logs) = &mut model.logs {
         logs.find(text);
     }
 }
 
-/// Selects the next hit: an older line, or a newer one. After the last hit comes the first one.
-pub fn next_hit(model: &mut Model, older: bool) {
-    let at = model.list(ListId::Logs).and_then(List::position).unwrap_or(0);
+/// Selects the next line that matches the search, and holds the view there. Wraps around at the end of the logs.
+pub fn select_next_hit(model: &mut Model, direction: Direction) {
+    let position = model.list(ListId::Logs).and_then(List::position).unwrap_or(0);
     let Some(logs) = &mut model.logs else { return };
-    let first = logs.numbers().start;
+    let selected_line = logs.numbers().start + u64::try_from(position).unwrap_or(0);
     let hits = logs.hits();
-    let selected = first + u64::try_from(at).unwrap_or(0);
-    let next = if older {
-        hits.iter().rev().find(|hit| **hit < selected).or(hits.last())
-    } else {
-        hits.iter().find(|hit| **hit > selected).or(hits.first())
-    };
-    let Some(next) = next.copied() else {
+    let (Some(oldest_hit), Some(newest_hit)) = (hits.first(), hits.last()) else {
         let text = if logs.search().is_empty() { "/ searches the logs" } else { "no line contains this text" };
         return model.show_message(Level::Info, text);
     };
+    let next_hit = match direction {
+        Direction::Older => hits.iter().rfind(|hit| **hit < selected_line).unwrap_or(newest_hit),
+        Direction::Newer => hits.iter().find(|hit| **hit > selected_line).unwrap_or(oldest_hit),
+    };
+
     if !logs.is_held() {
         logs.hold(true);
         model.needs(Rebuild::Rows);
         rebuild_rows(model);
     }
-    model.list_mut(ListId::Logs).select(&next.to_string());
+    model.list_mut(ListId::Logs).select(&next_hit.to_string());
 }
 
-/// Opens the output of the selected service or task.
+/// Opens the logs of the selected task, or else of the selected service.
 pub fn open(model: &mut Model) {
-    let task = selection::of(model).task.map(|task| (task.service_id.clone(), Some(task.id.clone())));
-    let found = task.or_else(|| Some((selection::service(model)?.id.clone(), None)));
-    match found {
-        Some((service, task)) => super::navigation::show(model, ScreenId::Logs { service, task }),
-        None => model.show_message(Level::Info, "no service or task is selected: screen 5 lists the services"),
-    }
+    let screen = if let Some(task) = selection::of(model).task {
+        ScreenId::Logs { service: task.service_id.clone(), task: Some(task.id.clone()) }
+    } else if let Some(service) = selection::service(model) {
+        ScreenId::Logs { service: service.id.clone(), task: None }
+    } else {
+        return model.show_message(Level::Info, "no service or task is selected: screen 5 lists the services");
+    };
+    super::navigation::show(model, screen);
 }

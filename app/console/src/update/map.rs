@@ -6,17 +6,21 @@ use crate::keymap::Action;
 use crate::model::map::MachinePlace;
 use crate::model::{List, ListId, Model, Rebuild, ScreenId};
 
-/// Returns false if the action means the same here as in any list.
-pub fn step(model: &mut Model, action: Action) -> bool {
+/// Handles the arrow keys that move between the machines and lists of the map. Returns false if the action should be
+/// handled as in any other list.
+pub fn handle_movement(model: &mut Model, action: Action) -> bool {
     if *model.screen() != ScreenId::Cluster {
         return false;
     }
-    follow_selection(model);
+    refresh_machine_tasks(model);
+
     let tasks = model.list(ListId::MachineTasks);
-    let has_tasks = tasks.is_some_and(|tasks| !tasks.keys.is_empty());
-    let is_at_first_task = tasks.and_then(List::position).is_none_or(|at| at == 0);
-    let is_at_last_task = tasks.is_none_or(|tasks| tasks.position().is_none_or(|at| at + 1 == tasks.keys.len()));
-    let shows_tasks = selected_place(model).is_some_and(|place| place.shows_tasks);
+    let task_count = tasks.map(|tasks| tasks.keys.len()).unwrap_or_default();
+    let task_position = tasks.and_then(List::position);
+    let is_at_first_task = task_position.is_none_or(|position| position == 0);
+    let is_at_last_task = task_position.is_none_or(|position| position + 1 == task_count);
+    let shows_tasks = task_count > 0 && selected_machine(model).is_some_and(|machine| machine.shows_tasks);
+
     match (model.focused(), action) {
         (ListId::Memory, Action::Right) => focus(model, ListId::Machines),
         (ListId::Memory, Action::Left) => {}
@@ -24,7 +28,7 @@ pub fn step(model: &mut Model, action: Action) -> bool {
         (ListId::Attention, Action::Up) if model.list(ListId::Attention).and_then(List::position) == Some(0) => {
             focus(model, ListId::Machines);
         }
-        (ListId::Machines, Action::Down) if has_tasks && shows_tasks => {
+        (ListId::Machines, Action::Down) if shows_tasks => {
             model.list_mut(ListId::MachineTasks).select_at(0);
             focus(model, ListId::MachineTasks);
         }
@@ -37,8 +41,9 @@ pub fn step(model: &mut Model, action: Action) -> bool {
     true
 }
 
-/// The tasks that can be selected depend on the selected worker, and their order on the selected secret.
-pub fn follow_selection(model: &mut Model) {
+/// Requests a rebuild of the map's list of tasks. Call it whenever the selection may move, because the tasks depend on
+/// the selected worker, and their order depends on the selected secret.
+pub fn refresh_machine_tasks(model: &mut Model) {
     if *model.screen() == ScreenId::Cluster && model.rebuild == Rebuild::Nothing {
         model.list_mut(ListId::MachineTasks).searched.clear();
         model.needs(Rebuild::Filter(ListId::MachineTasks));
@@ -46,28 +51,34 @@ pub fn follow_selection(model: &mut Model) {
 }
 
 fn focus(model: &mut Model, list: ListId) {
-    model.history.here_mut().focus = part_of(list);
+    model.history.here_mut().focus = focus_index(list);
 }
 
-fn part_of(list: ListId) -> usize {
+/// Returns the index of a list among the lists of the map.
+pub fn focus_index(list: ListId) -> usize {
     ScreenId::Cluster.lists().iter().position(|id| *id == list).unwrap_or(0)
 }
 
-fn selected_place(model: &Model) -> Option<&MachinePlace> {
+fn selected_machine(model: &Model) -> Option<&MachinePlace> {
     let key = model.selected(ListId::Machines)?;
-    model.machine_places.iter().find(|place| place.key == key)
+    model.machine_places.iter().find(|machine| machine.key == key)
 }
 
+/// Selects the nearest machine in this direction. If there is none, moves the focus to the list on that side.
 fn go_to_neighbour(model: &mut Model, direction: Action) {
-    let Some(from) = selected_place(model).map(|place| place.area) else {
-        // No frame has drawn the machines yet.
+    let Some(origin) = selected_machine(model).map(|machine| machine.area) else {
+        // No frame has drawn the machines yet, so move in the order of the list.
         let is_forward = matches!(direction, Action::Down | Action::Right);
         return model.list_mut(ListId::Machines).step(if is_forward { 1 } else { -1 });
     };
-    let candidates = model.machine_places.iter().filter(|place| lies_in(direction, from, place.area));
-    let nearest =
-        candidates.min_by_key(|place| (place.area.y.abs_diff(from.y), middle(place.area).abs_diff(middle(from))));
-    match nearest.map(|place| place.key.clone()) {
+
+    let candidates = model.machine_places.iter().filter(|machine| lies_in_direction(direction, origin, machine.area));
+    let nearest = candidates.min_by_key(|machine| {
+        let vertical_distance = machine.area.y.abs_diff(origin.y);
+        let horizontal_distance = centre_x(machine.area).abs_diff(centre_x(origin));
+        (vertical_distance, horizontal_distance)
+    });
+    match nearest.map(|machine| machine.key.clone()) {
         Some(key) => {
             model.list_mut(ListId::Machines).select(&key);
             focus(model, ListId::Machines);
@@ -78,22 +89,22 @@ fn go_to_neighbour(model: &mut Model, direction: Action) {
     }
 }
 
-fn middle(area: Rect) -> u16 {
+fn centre_x(area: Rect) -> u16 {
     area.x + area.width / 2
 }
 
-fn lies_in(direction: Action, from: Rect, other: Rect) -> bool {
+/// Whether `other` lies in this direction from `origin`. To the left and right, only areas in the same row count.
+fn lies_in_direction(direction: Action, origin: Rect, other: Rect) -> bool {
     match direction {
-        Action::Up => other.y < from.y,
-        Action::Down => other.y > from.y,
-        Action::Left => other.y == from.y && other.x < from.x,
-        _ => other.y == from.y && other.x > from.x,
+        Action::Up => other.y < origin.y,
+        Action::Down => other.y > origin.y,
+        Action::Left => other.y == origin.y && other.x < origin.x,
+        _ => other.y == origin.y && other.x > origin.x,
     }
 }
 
-/// The part of the screen, the list and the row of the machine that is drawn at this position.
-pub fn machine_at(model: &Model, at: Position) -> Option<(usize, ListId, usize)> {
-    let place = model.machine_places.iter().find(|place| place.drawn.contains(at))?;
-    let row = model.list(ListId::Machines)?.keys.iter().position(|key| *key == place.key)?;
-    Some((part_of(ListId::Machines), ListId::Machines, row))
+/// Returns the row, in the list of machines, of the machine that is drawn at this position.
+pub fn machine_row_at(model: &Model, position: Position) -> Option<usize> {
+    let machine = model.machine_places.iter().find(|machine| machine.drawn.contains(position))?;
+    model.list(ListId::Machines)?.keys.iter().position(|key| *key == machine.key)
 }

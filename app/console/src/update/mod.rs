@@ -37,6 +37,7 @@ pub use rebuild::rebuild_rows;
 /// the end marker.
 const PASTE_WINDOW_MS: i64 = 100;
 
+/// A page with more objects than this checks them for changes only when it is confirmed, and not after every event.
 const SUBJECTS_FOLLOWED_MAX: usize = 100;
 
 /// Applies one message at the time `now_ms`, in Unix milliseconds.
@@ -44,49 +45,54 @@ pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
     model.now_ms = now_ms;
     dispatch(model, msg);
     navigation::select_created(model);
-    lesson::observe(model);
-    // Any message may have changed the screen, and these are read only for a screen that shows them.
+    lesson::check_progress(model);
+    // Any message may have switched the screen, and the following data is read only while a screen shows it.
     logs::sync_stream(model);
     records::sync(model);
     config_text::sync(model);
     std::mem::take(&mut model.effects)
 }
 
-/// Stores what a frame has found out. Must be called with the model that was drawn. Causes no effect and no frame.
+/// Stores the layout of the frame that was just drawn from this model. It causes no effect and requests no frame.
 pub fn store_geometry(model: &mut Model, geometry: Geometry) {
     model.tab_places = geometry.tabs;
     model.machine_places = geometry.machines;
     for (id, viewport) in geometry.viewports {
         model.list_mut(id).viewport = viewport;
     }
-    if let (Some(Overlay::Page(page)), Some(height)) = (&mut model.overlay, geometry.text_page_height) {
+    if let Some(Overlay::Page(page)) = &mut model.overlay
+        && let Some(height) = geometry.text_page_height
+    {
         page.height = height;
     }
-    if let (Some(page), Some(last_top)) = (&mut model.operation, geometry.plan_last_top) {
-        page.last_top = last_top;
+    if let Some(page) = &mut model.operation
+        && let Some(max_top) = geometry.plan_last_top
+    {
+        page.last_top = max_top;
     }
 }
 
 fn dispatch(model: &mut Model, msg: Msg) {
     model.has_had_input |= matches!(msg, Msg::Key(_) | Msg::Burst(_) | Msg::Mouse(_));
     match msg {
-        Msg::Key(key) => pressed(model, key),
-        Msg::Burst(_) if swallowed(model) => {}
+        Msg::Key(key) => handle_user_key(model, key),
         Msg::Burst(keys) => {
-            model.wants_frame(Dirty::Now);
-            burst::handle(model, &keys);
+            if !drop_if_rest_of_paste(model) {
+                model.wants_frame(Dirty::Now);
+                burst::handle(model, &keys);
+            }
         }
-        Msg::Paste(pasted) => {
-            model.swallow_until_ms = model.now_ms.saturating_add(PASTE_WINDOW_MS);
-            paste(model, pasted);
+        Msg::Paste(text) => {
+            model.drop_keys_until_ms = model.now_ms.saturating_add(PASTE_WINDOW_MS);
+            handle_paste(model, text);
         }
         Msg::Mouse(event) => mouse::handle(model, event),
         Msg::Resize(size) => {
             model.terminal = size;
-            lesson::fit(model);
+            lesson::fit_screen(model);
             model.wants_frame(Dirty::Now);
-            // Redraw even if the size is the same: sizes in between, which were too short to be noticed here, have cut
-            // the screen.
+            // Redraw even if the size is unchanged. The terminal may have been smaller for a moment that was too short
+            // to be noticed here, and that has cut off parts of the screen.
             model.effects.push(Effect::Redraw);
         }
         Msg::Resumed => {
@@ -95,24 +101,23 @@ fn dispatch(model: &mut Model, msg: Msg) {
         }
         Msg::Feed(event) => {
             feed::apply(model, *event);
-            // Thousands of marked objects are compared only when the change is confirmed.
             if model.operation.as_ref().is_some_and(|page| page.page.subjects.len() <= SUBJECTS_FOLLOWED_MAX) {
-                operation::follow_subjects(model);
+                operation::reload_if_subject_changed(model);
             }
         }
         Msg::Response(request_id, response) => feed::on_response(model, request_id, response),
-        Msg::Ran(request_id, transcripts) => operation::ran(model, request_id, transcripts),
-        Msg::PathSeen(request_id, facts) => operation::paths::seen(model, request_id, facts),
-        Msg::Edited(response) => edit::edited(model, response),
+        Msg::Ran(request_id, transcripts) => operation::on_job_finished(model, request_id, transcripts),
+        Msg::PathSeen(request_id, info) => operation::paths::on_lookup_result(model, request_id, info),
+        Msg::Edited(response) => edit::on_editor_closed(model, response),
         Msg::Tick => tick(model),
-        Msg::Progress(request_id, text) => operation::progress(model, request_id, text),
+        Msg::Progress(request_id, text) => operation::show_progress(model, request_id, text),
         Msg::Logged(request_id, lines) => logs::append(model, request_id, lines),
-        Msg::LogsEnded(request_id, how) => logs::ended(model, request_id, how),
-        Msg::Lesson(request_id, response) => lesson::prepared(model, request_id, response),
+        Msg::LogsEnded(request_id, result) => logs::on_stream_ended(model, request_id, result),
+        Msg::Lesson(request_id, response) => lesson::on_response(model, request_id, response),
     }
 }
 
-/// Updates ages, countdowns and waits.
+/// Updates everything that depends on the time: ages, countdowns, timeouts and animations.
 fn tick(model: &mut Model) {
     catch_up::accept_older_view(model);
 
@@ -127,132 +132,171 @@ fn tick(model: &mut Model) {
     model.wants_frame(Dirty::Background);
 }
 
-/// Handles a key of the user. The keys of a lesson come first.
-fn pressed(model: &mut Model, key: Key) {
-    if swallowed(model) || !lesson::pressed(model, key) {
-        self::key(model, key);
+/// Handles a key that the user has pressed. The keys that control a lesson take precedence.
+fn handle_user_key(model: &mut Model, key: Key) {
+    if drop_if_rest_of_paste(model) {
+        return;
+    }
+    let is_lesson_key = lesson::handle_key(model, key);
+    if !is_lesson_key {
+        handle_key(model, key);
     }
 }
 
-pub fn key(model: &mut Model, key: Key) {
-    if swallowed(model) {
+/// Handles a key, whether it comes from the user, from a click or from a lesson's demonstration.
+fn handle_key(model: &mut Model, key: Key) {
+    if drop_if_rest_of_paste(model) {
         return;
     }
     model.wants_frame(Dirty::Now);
-    // The letters of a line are applied together: the next frame builds the rows once.
-    let types = |model: &Model| keymap::context(model) == Context::Line && key.typed().is_some();
-    if !types(model) {
+    // A key must act on current rows. Letters in an input line skip this, so that the next frame builds the rows only
+    // once for all of them.
+    if !is_letter_for_input_line(model, key) {
         model.finish_search();
         rebuild_rows(model);
     }
-    let armed = std::mem::take(&mut model.quit_armed);
+
+    let was_quit_armed = std::mem::take(&mut model.quit_armed);
     if let Some(action) = keymap::always(key) {
-        return always(model, action, armed);
+        return perform_global_action(model, action, was_quit_armed);
     }
-    // Ignore keys while the terminal is too small to show anything.
-    if is_tiny(model) {
+    if is_terminal_too_small(model) {
         return;
     }
-    let context = keymap::context(model);
-    let binding = keymap::binding(&model.options.keys, context, key);
-    let action = binding.map(|binding| binding.action);
-    if let Some(tab) = screen_behind_page(model, key).filter(|_| action.is_none()) {
-        model.operation = None;
-        navigation::tab(model, tab);
-        return rebuild_rows(model);
-    }
-    match context {
-        Context::Menu => menu::key(model, action, key),
-        Context::Line => command::key(model, action, key),
-        Context::Text => text_pages::key(model, action),
-        Context::Columns => columns::key(model, action),
-        Context::Shown => reveal::key(model, action),
-        Context::Lock => lock::key(model, action, key),
-        Context::Change => operation::key(model, action, key),
-        Context::List(_) if binding.is_some_and(|binding| binding.writes) && model.read_only() => {
-            model.warn_read_only();
-        }
-        Context::List(_) => match action {
-            Some(action) => actions::perform(model, action),
-            None => actions::unknown(model, key),
-        },
-    }
-    if !types(model) {
+
+    dispatch_key(model, key);
+    if !is_letter_for_input_line(model, key) {
         rebuild_rows(model);
     }
 }
 
-/// The screen of a digit that is pressed on a page which has no use for digits, and no input that would be lost.
-fn screen_behind_page(model: &Model, key: Key) -> Option<usize> {
-    let is_blank = |page: &OperationPage| {
-        page.page.form.fields.is_empty()
-            && page.page.console_change.is_none()
-            && !page.takes_text()
-            && page.sent.is_none()
-    };
-    let may_leave = match &model.overlay {
-        Some(Overlay::Page(page)) => page.typed.is_none(),
-        Some(Overlay::Shown(shown)) => shown.what != RevealKind::RunnerToken || shown.until_ms().is_none(),
-        Some(overlay) => matches!(overlay, Overlay::Columns(_)),
-        None => model.operation.as_deref().is_some_and(is_blank),
-    };
-    match keymap::binding(&model.options.keys, Context::List(model.focused()), key)?.action {
-        Action::Tab(tab) if may_leave && model.lock.is_none() => Some(tab),
-        _ => None,
+/// Passes a key to the page, overlay or list that has the focus.
+fn dispatch_key(model: &mut Model, key: Key) {
+    let context = keymap::context(model);
+    let binding = keymap::binding(&model.options.keys, context, key);
+    let action = binding.map(|binding| binding.action);
+
+    // A digit switches the screen even while a page is open, unless the page needs the digit or would lose something.
+    if action.is_none()
+        && let Some(index) = main_screen_of_key(model, key)
+        && can_digit_close_page(model)
+    {
+        model.operation = None;
+        return navigation::show_main_screen(model, index);
+    }
+
+    match context {
+        Context::Menu => menu::handle_key(model, action, key),
+        Context::Line => command::handle_key(model, action, key),
+        Context::Text => text_pages::handle_key(model, action),
+        Context::Columns => columns::handle_key(model, action),
+        Context::Shown => reveal::handle_key(model, action),
+        Context::Lock => lock::handle_key(model, action, key),
+        Context::Change => operation::handle_key(model, action, key),
+        Context::List(_) => match binding {
+            Some(binding) if binding.writes && model.read_only() => model.warn_read_only(),
+            Some(binding) => actions::perform(model, binding.action),
+            None => actions::handle_unbound_key(model, key),
+        },
     }
 }
 
-fn is_tiny(model: &Model) -> bool {
+fn is_letter_for_input_line(model: &Model, key: Key) -> bool {
+    keymap::context(model) == Context::Line && key.typed().is_some()
+}
+
+/// Returns the action that a key has in the current context.
+fn bound_action(model: &Model, key: Key) -> Option<Action> {
+    keymap::binding(&model.options.keys, keymap::context(model), key).map(|binding| binding.action)
+}
+
+/// Returns the index of the main screen that this key would open if no page or overlay were open.
+fn main_screen_of_key(model: &Model, key: Key) -> Option<usize> {
+    let binding = keymap::binding(&model.options.keys, Context::List(model.focused()), key)?;
+    if let Action::Tab(index) = binding.action { Some(index) } else { None }
+}
+
+/// Whether the open page or overlay has no use for digits, and nothing would be lost by closing it.
+fn can_digit_close_page(model: &Model) -> bool {
+    if model.lock.is_some() {
+        return false;
+    }
+    match &model.overlay {
+        Some(Overlay::Page(page)) => page.typed.is_none(),
+        // A runner's token cannot be shown again.
+        Some(Overlay::Shown(reveal)) => reveal.what != RevealKind::RunnerToken || reveal.until_ms().is_none(),
+        Some(Overlay::Columns(_)) => true,
+        Some(_) => false,
+        None => model.operation.as_deref().is_some_and(is_idle_without_input),
+    }
+}
+
+/// Whether the page of an operation has neither fields nor an edited text, and has not sent its change.
+fn is_idle_without_input(page: &OperationPage) -> bool {
+    page.page.form.fields.is_empty() && page.page.console_change.is_none() && !page.takes_text() && page.sent.is_none()
+}
+
+fn is_terminal_too_small(model: &Model) -> bool {
     model.size.width < MIN_TERMINAL_SIZE.width || model.size.height < MIN_TERMINAL_SIZE.height
 }
 
-/// Each dropped key extends the window, so that the rest of a long paste is dropped completely.
-fn swallowed(model: &mut Model) -> bool {
-    let inside = model.now_ms < model.swallow_until_ms && model.swallow_until_ms - model.now_ms <= PASTE_WINDOW_MS;
-    if inside {
-        model.swallow_until_ms = model.now_ms.saturating_add(PASTE_WINDOW_MS);
+/// Returns true if input that arrives now has to be dropped, because it is the rest of a paste that ended early. Each
+/// dropped key extends the time window, so that the rest of a long paste is dropped completely.
+fn drop_if_rest_of_paste(model: &mut Model) -> bool {
+    // The second condition ends the window if the clock has been set back.
+    let is_in_window =
+        model.now_ms < model.drop_keys_until_ms && model.drop_keys_until_ms - model.now_ms <= PASTE_WINDOW_MS;
+    if is_in_window {
+        model.drop_keys_until_ms = model.now_ms.saturating_add(PASTE_WINDOW_MS);
     }
-    inside
+    is_in_window
 }
 
-fn paste(model: &mut Model, mut pasted: Confidential) {
+/// Passes pasted text to the field that has the focus.
+fn handle_paste(model: &mut Model, mut text: Confidential) {
     model.wants_frame(Dirty::Now);
-    let text = |pasted: &Confidential| Zeroizing::new(String::from_utf8_lossy(&pasted.bytes).into_owned());
+    if is_terminal_too_small(model) {
+        return;
+    }
     match keymap::context(model) {
-        _ if is_tiny(model) => {}
-        Context::Line => command::paste(model, &text(&pasted)),
-        Context::Lock => lock::paste(model, pasted.take()),
-        Context::Change => operation::paste(model, &text(&pasted)),
+        Context::Line => command::paste(model, &to_zeroizing_string(&text)),
+        Context::Lock => lock::paste(model, text.take()),
+        Context::Change => operation::paste(model, &to_zeroizing_string(&text)),
         _ => model.show_message(Level::Info, "there is no field to paste into"),
     }
 }
 
-/// Handles the actions that mean the same in every context.
-fn always(model: &mut Model, action: Action, armed: bool) {
+fn to_zeroizing_string(text: &Confidential) -> Zeroizing<String> {
+    Zeroizing::new(String::from_utf8_lossy(&text.bytes).into_owned())
+}
+
+/// Suspends, quits or redraws, which works the same in every context. Quitting needs the key twice in a row, and
+/// `was_quit_armed` says whether this is the second time.
+fn perform_global_action(model: &mut Model, action: Action, was_quit_armed: bool) {
     match action {
         Action::Suspend if model.options.is_own => {
             let text = "ctrl-z would also stop the managers, which run in this process. Open another terminal instead";
             model.show_message(Level::Warn, text);
         }
         Action::Suspend => {
-            // Wipe the value, so that another person at the terminal cannot find it.
+            // Wipe all secret text, so that another person at the terminal cannot find it.
             if let Some(page) = &mut model.operation {
                 page.wipe();
             }
             reveal::hide(model);
-            lock::wipe(model);
+            lock::wipe_input(model);
             model.effects.push(Effect::Suspend);
         }
-        Action::Quit if armed => model.effects.push(Effect::Quit),
+        Action::Quit if was_quit_armed => model.effects.push(Effect::Quit),
         Action::Quit => {
             reveal::hide(model);
             model.overlay = None;
             model.quit_armed = true;
-            let lost = match model.staged.len() {
+            let warning = match model.staged.len() {
                 0 => String::new(),
                 count => format!("; unapplied changes in the matrix ({count}) will be lost"),
             };
-            model.show_message(Level::Info, format!("press ctrl-c again to quit{lost}"));
+            model.show_message(Level::Info, format!("press ctrl-c again to quit{warning}"));
         }
         _ => model.effects.push(Effect::Redraw),
     }

@@ -1,47 +1,48 @@
 //! Handles the mouse, which selects screens, rows and keys, sorts by a column and scrolls pages. It never changes the
 //! cluster: a click on a key that runs a change only says which key to press.
 
-use super::{actions, navigation, rebuild_rows};
+use ratatui::layout::Position;
+
+use super::{actions, bound_action, map, navigation, rebuild_rows};
 use crate::input::Key;
 use crate::keymap::{self, Action, Context};
-use crate::model::{Dirty, Level, List, Model, Overlay, Rebuild, Sort};
+use crate::model::{Dirty, Level, List, ListId, Model, Overlay, Rebuild, Sort};
 use crate::msg::Mouse;
 use crate::operations::OperationId;
 use crate::screens;
 
 /// The number of rows that one step of the wheel moves.
-const STEP: isize = 3;
+const WHEEL_ROWS: isize = 3;
 
 pub fn handle(model: &mut Model, event: Mouse) {
     model.wants_frame(Dirty::Now);
-    let context = keymap::context(model);
-    if let Mouse::Click(at) = event
-        && let Some(key) = screens::key_at(model, at)
+    if let Mouse::Click(position) = event
+        && let Some(key) = screens::key_at(model, position)
     {
-        return press(model, key);
+        return press_clicked_key(model, key);
     }
-    match (event, context) {
+
+    match (event, keymap::context(model)) {
         (Mouse::Up | Mouse::Down, Context::Text) => {
             if let Some(Overlay::Page(page)) = &mut model.overlay {
-                let last = page.last_top();
-                let step = if event == Mouse::Up { -STEP } else { STEP };
-                page.top = page.top.saturating_add_signed(step).min(last);
+                let step = if event == Mouse::Up { -WHEEL_ROWS } else { WHEEL_ROWS };
+                page.top = page.top.saturating_add_signed(step).min(page.last_top());
             }
         }
         (Mouse::Up | Mouse::Down, Context::List(_)) => {
             rebuild_rows(model);
             let action = if event == Mouse::Up { Action::Up } else { Action::Down };
-            for _ in 0..STEP {
+            for _ in 0..WHEEL_ROWS {
                 actions::perform(model, action);
             }
         }
-        (Mouse::Click(at), Context::List(_)) => {
-            if let Some(tab) = screens::tab_at(model.terminal.width, at) {
-                navigation::tab(model, tab);
-            } else if let Some((_, screen)) = model.tab_places.iter().find(|(place, _)| place.contains(at)) {
-                navigation::switch(model, screen.clone());
+        (Mouse::Click(position), Context::List(_)) => {
+            if let Some(index) = screens::tab_at(model.terminal.width, position) {
+                navigation::show_main_screen(model, index);
+            } else if let Some((_, screen)) = model.tab_places.iter().find(|(area, _)| area.contains(position)) {
+                navigation::switch_tab(model, screen.clone());
             } else {
-                click(model, at);
+                click_list(model, position);
             }
         }
         _ => {}
@@ -49,39 +50,66 @@ pub fn handle(model: &mut Model, event: Mouse) {
     rebuild_rows(model);
 }
 
-/// Presses a key of the last line.
-fn press(model: &mut Model, key: Key) {
-    let action = keymap::binding(&model.options.keys, keymap::context(model), key).map(|binding| binding.action);
-    let runs = matches!(action, Some(Action::Run | Action::Change(OperationId::PauseOrResumeRotation)))
-        || (action == Some(Action::Accept)
-            && model.operation.as_ref().is_some_and(|page| page.name_to_confirm().is_some()));
-    if runs {
-        model.show_message(
-            Level::Info,
-            format!("press {} on the keyboard: changes cannot be made with the mouse", key.name()),
-        );
-        return;
+/// Presses the key whose hint the user has clicked in the bottom line, unless that key would run a change.
+fn press_clicked_key(model: &mut Model, key: Key) {
+    let would_run_change = match bound_action(model, key) {
+        Some(Action::Run | Action::Change(OperationId::PauseOrResumeRotation)) => true,
+        Some(Action::Accept) => model.operation.as_ref().is_some_and(|page| page.name_to_confirm().is_some()),
+        _ => false,
+    };
+    if would_run_change {
+        let text = format!("press {} on the keyboard: changes cannot be made with the mouse", key.name());
+        return model.show_message(Level::Info, text);
     }
-    super::key(model, key);
+    super::handle_key(model, key);
 }
 
-/// Selects a row, or opens it if it is selected already.
-fn click(model: &mut Model, at: ratatui::layout::Position) {
+/// Sorts by a clicked heading, or selects a clicked row. A row that is already selected is opened.
+fn click_list(model: &mut Model, position: Position) {
     rebuild_rows(model);
-    let headings = model.screen().lists().iter();
-    let heading = headings.copied().find_map(|id| Some((id, model.list(id)?.viewport.heading_at(at)?)));
-    if let Some((id, column)) = heading {
-        model.list_mut(id).toggle_sort(Sort::Column(column));
+    if let Some((list, column)) = heading_at(model, position) {
+        model.list_mut(list).toggle_sort(Sort::Column(column));
         return model.needs(Rebuild::Rows);
     }
-    let mut lists = model.screen().lists().iter().enumerate();
-    let hit = lists.find_map(|(place, id)| Some((place, *id, model.list(*id)?.viewport.row_at(at)?)));
-    let Some((place, id, row)) = hit.or_else(|| super::map::machine_at(model, at)) else { return };
-    let was = model.history.here().focus == place && model.list(id).and_then(List::position) == Some(row);
-    model.history.here_mut().focus = place;
-    model.list_mut(id).select_at(row);
-    super::map::follow_selection(model);
-    if was {
+
+    let Some(ClickedRow { list, focus, row }) = row_at(model, position) else { return };
+    let was_selected = model.history.here().focus == focus && model.list(list).and_then(List::position) == Some(row);
+    model.history.here_mut().focus = focus;
+    model.list_mut(list).select_at(row);
+    map::refresh_machine_tasks(model);
+    if was_selected {
         actions::perform(model, Action::Open);
     }
+}
+
+/// Returns the list and the column whose heading is drawn at this position.
+fn heading_at(model: &Model, position: Position) -> Option<(ListId, usize)> {
+    for &id in model.screen().lists() {
+        if let Some(list) = model.list(id)
+            && let Some(column) = list.viewport.heading_at(position)
+        {
+            return Some((id, column));
+        }
+    }
+    None
+}
+
+struct ClickedRow {
+    list: ListId,
+    /// The index of `list` among the lists of the screen.
+    focus: usize,
+    row: usize,
+}
+
+/// Returns the row of a list, or the machine on the map, that is drawn at this position.
+fn row_at(model: &Model, position: Position) -> Option<ClickedRow> {
+    for (focus, &id) in model.screen().lists().iter().enumerate() {
+        if let Some(list) = model.list(id)
+            && let Some(row) = list.viewport.row_at(position)
+        {
+            return Some(ClickedRow { list: id, focus, row });
+        }
+    }
+    let row = map::machine_row_at(model, position)?;
+    Some(ClickedRow { list: ListId::Machines, focus: map::focus_index(ListId::Machines), row })
 }

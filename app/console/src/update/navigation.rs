@@ -7,6 +7,7 @@ use crate::model::{AuditView, Filter, Level, ListId, Model, Rebuild, ScreenId, T
 use crate::operations::{PageError, row_key};
 use crate::rows::lists;
 
+/// Closes any overlay and shows this screen. If the cluster does not have the screen, shows a message instead.
 pub fn show(model: &mut Model, screen: ScreenId) {
     model.overlay = None;
     if !screen.exists_on(&model.cluster) {
@@ -20,21 +21,22 @@ pub fn show(model: &mut Model, screen: ScreenId) {
     }
 }
 
-/// Shows the first tab of a digit's screen.
-pub fn tab(model: &mut Model, digit: usize) {
-    show(model, TABS[digit].screen.clone());
+/// Shows one of the screens that the digits open. `index` is its position in `TABS`.
+pub fn show_main_screen(model: &mut Model, index: usize) {
+    show(model, TABS[index].screen.clone());
 }
 
-/// Shows the next or the previous tab of the current screen.
+/// Shows the next (`step` is 1) or the previous (-1) tab of the current screen.
 pub fn step_tab(model: &mut Model, step: isize) {
     let tabs = model.screen().list_tabs(&model.cluster);
-    if let Some(at) = tabs.iter().position(|tab| tab.screen == *model.screen()) {
-        show(model, tabs[wrapped(at, step, tabs.len())].screen.clone());
+    if let Some(index) = tabs.iter().position(|tab| tab.screen == *model.screen()) {
+        show(model, tabs[wrapping_step(index, step, tabs.len())].screen.clone());
     }
 }
 
-/// Shows another tab, or other audit records. The latter is a filter, so the search stays and `esc` leaves the screen.
-pub fn switch(model: &mut Model, screen: ScreenId) {
+/// Shows another tab. Switching between views of the audit log does not count as opening a new screen, so the filter
+/// stays and `esc` still leaves the audit log.
+pub fn switch_tab(model: &mut Model, screen: ScreenId) {
     if matches!((model.screen(), &screen), (ScreenId::Audit(_), ScreenId::Audit(_))) {
         model.history.here_mut().screen = screen;
         model.needs(Rebuild::Rows);
@@ -46,23 +48,23 @@ pub fn switch(model: &mut Model, screen: ScreenId) {
 pub fn next_audit_view(model: &mut Model) {
     let mut views = AuditView::ALL.map(ScreenId::Audit).to_vec();
     views.retain(|screen| screen.exists_on(&model.cluster));
-    if let Some(at) = views.iter().position(|screen| screen == model.screen()) {
-        switch(model, views[wrapped(at, 1, views.len())].clone());
+    if let Some(index) = views.iter().position(|screen| screen == model.screen()) {
+        switch_tab(model, views[wrapping_step(index, 1, views.len())].clone());
     }
 }
 
-/// The index that is one step before or after `at`. The first one follows the last one.
-fn wrapped(at: usize, step: isize, count: usize) -> usize {
-    (at + count).saturating_add_signed(step) % count
+/// Moves an index one step forward or back among `count` items, and wraps around at both ends.
+pub fn wrapping_step(index: usize, step: isize, count: usize) -> usize {
+    (index + count).saturating_add_signed(step) % count
 }
 
-/// The list that `/` filters.
-pub fn filtered_list(model: &Model) -> ListId {
+/// The list that `/` filters. It is the focused list, unless that list's description names another one.
+pub fn list_to_filter(model: &Model) -> ListId {
     lists::of(model.focused()).filters.unwrap_or(model.focused())
 }
 
-/// Shows a list, with this row selected.
-pub fn selecting(model: &mut Model, screen: ScreenId, key: &str) {
+/// Shows a screen, clears the filter of its first list, and selects the row with this key there.
+pub fn show_with_selection(model: &mut Model, screen: ScreenId, key: &str) {
     let list = screen.lists()[0];
     show(model, screen);
     model.list_mut(list).filter = Filter::default();
@@ -70,69 +72,69 @@ pub fn selecting(model: &mut Model, screen: ScreenId, key: &str) {
     model.needs(Rebuild::Rows);
 }
 
-/// Shows what a name after `:` stands for, with a filter.
-pub fn named(model: &mut Model, tab: &Tab, filter: &str) {
+/// Shows the screen or the list that a tab stands for, with a filter.
+pub fn show_tab(model: &mut Model, tab: &Tab, filter: &str) {
     match tab.part {
-        Some(part) => show_part(model, tab.screen.clone(), part, filter),
-        None => filtered(model, tab.screen.clone(), filter),
+        Some(list) => show_list(model, tab.screen.clone(), list, filter),
+        None => show_filtered(model, tab.screen.clone(), filter),
     }
 }
 
 /// Shows a screen with a filter on its main list.
-pub fn filtered(model: &mut Model, screen: ScreenId, filter: &str) {
-    let main = screen.lists()[usize::from(screen == ScreenId::Tasks)];
-    show_part(model, screen, main, filter);
+pub fn show_filtered(model: &mut Model, screen: ScreenId, filter: &str) {
+    let main_list = if screen == ScreenId::Tasks { ListId::Tasks } else { screen.lists()[0] };
+    show_list(model, screen, main_list, filter);
 }
 
-/// Shows a screen with the focus and a filter on one of its lists. If that list heads the groups of another one, its
-/// first row is selected there.
-pub fn show_part(model: &mut Model, screen: ScreenId, part: ListId, filter: &str) {
+/// Shows a screen with the focus and a filter on its list `target`. If `target` consists of the group headings of
+/// another list, as the teams do in the list of people, that list gets the focus and its first heading is selected.
+pub fn show_list(model: &mut Model, screen: ScreenId, target: ListId, filter: &str) {
     show(model, screen);
     let ids = model.screen().lists();
-    let Some(focus) = ids.iter().position(|id| *id == part || lists::of(*id).groups == Some(part)) else { return };
+    let Some(focus) = ids.iter().position(|id| *id == target || lists::of(*id).groups == Some(target)) else { return };
+    let focused_list = ids[focus];
+
     let visit = model.history.here_mut();
     visit.focus = focus;
-    visit.is_new = false;
-    filter.clone_into(&mut visit.given);
-    let list = model.list_mut(ids[focus]);
+    visit.needs_initial_focus = false;
+    filter.clone_into(&mut visit.initial_filter);
+
+    let list = model.list_mut(focused_list);
     list.filter = Filter::new(filter);
     list.select_at(0);
     model.needs(Rebuild::Rows);
-    if ids[focus] != part {
-        select_first_group(model, ids[focus]);
+    if focused_list != target {
+        select_first_group(model, focused_list);
     }
 }
 
+/// Restores the default order of a list, and selects its first group heading.
 fn select_first_group(model: &mut Model, id: ListId) {
     model.list_mut(id).sort = None;
     rebuild_rows(model);
     let list = model.list_mut(id);
     match list.keys.iter().position(|key| group_name(key).is_some()) {
-        Some(at) => list.select_at(at),
+        Some(position) => list.select_at(position),
         None if list.filter.is_empty() => model.show_message(Level::Info, "nothing here yet; press + to create one"),
         None => {}
     }
 }
 
-/// Handles `esc`: removes the marks, else the filter, else goes back to the previous screen.
-pub fn back(model: &mut Model) {
-    let focused = model.focused();
-    if !std::mem::take(&mut model.list_mut(focused).marked).is_empty() {
+/// Handles `esc`, which undoes one thing at a time: the marks, else a typed filter, else the restriction to problems.
+/// If there is none of these, goes back to the previous screen.
+pub fn go_back(model: &mut Model) {
+    let marks = &mut model.list_mut(model.focused()).marked;
+    if !marks.is_empty() {
+        marks.clear();
         return;
     }
-    let filtered = [filtered_list(model), ListId::Matrix, ListId::MatrixSecrets];
-    let lists = model.screen().lists();
-    let given = model.history.here().given.clone();
-    for id in filtered.into_iter().filter(|id| lists.contains(id)) {
-        let list = model.list_mut(id);
-        if !list.filter.is_empty() && list.filter.text() != given {
-            list.filter = Filter::default();
-            model.needs(Rebuild::Rows);
-            return;
-        }
-    }
+
     model.needs(Rebuild::Rows);
-    if std::mem::take(&mut model.problems_only) {
+    if clear_typed_filter(model) {
+        return;
+    }
+    if model.problems_only {
+        model.problems_only = false;
         return;
     }
     if model.history.back() {
@@ -142,19 +144,36 @@ pub fn back(model: &mut Model) {
     }
 }
 
-/// Moves the focus to another list of the screen.
-pub fn part(model: &mut Model, step: isize) {
+/// Clears a filter that the user has typed, but not one that the screen was opened with. Returns whether it did.
+fn clear_typed_filter(model: &mut Model) -> bool {
+    let initial_filter = model.history.here().initial_filter.clone();
+    // In the matrix, either axis may have the filter.
+    for id in [list_to_filter(model), ListId::Matrix, ListId::MatrixSecrets] {
+        if !model.screen().lists().contains(&id) {
+            continue;
+        }
+        let list = model.list_mut(id);
+        if !list.filter.is_empty() && list.filter.text() != initial_filter {
+            list.filter = Filter::default();
+            return true;
+        }
+    }
+    false
+}
+
+/// Moves the focus to the next (`step` is 1) or the previous (-1) list of the screen that can have the focus.
+pub fn step_focus(model: &mut Model, step: isize) {
     let ids = model.screen().lists();
     let visit = model.history.here_mut();
     for _ in ids {
-        visit.focus = wrapped(visit.focus, step, ids.len());
+        visit.focus = wrapping_step(visit.focus, step, ids.len());
         if lists::of(ids[visit.focus]).is_part {
             break;
         }
     }
 }
 
-/// Selects what the user has created, so that the next key is for that row.
+/// Selects the object that the user has just created as soon as the view contains it, so that the next key acts on it.
 pub fn select_created(model: &mut Model) {
     let Some(created) = &model.created else { return };
     let Some(key) = row_key(created, &model.cluster) else { return };
@@ -167,6 +186,7 @@ pub fn select_created(model: &mut Model) {
         CreatedKind::Stack => &[ListId::Services],
         CreatedKind::Receiver => &[ListId::Alerts],
     };
+
     model.created = None;
     for list in lists {
         model.list_mut(*list).selected = Some(key.clone());

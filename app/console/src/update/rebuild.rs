@@ -1,4 +1,4 @@
-//! Builds the rows of the current screen again, once before a frame or a key and not for every message.
+//! Rebuilds the rows of the current screen. This happens once before a frame or a key, and not after every message.
 
 use wardroom_view::attention::{attention_with, summed};
 use wardroom_view::history;
@@ -7,61 +7,87 @@ use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, Rebuild};
 use crate::rows::{filtering, lists};
 
-/// More rows than a screen shows at once.
-const SHOWN_MAX: usize = 200;
+/// While a filter is typed, the search stops after this many rows, which is more than any screen shows at once.
+const SEARCHED_ROWS_MAX: usize = 200;
 
-/// Builds what [`Model::needs`] has asked for.
+/// Performs the rebuild that has been requested, if any.
 pub fn rebuild_rows(model: &mut Model) {
     match std::mem::take(&mut model.rebuild) {
-        Rebuild::Nothing => return,
-        Rebuild::Filter(id) => return search(model, id),
-        Rebuild::Rows => {}
+        Rebuild::Nothing => {}
+        Rebuild::Filter(id) => apply_filter(model, id),
+        Rebuild::Rows => rebuild_screen(model),
     }
+}
+
+/// Rebuilds the cache and all lists of the current screen.
+fn rebuild_screen(model: &mut Model) {
     if std::mem::take(&mut model.cluster_moved) {
         model.problems = summed(attention_with(&model.cluster, &model.states, model.now_ms));
         model.broken_record = history::chain(&model.cluster).err();
         model.activity.observe(&model.cluster, model.now_ms);
     }
+
+    // Some lists keep their default row selected as that row changes, until the user selects another one. This has to
+    // be decided before the cache is replaced.
     let focused = model.focused();
     let description = lists::of(focused);
-    let follows = description.follows_first_row && model.selected(focused) == (description.first_row)(model).as_deref();
+    let follows_default_row =
+        description.follows_first_row && model.selected(focused) == (description.first_row)(model).as_deref();
+
     let mut screen_cache = ScreenCache::default();
     for list in lists::shown(model) {
         (list.gather)(model, &mut screen_cache);
     }
     model.screen_cache = screen_cache;
-    for id in model.screen().lists() {
-        let list = model.history.here_mut().lists.remove(id).unwrap_or_default();
-        let was_first = list.position().is_none_or(|at| at == 0);
-        let is_new = list.selected.is_none() || (follows && *id == focused);
-        let mut list = filtering::with_rows(model, *id, list, usize::MAX);
-        if is_new && let Some(first) = (lists::of(*id).first_row)(model) {
-            list.select(&first);
-        }
-        // The newest version stays selected. A list without the focus stays at its top.
-        if was_first && (*id == ListId::Versions || (model.focused() != *id && !lists::of(*id).keeps_selection)) {
-            list.select_at(0);
-        }
-        // Follow the newest line unless the view is held.
-        if *id == ListId::Logs && model.logs.as_ref().is_some_and(|logs| !logs.is_held()) {
-            list.select_at(usize::MAX);
-        }
-        model.history.here_mut().lists.insert(*id, list);
+
+    for &id in model.screen().lists() {
+        rebuild_list(model, id, follows_default_row && id == focused);
     }
+    set_initial_focus(model);
+}
+
+/// Rebuilds the rows of one list, and decides which of them is selected.
+fn rebuild_list(model: &mut Model, id: ListId, follows_default_row: bool) {
+    let description = lists::of(id);
+    let list = model.history.here_mut().lists.remove(&id).unwrap_or_default();
+    let was_at_top = list.position().is_none_or(|position| position == 0);
+    let selects_default_row = list.selected.is_none() || follows_default_row;
+    let mut list = filtering::with_rows(model, id, list, usize::MAX);
+
+    if selects_default_row && let Some(default_key) = (description.first_row)(model) {
+        list.select(&default_key);
+    }
+    // The list of versions stays on the newest one, and a list without the focus stays at its top.
+    let sticks_to_top = id == ListId::Versions || (model.focused() != id && !description.keeps_selection);
+    if was_at_top && sticks_to_top {
+        list.select_at(0);
+    }
+    // The logs follow the newest line, unless the view is held.
+    if id == ListId::Logs && model.logs.as_ref().is_some_and(|logs| !logs.is_held()) {
+        list.select_at(usize::MAX);
+    }
+    model.history.here_mut().lists.insert(id, list);
+}
+
+/// Moves the focus of a newly opened screen to its first list that has rows, as soon as there is one.
+fn set_initial_focus(model: &mut Model) {
     let visit = model.history.here_mut();
-    let first = visit.screen.lists().iter().position(|id| !visit.lists[id].keys.is_empty());
-    if let Some(first) = first.filter(|_| std::mem::take(&mut visit.is_new)) {
-        visit.focus = first;
+    if visit.needs_initial_focus
+        && let Some(index) = visit.screen.lists().iter().position(|id| !visit.lists[id].keys.is_empty())
+    {
+        visit.focus = index;
+        visit.needs_initial_focus = false;
     }
 }
 
-/// Applies a changed filter, if possible to the rows that are known already.
-fn search(model: &mut Model, id: ListId) {
+/// Applies the changed filter of one list. Uses the list's cached rows if they are complete.
+fn apply_filter(model: &mut Model, id: ListId) {
     let mut list = model.history.here_mut().lists.remove(&id).unwrap_or_default();
-    if list.searched.is_empty() || list.has_more || list.filter.is_empty() {
-        list = filtering::with_rows(model, id, list, SHOWN_MAX);
-    } else {
+    let has_complete_cache = !list.searched.is_empty() && !list.has_more;
+    if has_complete_cache && !list.filter.is_empty() {
         list.search();
+    } else {
+        list = filtering::with_rows(model, id, list, SEARCHED_ROWS_MAX);
     }
     model.history.here_mut().lists.insert(id, list);
 }

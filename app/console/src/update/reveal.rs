@@ -1,59 +1,53 @@
 //! Shows a join token or unlock key for 30 seconds, then hides it.
 
 use wardroom_api::CallError;
-use wardroom_api::v1::{GetJoinTokenRequest, GetUnlockKeyRequest, Role};
+use wardroom_api::v1::{Confidential, GetJoinTokenRequest, GetUnlockKeyRequest, Role};
 
 use super::feed;
 use crate::effect::{Effect, RequestId};
 use crate::keymap::Action;
-use crate::model::overlay::{Reveal, RevealKind, RevealStage, SHOWN_MS, word};
+use crate::model::overlay::{REVEAL_MS, Reveal, RevealKind, RevealStage, word};
 use crate::model::{Dirty, Level, Model, Overlay};
 use crate::operations::{Call, Response};
 
-pub fn open(model: &mut Model, what: RevealKind) {
+/// Opens the page for a token or key. The text is not requested until the user confirms.
+pub fn open(model: &mut Model, kind: RevealKind) {
     if model.read_only() {
-        model.warn_read_only();
-        return;
+        return model.warn_read_only();
     }
-    model.overlay = Some(Overlay::Shown(Reveal::new(what)));
+    model.overlay = Some(Overlay::Shown(Reveal::new(kind)));
 }
 
-fn opened(model: &mut Model) -> Option<&mut Reveal> {
-    match &mut model.overlay {
-        Some(Overlay::Shown(shown)) => Some(shown),
-        _ => None,
-    }
-}
-
-pub fn key(model: &mut Model, action: Option<Action>) {
+/// Handles a key on the page that reveals a token or key.
+pub fn handle_key(model: &mut Model, action: Option<Action>) {
     let request_id = model.request_id();
-    let Some(shown) = opened(model) else { return };
-    match (action, &shown.stage) {
+    let Some(Overlay::Shown(reveal)) = &mut model.overlay else { return };
+    match (action, &reveal.stage) {
         (Some(Action::Run), RevealStage::Hidden(_)) => {
-            shown.stage = RevealStage::Waiting(request_id);
-            let call = match shown.what {
+            let call = match reveal.what {
                 RevealKind::Token(role) => Call::GetJoinToken(GetJoinTokenRequest { role: role.into() }),
                 RevealKind::UnlockKey => Call::GetUnlockKey(GetUnlockKeyRequest::default()),
-                RevealKind::RunnerToken => return shown.hide("the token cannot be shown again"),
+                RevealKind::RunnerToken => return reveal.hide("the token cannot be shown again"),
             };
+            reveal.stage = RevealStage::Waiting(request_id);
             model.effects.push(Effect::Call(request_id, call));
         }
-        // The user has stored the key. From now on the managers may need it.
-        (Some(Action::Run), RevealStage::Open { epoch, .. }) if shown.what == RevealKind::UnlockKey => {
+        // The user confirms that the key is stored safely, so the managers may start to require it.
+        (Some(Action::Run), RevealStage::Open { epoch, .. }) if reveal.what == RevealKind::UnlockKey => {
             let call = Call::KeepUnlockKey(*epoch);
-            shown.stage = RevealStage::Waiting(request_id);
+            reveal.stage = RevealStage::Waiting(request_id);
             model.effects.push(Effect::Call(request_id, call));
         }
         (Some(Action::Copy), RevealStage::Open { text, .. }) => {
             let copy = text.clone();
-            model
-                .show_message(Level::Info, "sent to the terminal's clipboard, if it has one: paste it in a safe place");
+            let message = "sent to the terminal's clipboard, if it has one: paste it in a safe place";
+            model.show_message(Level::Info, message);
             model.effects.push(Effect::CopyHidden(copy));
         }
         (Some(Action::Next), RevealStage::Hidden(_)) => {
-            if let RevealKind::Token(role) = shown.what {
-                let other = if role == Role::Manager { Role::Worker } else { Role::Manager };
-                *shown = Reveal::new(RevealKind::Token(other));
+            if let RevealKind::Token(role) = reveal.what {
+                let other_role = if role == Role::Manager { Role::Worker } else { Role::Manager };
+                *reveal = Reveal::new(RevealKind::Token(other_role));
             }
         }
         (Some(Action::Back), _) => model.overlay = None,
@@ -61,49 +55,54 @@ pub fn key(model: &mut Model, action: Option<Action>) {
     }
 }
 
-/// Whether the page waits for this answer.
-pub fn awaits(model: &mut Model, request_id: RequestId) -> bool {
-    opened(model).is_some_and(|shown| matches!(shown.stage, RevealStage::Waiting(waiting) if waiting == request_id))
+/// Whether the page waits for the response to this request.
+pub fn awaits(model: &Model, request_id: RequestId) -> bool {
+    let Some(Overlay::Shown(reveal)) = &model.overlay else { return false };
+    matches!(reveal.stage, RevealStage::Waiting(id) if id == request_id)
 }
 
+/// Shows the token or key that has arrived, or closes the page once the managers have accepted the confirmation.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
-    let until_ms = model.now_ms.saturating_add(SHOWN_MS);
-    let Some(shown) = opened(model) else { return };
-    let open = |text, address, epoch| match word(text) {
-        Some(text) => RevealStage::Open { text, address, epoch, until_ms },
-        None => RevealStage::Hidden("the manager's response is not a token or key: check the manager's log".to_owned()),
-    };
-    shown.stage = match response {
-        Ok(Response::JoinToken(it)) => open(it.token, it.address, 0),
-        Ok(Response::UnlockKey(it)) if it.key.is_some() => open(it.key, String::new(), it.epoch),
-        Ok(Response::UnlockKey(_)) => {
-            return shown.hide("there is no unlock key: autolock is off, and no disk needs one");
+    let until_ms = model.now_ms.saturating_add(REVEAL_MS);
+    let Some(Overlay::Shown(reveal)) = &mut model.overlay else { return };
+    match response {
+        Ok(Response::JoinToken(response)) => reveal.stage = open_stage(response.token, response.address, 0, until_ms),
+        Ok(Response::UnlockKey(response)) if response.key.is_some() => {
+            reveal.stage = open_stage(response.key, String::new(), response.epoch, until_ms);
         }
+        Ok(Response::UnlockKey(_)) => reveal.hide("there is no unlock key: autolock is off, and no disk needs one"),
         Ok(Response::UnlockKeyKept) => {
             model.overlay = None;
             model.show_message(Level::Good, "the unlock key is confirmed: all managers will switch to it");
-            return;
         }
-        Ok(_) => return shown.hide(""),
-        Err(error) => return shown.hide(&feed::error_with_hint(&error)),
-    };
+        Ok(_) => reveal.hide(""),
+        Err(error) => reveal.hide(&feed::error_with_hint(&error)),
+    }
+}
+
+/// Returns the stage that shows the text until `until_ms`. Text that cannot be a token or key gives an error instead.
+fn open_stage(text: Option<Confidential>, address: String, epoch: u32, until_ms: i64) -> RevealStage {
+    match word(text) {
+        Some(text) => RevealStage::Open { text, address, epoch, until_ms },
+        None => RevealStage::Hidden("the manager's response is not a token or key: check the manager's log".to_owned()),
+    }
 }
 
 /// Hides the text when its time is over.
 pub fn tick(model: &mut Model) {
-    let now_ms = model.now_ms;
-    let Some(shown) = opened(model) else { return };
-    if shown.until_ms().is_some_and(|until| now_ms >= until) {
-        shown.hide("it is hidden again");
+    if let Some(Overlay::Shown(reveal)) = &mut model.overlay
+        && reveal.until_ms().is_some_and(|until_ms| model.now_ms >= until_ms)
+    {
+        reveal.hide("it is hidden again");
         model.wants_frame(Dirty::Now);
     }
 }
 
-/// Hides the text at once, and ignores an answer that is on its way.
+/// Hides the text at once. A response that is still on its way will be ignored.
 pub fn hide(model: &mut Model) {
-    if let Some(shown) = opened(model)
-        && !matches!(shown.stage, RevealStage::Hidden(_))
+    if let Some(Overlay::Shown(reveal)) = &mut model.overlay
+        && !matches!(reveal.stage, RevealStage::Hidden(_))
     {
-        shown.hide("it is hidden");
+        reveal.hide("it is hidden");
     }
 }

@@ -1,5 +1,6 @@
 //! Opens text pages: manual, messages, details and explanations.
 
+use serde_json::Value;
 use wardroom_commands::inspect;
 use wardroom_commands::manual::{self, Section, Style};
 use wardroom_view::format::service_name;
@@ -10,248 +11,288 @@ use super::{command, navigation};
 use crate::input::{Key, LineInput};
 use crate::keymap::Action;
 use crate::model::overlay::{Link, Overlay, TextPage};
-use crate::model::{Level, ListId, Model, ScreenId};
+use crate::model::{Level, ListId, Message, Model, ScreenId};
 use crate::operations::Pair;
 use crate::rows::details::Details;
 use crate::rows::{lists, selection};
 use crate::widgets::{SafeText, Text, accent, dim, key as key_text, plain, strong, styled, wrap};
 
-/// The columns by which long lines scroll.
-const SCROLL: usize = 20;
+/// The number of columns by which an arrow key scrolls long lines.
+const SCROLL_COLUMNS: usize = 20;
+/// The title of the manual's table of contents.
+const CONTENTS_TITLE: &str = "manual";
 
-pub fn key(model: &mut Model, action: Option<Action>) {
+/// Handles a key on a text page.
+pub fn handle_key(model: &mut Model, action: Option<Action>) {
     if action == Some(Action::Help) {
-        return self::manual(model, "");
+        return show_manual(model, "");
     }
     if action == Some(Action::Command) {
         return command::open(model);
     }
+    let width = page_width(model);
     let Some(Overlay::Page(page)) = &mut model.overlay else { return };
-    let last = page.last_top();
-    let top = page.top.min(last);
-    page.top = match action {
+    match action {
+        Some(Action::NextHit) => page.scroll_to_next_hit(page.top.min(page.last_top()) + 1),
+        Some(Action::Next) if !page.links.is_empty() => step_link(page, 1),
+        Some(Action::Previous) if !page.links.is_empty() => step_link(page, -1),
+        Some(Action::Open) => {
+            if let Some(index) = page.link
+                && let Some(link) = page.links.get(index)
+            {
+                let section = link.section;
+                show_manual_section(model, section);
+            }
+        }
+        Some(Action::Back) if is_manual_page(page) => show_manual(model, ""),
+        Some(Action::Back) => model.overlay = None,
+        Some(Action::Filter) => {
+            page.typed = Some(LineInput::default());
+            page.top = page.top.min(page.last_top());
+        }
+        _ => scroll(page, action, width),
+    }
+}
+
+/// Whether this is a page of the manual, from which `esc` returns to the table of contents.
+fn is_manual_page(page: &TextPage) -> bool {
+    page.title != CONTENTS_TITLE && manual::page(&page.title).is_some()
+}
+
+/// Scrolls a page that is `width` columns wide as the action says, but never past the end of its text.
+fn scroll(page: &mut TextPage, action: Option<Action>, width: usize) {
+    let max_top = page.last_top();
+    let top = page.top.min(max_top);
+    let new_top = match action {
         Some(Action::Down) => top + 1,
         Some(Action::Up) => top.saturating_sub(1),
         Some(Action::PageDown) => top + page.height,
         Some(Action::PageUp) => top.saturating_sub(page.height),
-        Some(Action::Left | Action::Right) => {
-            let widest = page.lines.iter().map(Text::width).max().unwrap_or(0);
-            let last_left = widest.saturating_sub(usize::from(model.size.width.saturating_sub(2)));
-            let left = if action == Some(Action::Left) { page.left.saturating_sub(SCROLL) } else { page.left + SCROLL };
-            page.left = left.min(last_left);
-            top
-        }
         Some(Action::Top) => 0,
-        Some(Action::Bottom) => last,
-        Some(Action::Filter) => {
-            page.typed = Some(LineInput::default());
-            top
-        }
-        Some(Action::NextHit) => return page.next_hit(top + 1),
-        Some(Action::Next | Action::Previous) if !page.links.is_empty() => {
-            return next_link(page, action == Some(Action::Next));
-        }
-        Some(Action::Open) => {
-            if let Some(section) = page.link.and_then(|at| page.links.get(at)).map(|link| link.section) {
-                follow_link(model, section);
-            }
-            return;
-        }
-        Some(Action::Back) if page.title != MANUAL && manual::page(&page.title).is_some() => {
-            return self::manual(model, "");
-        }
-        Some(Action::Back) => {
-            model.overlay = None;
-            return;
-        }
+        Some(Action::Bottom) => max_top,
         _ => top,
-    }
-    .min(last);
+    };
+    page.top = new_top.min(max_top);
+
+    let new_left = match action {
+        Some(Action::Left) => page.left.saturating_sub(SCROLL_COLUMNS),
+        Some(Action::Right) => page.left + SCROLL_COLUMNS,
+        _ => return,
+    };
+    let widest_line = page.lines.iter().map(Text::width).max().unwrap_or(0);
+    page.left = new_left.min(widest_line.saturating_sub(width));
 }
 
-/// Selects the next link, at first one that is visible.
-fn next_link(page: &mut TextPage, forward: bool) {
-    let count = page.links.len();
+/// Selects the next (`step` is 1) or the previous (-1) link. If no link is selected yet, selects the first one that is
+/// not above the visible lines.
+fn step_link(page: &mut TextPage, step: isize) {
     let next = match page.link {
-        Some(at) if forward => (at + 1) % count,
-        Some(at) => (at + count - 1) % count,
+        Some(index) => navigation::wrapping_step(index, step, page.links.len()),
         None => page.links.iter().position(|link| link.line >= page.top).unwrap_or(0),
     };
     page.link = Some(next);
-    page.reveal(page.links[next].line);
+    page.scroll_into_view(page.links[next].line);
 }
 
-/// Applies a key to the search that is being typed on a page.
-pub fn search_key(mut page: TextPage, mut line: LineInput, action: Option<Action>, key: Key) -> TextPage {
+/// Applies a key to the search that is being typed on a page. The caller has taken `input` out of the page, so
+/// returning early closes the input line.
+pub fn handle_search_key(mut page: TextPage, mut input: LineInput, action: Option<Action>, key: Key) -> TextPage {
     match action {
         Some(Action::Accept) => return page,
         Some(Action::Back) => {
             page.search.clear();
             return page;
         }
-        Some(Action::Erase) if line.text().is_empty() => return page,
-        Some(Action::Clear) => line.clear(),
-        _ => line.input(key),
+        Some(Action::Erase) if input.text().is_empty() => return page,
+        Some(Action::Clear) => input.clear(),
+        _ => input.input(key),
     }
-    page.search = line.text().to_ascii_lowercase();
-    page.next_hit(page.top);
-    page.typed = Some(line);
+    page.search = input.text().to_ascii_lowercase();
+    page.scroll_to_next_hit(page.top);
+    page.typed = Some(input);
     page
 }
 
-fn show(model: &mut Model, title: impl Into<String>, lines: Vec<Text>) {
+fn show_page(model: &mut Model, title: impl Into<String>, lines: Vec<Text>) {
     model.overlay = Some(Overlay::Page(TextPage::new(title, lines)));
 }
 
-/// Returns the text, broken where it is too wide. Continued lines are indented below the text.
-fn wrapped(model: &Model, text: &str) -> Vec<Text> {
-    let width = usize::from(model.size.width.saturating_sub(2)).max(20);
-    let line = |line: &str| {
-        let margin = line.len() - line.trim_start().len();
-        if plain(line).width() <= width {
-            return vec![plain(line)];
-        }
-        let parts = wrap(line, width.saturating_sub(margin + 2)).into_iter().enumerate();
-        parts
-            .map(|(at, part)| plain(format!("{}{part}", " ".repeat(if at == 0 { margin } else { margin + 2 }))))
-            .collect()
-    };
-    text.lines().flat_map(line).collect()
-}
-
-const MANUAL: &str = "manual";
-
-fn manual_width(model: &Model) -> usize {
+/// The width that the text of a page may use.
+fn page_width(model: &Model) -> usize {
     usize::from(model.size.width.saturating_sub(2))
 }
 
+/// Wraps the lines that are too wide for a page. Continuation lines are indented by two more columns.
+fn wrap_to_page(model: &Model, text: &str) -> Vec<Text> {
+    let width = page_width(model).max(20);
+    let mut lines = Vec::new();
+    for line in text.lines() {
+        if plain(line).width() <= width {
+            lines.push(plain(line));
+            continue;
+        }
+        let margin = line.len() - line.trim_start().len();
+        for (index, part) in wrap(line, width.saturating_sub(margin + 2)).into_iter().enumerate() {
+            let indent = if index == 0 { margin } else { margin + 2 };
+            lines.push(plain(format!("{}{part}", " ".repeat(indent))));
+        }
+    }
+    lines
+}
+
 /// Opens a page of the manual, with the heading of the section at the top.
-fn follow_link(model: &mut Model, section: Section) {
-    let heading = section.line(manual_width(model));
-    manual(model, section.page().name);
+fn show_manual_section(model: &mut Model, section: Section) {
+    let heading_line = section.line(page_width(model));
+    show_manual(model, section.page().name);
     if let Some(Overlay::Page(page)) = &mut model.overlay {
-        page.top = heading;
+        page.top = heading_line;
     }
 }
 
-/// The list of the manual's pages.
-fn contents() -> Vec<Vec<(String, Style)>> {
+/// Returns the lines that list the manual's pages by group, each with a link and a summary.
+fn table_of_contents() -> Vec<Vec<(String, Style)>> {
     let mut lines = Vec::new();
     for (kind, pages) in manual::groups() {
         lines.push(vec![(kind.heading().to_owned(), Style::Strong)]);
         for page in pages {
-            let spacing = " ".repeat(12_usize.saturating_sub(page.name.len()));
+            let name_style = match Section::find(page.name, None) {
+                Some(section) => Style::Link(section),
+                None => Style::Plain,
+            };
+            let padding = " ".repeat(12_usize.saturating_sub(page.name.len()));
             lines.push(vec![
                 ("  ".to_owned(), Style::Plain),
-                (page.name.to_owned(), Section::find(page.name, None).map_or(Style::Plain, Style::Link)),
-                (format!("{spacing}{}", page.summary()), Style::Plain),
+                (page.name.to_owned(), name_style),
+                (format!("{padding}{}", page.summary()), Style::Plain),
             ]);
         }
     }
     lines
 }
 
-/// Shows a page of the manual, or the list of pages.
-pub fn manual(model: &mut Model, name: &str) {
-    let (title, styled) = match manual::page(name) {
-        Some(page) => (name, page.styled_lines(manual_width(model))),
-        None => (MANUAL, contents()),
+/// Shows the page of the manual with this name, or the table of contents if there is no such page.
+pub fn show_manual(model: &mut Model, name: &str) {
+    let page = match manual::page(name) {
+        Some(page) => manual_text_page(name, page.styled_lines(page_width(model))),
+        // The first link is selected, so that enter opens it at once.
+        None => TextPage { link: Some(0), ..manual_text_page(CONTENTS_TITLE, table_of_contents()) },
     };
+    model.overlay = Some(Overlay::Page(page));
+}
+
+/// Converts styled lines of the manual to a text page, and records where their links are.
+fn manual_text_page(title: &str, styled_lines: Vec<Vec<(String, Style)>>) -> TextPage {
     let mut links = Vec::new();
-    let mut shown = Vec::new();
-    for (number, parts) in styled.into_iter().enumerate() {
+    let mut text_lines = Vec::new();
+    for parts in styled_lines {
         let mut line = Text::default();
         for (text, style) in parts {
-            let column = line.width();
             let text = SafeText::from(text);
-            if let Style::Link(section) = style {
-                links.push(Link { line: number, column, width: text.width(), section });
-            }
-            line = line
-                + match style {
-                    Style::Plain => plain(text),
-                    Style::Strong => strong(text),
-                    Style::Code => accent(text),
-                    Style::Link(_) => key_text(text),
-                };
+            let styled_text = match style {
+                Style::Plain => plain(text),
+                Style::Strong => strong(text),
+                Style::Code => accent(text),
+                Style::Link(section) => {
+                    links.push(Link { line: text_lines.len(), column: line.width(), width: text.width(), section });
+                    key_text(text)
+                }
+            };
+            line = line + styled_text;
         }
-        shown.push(line);
+        text_lines.push(line);
     }
-    // In the list of pages, enter opens the first one at once.
-    let link = (title == MANUAL).then_some(0);
-    model.overlay = Some(Overlay::Page(TextPage { link, ..TextPage::new(title, shown).linked(links) }));
+    TextPage::new(title, text_lines).linked(links)
 }
 
-/// Shows the messages, newest first.
-pub fn messages(model: &mut Model) {
-    let line = |message: &crate::model::Message| {
-        let text = styled(&message.text, message.level.tone());
-        let times = if message.times > 1 { dim(format!("   {} times", message.times)) } else { Text::default() };
-        dim(format!("{}  ", time::clock(message.at_ms))) + text + times
-    };
-    let lines = model.messages.iter().rev().map(line).collect();
-    show(model, "Messages", lines);
+/// Shows the earlier messages, newest first.
+pub fn show_messages(model: &mut Model) {
+    let lines = model.messages.iter().rev().map(message_line).collect();
+    show_page(model, "Messages", lines);
 }
 
-pub fn details(model: &mut Model) {
+/// Formats a message with its time, and with its count if it was repeated.
+fn message_line(message: &Message) -> Text {
+    let time = dim(format!("{}  ", time::clock(message.at_ms)));
+    let count = if message.times > 1 { dim(format!("   {} times", message.times)) } else { Text::default() };
+    time + styled(&message.text, message.level.tone()) + count
+}
+
+/// Shows everything about the selected row on a text page. A row without details of its own is shown as `inspect`
+/// would print it.
+pub fn show_details(model: &mut Model) {
     if model.focused() == ListId::Why {
-        return steps(model);
+        return show_chain_steps(model);
     }
     if model.focused() == ListId::Configs {
-        return show(
-            model,
-            selection::name(model).unwrap_or_default(),
-            lists::secrets::secret::config_lines(model, usize::MAX),
-        );
+        let title = selection::name(model).unwrap_or_default();
+        let lines = lists::secrets::secret::config_lines(model, usize::MAX);
+        return show_page(model, title, lines);
     }
     if let Some(details) = selection::details(model).map(Details::in_full) {
-        let lines = details.lines(usize::from(model.size.width.saturating_sub(2)));
-        return show(model, details.title, lines);
+        let lines = details.lines(page_width(model));
+        return show_page(model, details.title, lines);
     }
-    let view = &model.cluster;
+
+    let Some(document) = inspect_selection(model) else {
+        return model.show_message(Level::Info, "there are no further details for this row");
+    };
     let title = selection::name(model).unwrap_or_default();
-    let rotation = model.selected(ListId::Rotations).filter(|_| model.focused() == ListId::Rotations);
-    let rotation = rotation.and_then(|id| view.rotations.get(id)).map(inspect::rotation::document);
-    let leader = view.leader().map_or(String::new(), |leader| leader.node_id.clone());
-    let value = rotation.or_else(|| selection::secret(model).map(inspect::secret));
-    let value = value.or_else(|| selection::service(model).map(inspect::service::service));
-    match value.or_else(|| selection::of(model).node.map(|node| inspect::node(node, &leader))) {
-        Some(value) => {
-            let lines = wrapped(model, &inspect::readable(&value));
-            show(model, title, lines);
-        }
-        None => model.show_message(Level::Info, "there are no further details for this row"),
+    let lines = wrap_to_page(model, &inspect::readable(&document));
+    show_page(model, title, lines);
+}
+
+/// Returns the `inspect` document of the selected rotation, secret, service or node, in that order of preference.
+fn inspect_selection(model: &Model) -> Option<Value> {
+    let view = &model.cluster;
+    if model.focused() == ListId::Rotations
+        && let Some(id) = model.selected(ListId::Rotations)
+        && let Some(rotation) = view.rotations.get(id)
+    {
+        return Some(inspect::rotation::document(rotation));
     }
+    if let Some(secret) = selection::secret(model) {
+        return Some(inspect::secret(secret));
+    }
+    if let Some(service) = selection::service(model) {
+        return Some(inspect::service::service(service));
+    }
+    let node = selection::of(model).node?;
+    let leader_id = view.leader().map(|leader| leader.node_id.as_str()).unwrap_or_default();
+    Some(inspect::node(node, leader_id))
 }
 
-/// Shows for the selected row why a service can or cannot read its secrets.
-pub fn why(model: &mut Model) {
-    let Some(service) = selection::service(model) else {
-        let Some(secret) = selection::secret(model).map(|secret| secret.id.clone()) else {
-            return model.show_message(Level::Info, "select a service, or one of its tasks or secrets");
-        };
-        let mut services: Vec<_> = model.cluster.services_granted(&secret).collect();
-        services.sort_by_key(|service| Natural(service_name(service)));
-        let pairs = services.into_iter().map(|service| Pair::new(&service.id, &secret)).collect();
-        return navigation::show(model, ScreenId::Why { pairs, task: None });
+/// Opens the screen that explains why services can or cannot read secrets. It covers the selected service and secret.
+/// If only one of the two is selected, it covers all grants of that one.
+pub fn show_why(model: &mut Model) {
+    let screen = match (selection::service(model), selection::secret(model)) {
+        (Some(service), secret) => {
+            let pairs = match (secret, &service.spec) {
+                (Some(secret), _) => vec![Pair::new(&service.id, &secret.id)],
+                (None, Some(spec)) => {
+                    spec.grants.iter().map(|grant| Pair::new(&service.id, &grant.secret_id)).collect()
+                }
+                (None, None) => Vec::new(),
+            };
+            ScreenId::Why { pairs, task: selection::of(model).task.map(|task| task.id.clone()) }
+        }
+        (None, Some(secret)) => {
+            let mut services: Vec<_> = model.cluster.services_granted(&secret.id).collect();
+            services.sort_by_key(|service| Natural(service_name(service)));
+            let pairs = services.into_iter().map(|service| Pair::new(&service.id, &secret.id)).collect();
+            ScreenId::Why { pairs, task: None }
+        }
+        (None, None) => return model.show_message(Level::Info, "select a service, or one of its tasks or secrets"),
     };
-    let secrets: Vec<String> = match selection::secret(model) {
-        Some(secret) => vec![secret.id.clone()],
-        None => service.spec.iter().flat_map(|spec| &spec.grants).map(|grant| grant.secret_id.clone()).collect(),
-    };
-    let service = service.id.clone();
-    let task = selection::of(model).task.map(|task| task.id.clone());
-    let pairs = secrets.into_iter().map(|secret| Pair::new(&service, &secret)).collect();
-    navigation::show(model, ScreenId::Why { pairs, task });
+    navigation::show(model, screen);
 }
 
-/// Explains every step of the selected chain, in full.
-fn steps(model: &mut Model) {
+/// Explains in full every step of the chain that is selected on the Why screen.
+fn show_chain_steps(model: &mut Model) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
     let Some(chain) = lists::services::why::selected_chain(model) else { return };
     let Some(pair) = pairs.get(chain.pair) else { return };
-    let task = selection::of(model).task.map(|task| task.id.as_str());
-    let why = wardroom_view::why::why(&model.cluster, &pair.service_id, &pair.secret_id, task);
-    let lines = wrapped(model, &inspect::why::page(&why, model.now_ms, &model.options.advice));
-    show(model, "Every step from the grant to the program", lines);
+    let task_id = selection::of(model).task.map(|task| task.id.as_str());
+    let why = wardroom_view::why::why(&model.cluster, &pair.service_id, &pair.secret_id, task_id);
+    let lines = wrap_to_page(model, &inspect::why::page(&why, model.now_ms, &model.options.advice));
+    show_page(model, "Every step from the grant to the program", lines);
 }

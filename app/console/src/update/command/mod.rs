@@ -19,289 +19,346 @@ use crate::operations::Operation;
 use crate::operations::catalog::typed;
 use crate::operations::{LookupError, OperationError, OperationId, Pair, lookup};
 use crate::rows::{lists, selection, tabs};
-use suggestions::{names, nearest, suggest};
+use suggestions::{most_similar_name, object_names, refresh_suggestions};
 use wardroom_commands::nouns::grammar;
 
-/// Opens the command line, with every command above it.
+/// Opens the command line, with all commands as suggestions.
 pub fn open(model: &mut Model) {
-    let mut open = Command::default();
-    suggest(model, &mut open);
-    model.overlay = Some(Overlay::Command(open));
+    let mut prompt = Command::default();
+    refresh_suggestions(model, &mut prompt);
+    model.overlay = Some(Overlay::Command(prompt));
 }
 
-pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
+/// Handles a key in the open input line, which is a command line, a filter, or the search on a text page.
+pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
     match model.overlay.take() {
-        Some(Overlay::Command(line)) => command_key(model, line, action, key),
-        Some(Overlay::Filter(list, line)) => filter_key(model, list, line, action, key),
+        Some(Overlay::Command(prompt)) => handle_command_key(model, prompt, action, key),
+        Some(Overlay::Filter(list, input)) => handle_filter_key(model, list, input, action, key),
         Some(Overlay::Page(mut page)) => {
-            let line = page.typed.take().unwrap_or_default();
-            model.overlay = Some(Overlay::Page(text_pages::search_key(page, line, action, key)));
+            let input = page.typed.take().unwrap_or_default();
+            model.overlay = Some(Overlay::Page(text_pages::handle_search_key(page, input, action, key)));
         }
         other => model.overlay = other,
     }
 }
 
-fn command_key(model: &mut Model, mut open: Command, action: Option<Action>, key: Key) {
-    let count = open.suggestions.len();
+/// Handles a key in the command line. The caller has taken `prompt` out of the model, so returning early closes it.
+fn handle_command_key(model: &mut Model, mut prompt: Command, action: Option<Action>, key: Key) {
+    let count = prompt.suggestions.len();
     match action {
         Some(Action::Back) => return,
-        Some(Action::Erase) if open.input.text().is_empty() => return,
+        Some(Action::Erase) if prompt.input.text().is_empty() => return,
         Some(Action::Accept) => {
-            let chosen = open.selected.and_then(|at| open.suggestions.get(at));
-            let line = chosen.map_or_else(|| open.input.text().to_owned(), |chosen| chosen.line.clone());
-            // A command that needs the name of an object is completed, so that the name can be chosen.
-            if chosen.is_none() || !needs_name(model, &line) {
-                return run(model, &line);
+            let Some(suggestion) = prompt.selected.and_then(|index| prompt.suggestions.get(index)) else {
+                return run(model, prompt.input.text());
+            };
+            if !needs_object_name(model, &suggestion.line) {
+                return run(model, &suggestion.line);
             }
-            open.input = LineInput::with(&format!("{line} "));
-            suggest(model, &mut open);
+            // Only complete the command, so that the user can choose the name of its object next.
+            prompt.input = LineInput::with(&format!("{} ", suggestion.line));
+            refresh_suggestions(model, &mut prompt);
         }
-        // The best suggestion is the lowest one.
-        Some(Action::Up) if count > 0 => open.selected = Some(open.selected.map_or(0, |at| (at + 1) % count)),
+        // The first and best suggestion is drawn at the bottom, so moving up selects the next one.
+        Some(Action::Up) if count > 0 => {
+            prompt.selected = match prompt.selected {
+                Some(index) => Some((index + 1) % count),
+                None => Some(0),
+            };
+        }
         Some(Action::Down) if count > 0 => {
-            open.selected = Some(open.selected.map_or(count - 1, |at| (at + count - 1) % count));
+            let index = prompt.selected.unwrap_or(0);
+            prompt.selected = Some((index + count - 1) % count);
         }
         Some(Action::Next) => {
-            let chosen = open.suggestions.get(open.selected.unwrap_or(0));
-            if let Some(chosen) = chosen {
-                open.input = LineInput::with(&format!("{} ", chosen.line));
+            if let Some(suggestion) = prompt.suggestions.get(prompt.selected.unwrap_or(0)) {
+                prompt.input = LineInput::with(&format!("{} ", suggestion.line));
             }
-            suggest(model, &mut open);
+            refresh_suggestions(model, &mut prompt);
         }
         Some(Action::Clear) => {
-            open.input.clear();
-            suggest(model, &mut open);
+            prompt.input.clear();
+            refresh_suggestions(model, &mut prompt);
         }
         _ => {
-            open.input.input(key);
-            suggest(model, &mut open);
+            prompt.input.input(key);
+            refresh_suggestions(model, &mut prompt);
         }
     }
-    model.overlay = Some(Overlay::Command(open));
+    model.overlay = Some(Overlay::Command(prompt));
 }
 
-/// Whether the line is a command that lacks its arguments, and has no form that asks for them.
-fn needs_name(model: &Model, line: &str) -> bool {
+/// Whether the line is a command that lacks its arguments, and has no form that would ask for them.
+fn needs_object_name(model: &Model, line: &str) -> bool {
     let Some(command) = COMMANDS.iter().find(|command| command.path() == line) else { return false };
-    let parts: Vec<&str> = line.split(' ').collect();
-    let lacks_arguments = || grammar::parser().try_get_matches_from(["wardroom"].iter().chain(&parts)).is_err();
-    // Without a name, these would act on all objects or on this machine.
-    let names_one = matches!(command.noun, "secret" | "node") && matches!(command.verb, "prune" | "ps");
-    (names_one || lacks_arguments()) && matches!(typed::form(&parts, &selection::all(model)), Ok(None))
+    let args: Vec<&str> = line.split(' ').collect();
+    // These commands are valid without a name, but would then act on all objects or on this machine.
+    let should_have_name = matches!(command.noun, "secret" | "node") && matches!(command.verb, "prune" | "ps");
+    let lacks_arguments =
+        should_have_name || grammar::parser().try_get_matches_from(["wardroom"].iter().chain(&args)).is_err();
+    lacks_arguments && !has_form(model, &args)
 }
 
-/// Runs a line. If the line is not valid, shows why and does nothing.
+/// Whether the console has a form for this command line, even if that form cannot be opened now.
+fn has_form(model: &Model, args: &[&str]) -> bool {
+    !matches!(typed::form(args, &selection::all(model)), Ok(None))
+}
+
+/// Runs a line: a command of the console, the name of a screen or an object, or a wardroom command. If the line is not
+/// valid, only shows why.
 pub fn run(model: &mut Model, line: &str) {
     model.opened_ms = model.now_ms;
-    let Some(mut words) = shlex::split(line) else {
+    let Some(mut owned_args) = shlex::split(line) else {
         return model.show_message(Level::Warn, "the command has an unclosed quote");
     };
-    if words.first().is_some_and(|word| word == "wardroom") {
-        words.remove(0);
+    if owned_args.first().is_some_and(|arg| arg == "wardroom") {
+        owned_args.remove(0);
     }
-    let parts: Vec<&str> = words.iter().map(String::as_str).collect();
-    match parts.as_slice() {
+
+    let args: Vec<&str> = owned_args.iter().map(String::as_str).collect();
+    match args.as_slice() {
         [] => {}
         ["q" | "quit" | "exit"] => model.effects.push(Effect::Quit),
-        ["ro"] => actions::read_only(model, true),
-        ["rw"] => actions::read_only(model, false),
-        ["learn", rest @ ..] => lesson::command(model, rest),
+        ["ro"] => actions::set_read_only(model, true),
+        ["rw"] => actions::set_read_only(model, false),
+        ["learn", learn_args @ ..] => lesson::run_command(model, learn_args),
         ["logs"] => logs::open(model),
-        ["messages"] => text_pages::messages(model),
-        ["manual" | "help"] => text_pages::manual(model, ""),
-        ["manual" | "help", page] => text_pages::manual(model, page),
+        ["messages"] => text_pages::show_messages(model),
+        ["manual" | "help"] => text_pages::show_manual(model, ""),
+        ["manual" | "help", page] => text_pages::show_manual(model, page),
         ["status", "--all" | "-a"] => navigation::show(model, ScreenId::Checks),
         ["sort" | "columns"] => columns::open(model),
         ["leak"] => operation::open_selected(model, OperationId::FindLeak),
-        ["leak", name] | ["secret", "exposure", name] => open_leak(model, name),
-        ["ctx" | "context"] | ["context", "ls"] => {
-            let known = model.options.contexts.join(", ");
-            model.show_message(
-                Level::Info,
-                if known.is_empty() { "there is no other context".to_owned() } else { known },
-            );
-        }
-        ["ctx", name] | ["context", "use", name] => switch(model, name),
-        [_, rest @ ..] if tab(&parts).is_some() => {
-            if let Some(tab) = tab(&parts) {
-                navigation::named(model, tab, &rest.join(" "));
+        ["leak", reference] | ["secret", "exposure", reference] => match leak_screen(&model.cluster, reference) {
+            Ok(screen) => navigation::show(model, screen),
+            Err(error) => model.show_message(Level::Warn, error.to_string()),
+        },
+        ["ctx" | "context"] | ["context", "ls"] => list_contexts(model),
+        ["ctx", name] | ["context", "use", name] => switch_context(model, name),
+        [first, later_args @ ..] => {
+            if let Some(tab) = find_tab(&args) {
+                return navigation::show_tab(model, tab, &later_args.join(" "));
             }
+            if later_args.is_empty() && open_only_match(model, |name| name == *first) {
+                return;
+            }
+            run_wardroom_command(model, &owned_args);
         }
-        [name] if open_by_name(model, name, |a, b| a == b) => {}
-        _ => shell(model, &words),
     }
 }
 
-/// The tab that the first word names, if the line is no command such as `raft status`.
-pub fn tab(words: &[&str]) -> Option<&'static Tab> {
-    if COMMANDS.iter().any(|command| words.starts_with(&[command.noun, command.verb])) {
+/// Returns the tab that the first argument names, unless the arguments are a command such as `raft status`.
+fn find_tab(args: &[&str]) -> Option<&'static Tab> {
+    if COMMANDS.iter().any(|command| args.starts_with(&[command.noun, command.verb])) {
         return None;
     }
-    tabs::named(words.first()?, words.len() == 1)
+    tabs::named(args.first()?, args.len() == 1)
 }
 
-fn switch(model: &mut Model, name: &str) {
-    if model.options.contexts.iter().any(|known| known == name) || name == "default" {
+fn list_contexts(model: &mut Model) {
+    let names = model.options.contexts.join(", ");
+    if names.is_empty() {
+        model.show_message(Level::Info, "there is no other context");
+    } else {
+        model.show_message(Level::Info, names);
+    }
+}
+
+fn switch_context(model: &mut Model, name: &str) {
+    if model.options.contexts.iter().any(|context| context == name) || name == "default" {
         return model.effects.push(Effect::Switch(name.to_owned()));
     }
-    let known = model.options.contexts.iter().map(String::as_str);
-    let near = did_you_mean::suggest(name, known).map_or_else(String::new, |near| format!("; did you mean {near}?"));
-    model.show_message(Level::Warn, format!("there is no context {name}{near}"));
+    let suggestion = match did_you_mean::suggest(name, model.options.contexts.iter().map(String::as_str)) {
+        Some(similar_name) => format!("; did you mean {similar_name}?"),
+        None => String::new(),
+    };
+    model.show_message(Level::Warn, format!("there is no context {name}{suggestion}"));
 }
 
-/// Opens the object whose name matches, if there is exactly one.
-fn open_by_name(model: &mut Model, wanted: &str, fits: impl Fn(&str, &str) -> bool) -> bool {
-    let secrets = model.cluster.secrets.values().map(|secret| (secret.name.as_str(), "secret"));
-    let mut found = secrets.chain(names(model)).filter(|(name, _)| fits(name, wanted));
-    let (Some((name, kind)), None) = (found.next(), found.next()) else { return false };
-    drop(found);
-    let view = &model.cluster;
-    let row = match kind {
-        "operator" => view.operators.values().find(|it| it.name == name).map(|it| (ScreenId::People, it.id.clone())),
-        "source" => {
-            view.sources.values().find(|it| sources::name(it) == name).map(|it| (ScreenId::Sources, it.id.clone()))
-        }
-        "stack" => Some((ScreenId::Services, group_key(name))),
-        _ => None,
-    };
-    match (row, screen_of(view, kind, name)) {
-        (Some((screen, key)), _) => navigation::selecting(model, screen, &key),
-        (None, Ok(screen)) => navigation::show(model, screen),
-        (None, Err(_)) => return false,
+/// Opens the object whose name satisfies `is_match`. Returns false, and does nothing, unless exactly one object does.
+fn open_only_match(model: &mut Model, is_match: impl Fn(&str) -> bool) -> bool {
+    let Some((name, noun)) = find_only_match(model, is_match) else { return false };
+    if let Some((screen, row_key)) = row_of_object(&model.cluster, noun, name) {
+        navigation::show_with_selection(model, screen, &row_key);
+        return true;
     }
+    let Ok(screen) = screen_of_object(&model.cluster, noun, name) else { return false };
+    navigation::show(model, screen);
     true
 }
 
-/// Opens the leak of `NAME` or `NAME@N`.
-fn open_leak(model: &mut Model, reference: &str) {
-    let screen = || -> Result<ScreenId, OperationError> {
-        let (name, number) = split_version(reference)?;
-        // What is gone may still be in the audit records, which the screen reads.
-        let Ok(secret) = lookup::secret(&model.cluster, name) else {
-            return Ok(ScreenId::Leak { secret: name.to_owned(), version: number, is_result: false });
-        };
-        let version = if number == 0 { exposed_version(secret, 0)?.number } else { number };
-        Ok(ScreenId::Leak { secret: secret.name.clone(), version, is_result: false })
-    };
-    match screen() {
-        Ok(screen) => navigation::show(model, screen),
-        Err(error) => model.show_message(Level::Warn, error.to_string()),
+/// Returns the name and the noun of the object whose name satisfies `is_match`, if there is exactly one.
+fn find_only_match(model: &Model, is_match: impl Fn(&str) -> bool) -> Option<(&str, &'static str)> {
+    let secrets = model.cluster.secrets.values().map(|secret| (secret.name.as_str(), "secret"));
+    let mut matches = secrets.chain(object_names(model)).filter(|(name, _)| is_match(name));
+    let first_match = matches.next()?;
+    if matches.next().is_some() { None } else { Some(first_match) }
+}
+
+/// For an object that has no screen of its own, returns the screen that lists it and the key of its row.
+fn row_of_object(view: &ClusterView, noun: &str, name: &str) -> Option<(ScreenId, String)> {
+    match noun {
+        "operator" => {
+            let operator = view.operators.values().find(|operator| operator.name == name)?;
+            Some((ScreenId::People, operator.id.clone()))
+        }
+        "source" => {
+            let source = view.sources.values().find(|source| sources::name(source) == name)?;
+            Some((ScreenId::Sources, source.id.clone()))
+        }
+        "stack" => Some((ScreenId::Services, group_key(name))),
+        _ => None,
     }
 }
 
-/// The screen of a `secret`, `service` or `node`.
-fn screen_of(view: &ClusterView, kind: &str, name: &str) -> Result<ScreenId, LookupError> {
-    Ok(match kind {
+/// Returns the screen of the `service` or `node` with this name. Any other noun stands for a secret.
+fn screen_of_object(view: &ClusterView, noun: &str, name: &str) -> Result<ScreenId, LookupError> {
+    Ok(match noun {
         "service" => ScreenId::Service(lookup::service(view, name)?.id.clone()),
         "node" => ScreenId::Node(lookup::node(view, name)?.id.clone()),
         _ => ScreenId::Secret(lookup::secret(view, name)?.id.clone()),
     })
 }
 
-/// Opens the page of a wardroom command. The noun may be omitted if the verb is unambiguous.
-fn shell(model: &mut Model, words: &[String]) {
-    let first = words.first().map_or("", String::as_str);
-    let is_noun =
+/// Returns the Leak screen for a reference of the form `NAME` or `NAME@VERSION`.
+fn leak_screen(view: &ClusterView, reference: &str) -> Result<ScreenId, OperationError> {
+    let (name, number) = split_version(reference)?;
+    // A removed secret may still appear in the audit records, which the screen reads.
+    let Ok(secret) = lookup::secret(view, name) else {
+        return Ok(ScreenId::Leak { secret: name.to_owned(), version: number, is_result: false });
+    };
+    let version = if number == 0 { exposed_version(secret, 0)?.number } else { number };
+    Ok(ScreenId::Leak { secret: secret.name.clone(), version, is_result: false })
+}
+
+/// Runs a wardroom command that only reads, or opens the screen or the page for it. A single word that is not a valid
+/// command is tried as a part of an object's name.
+fn run_wardroom_command(model: &mut Model, typed_args: &[String]) {
+    let Some(first) = typed_args.first() else { return };
+    let starts_with_command =
         COMMANDS.iter().any(|command| command.noun == first || (command.noun.is_empty() && command.verb == first));
-    let meant = COMMANDS.iter().find(|command| !is_noun && command.verb == first);
-    let mut line: Vec<String> =
-        meant.map(|command| command.noun.to_owned()).into_iter().chain(words.iter().cloned()).collect();
-    if let ("drain", [_, node]) = (first, words) {
-        line = ["node", "update", "--availability", "drain", node].map(str::to_owned).to_vec();
+    // The noun may be omitted. The first command that has this verb then supplies it.
+    let implied_noun = if starts_with_command {
+        None
+    } else {
+        COMMANDS.iter().find(|command| command.verb == first).map(|command| command.noun)
+    };
+
+    let mut args = match grammar::translate_typed(&expand_shorthand(implied_noun, typed_args)) {
+        Ok(args) => args,
+        Err(report) => {
+            if !open_by_part_of_name(model, typed_args) {
+                model.show_message(Level::Warn, OperationError::from(report).to_string());
+            }
+            return;
+        }
+    };
+    let is_recognized = starts_with_command || implied_noun.is_some() || args.first() != Some(first);
+    remove_plan_option(&mut args);
+
+    let arg_refs: Vec<&str> = args.iter().map(String::as_str).collect();
+    if open_equivalent_screen(model, &arg_refs) {
+        return;
     }
-    // Also accept `scale web 5`.
-    if let [_, verb, name, count] = line.as_slice()
+    if has_form(model, &arg_refs) {
+        return open_page(model, &args);
+    }
+
+    let line = args.join(" ");
+    match Operation::of_lines(vec![args.clone()]) {
+        Ok(operation) if operation.only_reads() => {
+            model.show_message(Level::Info, format!("running wardroom {line}"));
+            operation::run_unconfirmed(model, operation);
+        }
+        Ok(_) => open_page(model, &args),
+        Err(error) => {
+            if open_by_part_of_name(model, typed_args) {
+                return;
+            }
+            let text = if is_recognized { error.to_string() } else { unknown_command_message(model, &line, first) };
+            model.show_message(Level::Warn, text);
+        }
+    }
+}
+
+/// Adds an omitted noun, and expands the short forms `drain NODE` and `scale SERVICE COUNT`.
+fn expand_shorthand(implied_noun: Option<&str>, typed_args: &[String]) -> Vec<String> {
+    let mut args = typed_args.to_vec();
+    if let Some(noun) = implied_noun {
+        args.insert(0, noun.to_owned());
+    }
+    if let [verb, node] = typed_args
+        && verb == "drain"
+    {
+        args = ["node", "update", "--availability", "drain", node].map(str::to_owned).to_vec();
+    }
+    if let [_, verb, name, count] = args.as_slice()
         && verb == "scale"
         && !name.contains('=')
     {
-        line = vec!["service".into(), "scale".into(), format!("{name}={count}")];
+        args = vec!["service".into(), "scale".into(), format!("{name}={count}")];
     }
-    let mut line = match grammar::translate_typed(&line) {
-        Ok(line) => line,
-        Err(_) if words.len() == 1 && open_by_name(model, first, |name, part| name.contains(part)) => return,
-        Err(report) => return model.show_message(Level::Warn, OperationError::from(report).to_string()),
-    };
-    let is_command = is_noun || line.first() != words.first();
-    // Every page shows its plan.
-    let end_of_options = line.iter().position(|word| word == "--").unwrap_or(line.len());
-    if let Some(at) = line[..end_of_options].iter().position(|word| word == "--plan") {
-        line.remove(at);
-    }
-    let parts: Vec<&str> = line.iter().map(String::as_str).collect();
-    if open_reading_command(model, &parts) {
-        return;
-    }
-    let wanted = line.join(" ");
-    if !matches!(typed::form(&parts, &selection::all(model)), Ok(None)) {
-        return open_page(model, &line);
-    }
-    match Operation::of_lines(vec![line.clone()]) {
-        Ok(operation) if operation.only_reads() => {
-            model.show_message(Level::Info, format!("running wardroom {wanted}"));
-            operation::run_unconfirmed(model, operation);
-        }
-        Ok(_) => open_page(model, &line),
-        Err(_) if words.len() == 1 && open_by_name(model, first, |name, part| name.contains(part)) => {}
-        Err(_) if meant.is_none() && !is_command => {
-            let next = nearest(model, first).map(|near| format!("did you mean {near}?"));
-            let next = next.unwrap_or_else(|| "press : (colon) to list the commands".to_owned());
-            model.show_message(Level::Warn, format!("'{wanted}' is not a known name or command; {next}"));
-        }
-        Err(error) => model.show_message(Level::Warn, error.to_string()),
+    args
+}
+
+/// Removes `--plan`, which is redundant because every page shows its plan.
+fn remove_plan_option(args: &mut Vec<String>) {
+    let end_of_options = args.iter().position(|arg| arg == "--").unwrap_or(args.len());
+    if let Some(index) = args[..end_of_options].iter().position(|arg| arg == "--plan") {
+        args.remove(index);
     }
 }
 
-fn open_page(model: &mut Model, line: &[String]) {
-    let page = match typed::page(line, &selection::all(model)) {
+/// If the user has typed one word, and exactly one object has it in its name, opens that object and returns true.
+fn open_by_part_of_name(model: &mut Model, typed_args: &[String]) -> bool {
+    let [part] = typed_args else { return false };
+    open_only_match(model, |name| name.contains(part.as_str()))
+}
+
+fn unknown_command_message(model: &Model, line: &str, first_arg: &str) -> String {
+    let advice = match most_similar_name(model, first_arg) {
+        Some(name) => format!("did you mean {name}?"),
+        None => "press : (colon) to list the commands".to_owned(),
+    };
+    format!("'{line}' is not a known name or command; {advice}")
+}
+
+/// Opens the page of a command. A read-only session opens it only if the command is known to change nothing.
+fn open_page(model: &mut Model, args: &[String]) {
+    let page = match typed::page(args, &selection::all(model)) {
         Ok(page) => page,
         Err(error) => return model.show_message(Level::Warn, error.to_string()),
     };
-    if model.read_only() && !Operation::of_lines(page.lines()).is_ok_and(|operation| !operation.changes) {
-        model.warn_read_only();
-    } else {
+    let is_allowed = !model.read_only() || Operation::of_lines(page.lines()).is_ok_and(|operation| !operation.changes);
+    if is_allowed {
         operation::open(model, page);
+    } else {
+        model.warn_read_only();
     }
 }
 
-/// Opens the screen of a command that only reads. Returns false for any other command.
-fn open_reading_command(model: &mut Model, parts: &[&str]) -> bool {
-    // How a shell prints it does not matter here.
-    let parts: Vec<&str> = parts.iter().copied().filter(|part| !matches!(*part, "--pretty" | "--no-trunc")).collect();
-    if let [noun, "ls" | "list"] = parts.as_slice()
+/// Opens the screen that shows what a reading command would print. Returns false if the command has no such screen.
+fn open_equivalent_screen(model: &mut Model, args: &[&str]) -> bool {
+    // Options that only format the output for a shell do not matter here.
+    let args: Vec<&str> = args.iter().copied().filter(|arg| !matches!(*arg, "--pretty" | "--no-trunc")).collect();
+    if let [noun, "ls" | "list"] = args.as_slice()
         && let Some(tab) = tabs::of_noun(noun)
     {
-        navigation::named(model, tab, "");
+        navigation::show_tab(model, tab, "");
         return true;
     }
-    match parts.as_slice() {
+    match args.as_slice() {
         ["raft", "status"] => navigation::show(model, ScreenId::Raft),
         ["rotation", "ls" | "list"] => navigation::show(model, ScreenId::Tasks),
-        ["stack", "services", name] => navigation::filtered(model, ScreenId::Services, &format!("stack=={name}")),
+        ["stack", "services", name] => navigation::show_filtered(model, ScreenId::Services, &format!("stack=={name}")),
         ["swarm", "ca" | "dek"] => navigation::show(model, ScreenId::Keys),
         ["swarm", "unlock-key"] => reveal::open(model, RevealKind::UnlockKey),
-        ["swarm", "join-token", role @ ("worker" | "manager")] => {
-            reveal::open(model, RevealKind::Token(if *role == "manager" { Role::Manager } else { Role::Worker }));
-        }
-        ["why", service, secret] => {
-            let view = &model.cluster;
-            let service = view.service_named(service).map(|it| it.id.clone());
-            match (service, view.secret_named(secret).map(|it| it.id.clone())) {
-                (Some(service), Some(secret)) => {
-                    navigation::show(model, ScreenId::Why { pairs: vec![Pair::new(&service, &secret)], task: None });
-                }
-                _ => model.show_message(Level::Warn, "there is no such service or secret"),
-            }
-        }
-        ["service", "logs", name] => {
-            let service = model.cluster.service_named(name).map(|it| (it.id.clone(), None));
-            let task = || model.cluster.tasks.get(*name).map(|task| (task.service_id.clone(), Some(task.id.clone())));
-            match service.or_else(task) {
-                Some((service, task)) => navigation::show(model, ScreenId::Logs { service, task }),
-                None => model.show_message(Level::Warn, format!("there is no service {name}")),
-            }
-        }
+        ["swarm", "join-token", "worker"] => reveal::open(model, RevealKind::Token(Role::Worker)),
+        ["swarm", "join-token", "manager"] => reveal::open(model, RevealKind::Token(Role::Manager)),
+        ["why", service_name, secret_name] => show_why(model, service_name, secret_name),
+        ["service", "logs", reference] => show_logs(model, reference),
         [noun @ ("secret" | "rotation" | "service" | "node"), "inspect" | "holders" | "versions" | "ps", name]
-        | [noun @ "rotation", "ls" | "list", name] => match screen_of(&model.cluster, noun, name) {
+        | [noun @ "rotation", "ls" | "list", name] => match screen_of_object(&model.cluster, noun, name) {
             Ok(screen) => navigation::show(model, screen),
             Err(error) => model.show_message(Level::Warn, error.to_string()),
         },
@@ -310,37 +367,61 @@ fn open_reading_command(model: &mut Model, parts: &[&str]) -> bool {
     true
 }
 
-fn filter_key(model: &mut Model, list: ListId, mut line: LineInput, action: Option<Action>, key: Key) {
+/// Shows why a service can or cannot read a secret.
+fn show_why(model: &mut Model, service_name: &str, secret_name: &str) {
+    let view = &model.cluster;
+    let (Some(service), Some(secret)) = (view.service_named(service_name), view.secret_named(secret_name)) else {
+        return model.show_message(Level::Warn, "there is no such service or secret");
+    };
+    let pairs = vec![Pair::new(&service.id, &secret.id)];
+    navigation::show(model, ScreenId::Why { pairs, task: None });
+}
+
+/// Shows the logs of the service with this name, or else of the task with this id.
+fn show_logs(model: &mut Model, reference: &str) {
+    let screen = if let Some(service) = model.cluster.service_named(reference) {
+        ScreenId::Logs { service: service.id.clone(), task: None }
+    } else if let Some(task) = model.cluster.tasks.get(reference) {
+        ScreenId::Logs { service: task.service_id.clone(), task: Some(task.id.clone()) }
+    } else {
+        return model.show_message(Level::Warn, format!("there is no service {reference}"));
+    };
+    navigation::show(model, screen);
+}
+
+/// Handles a key in the filter line. The caller has taken `input` out of the model, so returning early closes it.
+fn handle_filter_key(model: &mut Model, list: ListId, mut input: LineInput, action: Option<Action>, key: Key) {
     match action {
         Some(Action::Accept) => {
-            if list == ListId::Logs && !line.text().is_empty() {
-                logs::next_hit(model, true);
+            if list == ListId::Logs && !input.text().is_empty() {
+                logs::select_next_hit(model, logs::Direction::Older);
             }
             return;
         }
-        Some(Action::Back) => return apply(model, list, ""),
-        Some(Action::Down | Action::Up) => model.list_mut(list).step(if action == Some(Action::Down) { 1 } else { -1 }),
-        Some(Action::Erase) if line.text().is_empty() => return,
-        Some(Action::Clear) => line.clear(),
-        _ => line.input(key),
+        Some(Action::Back) => return apply_filter(model, list, ""),
+        Some(Action::Down) => model.list_mut(list).step(1),
+        Some(Action::Up) => model.list_mut(list).step(-1),
+        Some(Action::Erase) if input.text().is_empty() => return,
+        Some(Action::Clear) => input.clear(),
+        _ => input.input(key),
     }
-    apply(model, list, line.text());
-    model.overlay = Some(Overlay::Filter(list, line));
+    apply_filter(model, list, input.text());
+    model.overlay = Some(Overlay::Filter(list, input));
 }
 
-fn apply(model: &mut Model, list: ListId, text: &str) {
-    // Output is not filtered: the lines around a hit explain it.
-    if list == ListId::Logs {
-        return logs::find(model, text);
-    }
-    if matches!(list, ListId::Matrix | ListId::MatrixSecrets) {
-        let searched = lists::services::grants::searched_axis(model, &Filter::new(text));
-        for axis in [ListId::Matrix, ListId::MatrixSecrets] {
-            set_filter(model, axis, if axis == searched { text } else { "" });
+fn apply_filter(model: &mut Model, list: ListId, text: &str) {
+    match list {
+        // Logs are searched instead of filtered, because the lines around a match explain it.
+        ListId::Logs => logs::set_search(model, text),
+        // The filter applies to one axis of the matrix, and the other axis shows everything.
+        ListId::Matrix | ListId::MatrixSecrets => {
+            let filtered_axis = lists::services::grants::searched_axis(model, &Filter::new(text));
+            for axis in [ListId::Matrix, ListId::MatrixSecrets] {
+                set_filter(model, axis, if axis == filtered_axis { text } else { "" });
+            }
         }
-        return;
+        _ => set_filter(model, list, text),
     }
-    set_filter(model, list, text);
 }
 
 fn set_filter(model: &mut Model, list: ListId, text: &str) {
@@ -350,26 +431,26 @@ fn set_filter(model: &mut Model, list: ListId, text: &str) {
     }
 }
 
-/// Accepts one line of text. Text with several lines is probably a secret value, so it is refused and not shown.
+/// Pastes into the open input line. Text with several lines is probably a secret value, so it is refused and not shown.
 pub fn paste(model: &mut Model, text: &str) {
     if text.trim_end().contains(['\r', '\n']) {
         return model.show_message(Level::Warn, "cannot paste several lines here");
     }
     match model.overlay.take() {
-        Some(Overlay::Command(mut open)) => {
-            open.input.paste(text);
-            suggest(model, &mut open);
-            model.overlay = Some(Overlay::Command(open));
+        Some(Overlay::Command(mut prompt)) => {
+            prompt.input.paste(text);
+            refresh_suggestions(model, &mut prompt);
+            model.overlay = Some(Overlay::Command(prompt));
         }
-        Some(Overlay::Filter(list, mut line)) => {
-            line.paste(text);
-            apply(model, list, line.text());
-            model.overlay = Some(Overlay::Filter(list, line));
+        Some(Overlay::Filter(list, mut input)) => {
+            input.paste(text);
+            apply_filter(model, list, input.text());
+            model.overlay = Some(Overlay::Filter(list, input));
         }
         Some(Overlay::Page(mut page)) => {
-            if let Some(line) = &mut page.typed {
-                line.paste(text);
-                page.search = line.text().to_ascii_lowercase();
+            if let Some(input) = &mut page.typed {
+                input.paste(text);
+                page.search = input.text().to_ascii_lowercase();
             }
             model.overlay = Some(Overlay::Page(page));
         }

@@ -5,24 +5,24 @@ use std::collections::BTreeSet;
 
 use nucleo_matcher::pattern::{AtomKind, CaseMatching, Normalization, Pattern};
 use nucleo_matcher::{Config, Matcher, Utf32Str};
-use wardroom_commands::command::{self};
+use wardroom_commands::command;
 use wardroom_commands::nouns::grammar::COMMANDS;
 use wardroom_spec::compose::NAMESPACE;
 use wardroom_spec::did_you_mean;
 use wardroom_view::format;
 use wardroom_view::sources;
 
-use super::tab;
-use crate::model::navigation::Tab;
-use crate::model::overlay::{Command, Suggestion};
+use super::find_tab;
+use crate::model::overlay::{Command, SecretSearch, Suggestion};
 use crate::model::{Model, ScreenId, TABS};
 use crate::rows::tabs;
 
 const SUGGESTIONS_MAX: usize = 8;
-/// The most secrets that are compared with each other to find the best suggestions.
-const COMPARED_MAX: usize = 200;
-/// Up to this number of secrets, each letter may search all of them.
-const FEW: usize = 2_000;
+/// In a large cluster, at most this many secrets are ranked to find the best suggestions.
+const RANKED_SECRETS_MAX: usize = 200;
+/// Up to this number of secrets, it is fast enough to search all of them after each typed letter.
+const FULL_SEARCH_MAX: usize = 2_000;
+
 /// A command that only the console has.
 struct ConsoleCommand {
     name: &'static str,
@@ -42,159 +42,259 @@ const CONSOLE_COMMANDS: [ConsoleCommand; 10] = [
     ConsoleCommand { name: "q", help: "quit" },
 ];
 
-/// What users of other programs type, and the verb that does it here.
+/// Verbs that users of other programs type, each with the equivalent verb of wardroom.
 const SYNONYMS: [(&str, &str); 4] = [("delete", "rm"), ("describe", "inspect"), ("edit", "update"), ("get", "ls")];
 
-/// Returns the names of all objects but secrets, with their kinds.
-pub fn names(model: &Model) -> impl Iterator<Item = (&str, &'static str)> {
-    let services = model.cluster.services.values().map(|service| (format::service_name(service), "service"));
-    let nodes = model.cluster.nodes.values().map(|node| (node.hostname.as_str(), "node"));
-    let operators = model.cluster.operators.values().map(|operator| (operator.name.as_str(), "operator"));
-    let sources = model.cluster.sources.values().map(|credentials| (sources::name(credentials), "source"));
-    let stacks = model.cluster.services.values().filter_map(|service| service.spec.as_ref()?.labels.get(NAMESPACE));
-    let stacks: BTreeSet<&str> = stacks.map(String::as_str).collect();
-    services.chain(nodes).chain(operators).chain(sources).chain(stacks.into_iter().map(|stack| (stack, "stack")))
+/// Returns the names of all objects except secrets, each with the noun of its commands.
+pub fn object_names(model: &Model) -> impl Iterator<Item = (&str, &'static str)> {
+    let view = &model.cluster;
+    let services = view.services.values().map(|service| (format::service_name(service), "service"));
+    let nodes = view.nodes.values().map(|node| (node.hostname.as_str(), "node"));
+    let operators = view.operators.values().map(|operator| (operator.name.as_str(), "operator"));
+    let sources = view.sources.values().map(|source| (sources::name(source), "source"));
+    let stack_labels = view.services.values().filter_map(|service| service.spec.as_ref()?.labels.get(NAMESPACE));
+    let stack_names: BTreeSet<&str> = stack_labels.map(String::as_str).collect();
+    let stacks = stack_names.into_iter().map(|name| (name, "stack"));
+    services.chain(nodes).chain(operators).chain(sources).chain(stacks)
 }
 
-/// Returns secrets for a word in lower case. Of few secrets, these are all whose names have its letters. Of many, they
-/// are the first that begin with it, else those that contain it, else those that have its letters. Each further letter
-/// is then only searched in what was `found` for the letters before.
-fn secrets_like<'a>(
+/// Returns the names of the secrets to rank for a lower-case query.
+///
+/// In a small cluster, these are all fuzzy matches. In a large one, they are the first secrets that start with the
+/// query, else those that contain it, else the fuzzy matches. The last two searches go through all secrets, so their
+/// result is saved in `last_search`, and is only narrowed down while the user extends the query.
+fn matching_secret_names<'a>(
     model: &'a Model,
-    found: &mut Option<(String, Vec<String>)>,
-    word: &str,
-    mut has_letters: impl FnMut(&str) -> bool,
+    last_search: &mut Option<SecretSearch>,
+    query: &str,
+    mut is_fuzzy_match: impl FnMut(&str) -> bool,
 ) -> Vec<&'a str> {
-    let name = |id: &String| -> Option<&'a str> { Some(&model.cluster.secrets.get(id)?.name) };
-    let search = |fits: &mut dyn FnMut(&str) -> bool, most: usize| -> Vec<String> {
-        let fitting = model.secrets.iter().filter(|(_, entry)| fits(entry.text.first()));
-        fitting.take(most).map(|(id, _)| id.clone()).collect()
-    };
-    if model.secrets.all.len() <= FEW {
-        return search(&mut has_letters, FEW).iter().filter_map(name).collect();
+    if model.secrets.all.len() <= FULL_SEARCH_MAX {
+        let ids = find_secret_ids(model, FULL_SEARCH_MAX, is_fuzzy_match);
+        return ids.iter().filter_map(|id| secret_name(model, id)).collect();
     }
-    let begin: Vec<&str> = model.secrets.beginning_with(word).take(SUGGESTIONS_MAX).filter_map(name).collect();
-    if !begin.is_empty() {
-        return begin;
+
+    let ids_with_prefix = model.secrets.beginning_with(query).take(SUGGESTIONS_MAX);
+    let names_with_prefix: Vec<&str> = ids_with_prefix.filter_map(|id| secret_name(model, id)).collect();
+    if !names_with_prefix.is_empty() {
+        return names_with_prefix;
     }
-    let before = found.take().filter(|(before, _)| word.starts_with(before.as_str()));
-    let had_no_match = before.as_ref().is_some_and(|(_, ids)| ids.is_empty());
-    let mut ids = before.map(|(_, ids)| ids).unwrap_or_default();
-    ids.retain(|id| name(id).is_some_and(&mut has_letters));
-    if ids.is_empty() && !had_no_match {
-        ids = search(&mut |name| name.contains(word), COMPARED_MAX);
+
+    let mut ids = Vec::new();
+    let mut shorter_query_had_no_match = false;
+    if let Some(search) = last_search.take()
+        && query.starts_with(&search.query)
+    {
+        shorter_query_had_no_match = search.matching_ids.is_empty();
+        ids = search.matching_ids;
+        ids.retain(|id| secret_name(model, id).is_some_and(&mut is_fuzzy_match));
     }
-    if ids.is_empty() && !had_no_match {
-        ids = search(&mut has_letters, COMPARED_MAX);
+    if ids.is_empty() && !shorter_query_had_no_match {
+        ids = find_secret_ids(model, RANKED_SECRETS_MAX, |name| name.contains(query));
+        if ids.is_empty() {
+            ids = find_secret_ids(model, RANKED_SECRETS_MAX, is_fuzzy_match);
+        }
     }
-    let names = ids.iter().filter_map(name).collect();
-    *found = (ids.len() < COMPARED_MAX).then(|| (word.to_owned(), ids));
+
+    let names = ids.iter().filter_map(|id| secret_name(model, id)).collect();
+    // A result that was cut off at the limit is incomplete, so it cannot be narrowed down later.
+    if ids.len() < RANKED_SECRETS_MAX {
+        *last_search = Some(SecretSearch { query: query.to_owned(), matching_ids: ids });
+    }
     names
 }
 
-/// Suggests how to complete the line, best first: an object, a command, or a command with an object.
-pub fn suggest(model: &Model, open: &mut Command) {
-    open.selected = None;
-    open.suggestions.clear();
-    let line = open.input.text().trim_start().to_owned();
+/// Returns the ids of the first `limit` secrets whose lower-case names satisfy `is_match`.
+fn find_secret_ids(model: &Model, limit: usize, mut is_match: impl FnMut(&str) -> bool) -> Vec<String> {
+    let matches = model.secrets.iter().filter(|(_, entry)| is_match(entry.name()));
+    matches.take(limit).map(|(id, _)| id.clone()).collect()
+}
+
+fn secret_name<'a>(model: &'a Model, id: &str) -> Option<&'a str> {
+    model.cluster.secrets.get(id).map(|secret| secret.name.as_str())
+}
+
+/// A name that may be suggested, with the text that explains it.
+struct Candidate<'a> {
+    name: Cow<'a, str>,
+    help: &'static str,
+}
+
+/// A command at the start of the typed line, and the text after it.
+#[derive(Clone, Copy)]
+struct TypedCommand<'a> {
+    command: &'static command::Command,
+    argument: &'a str,
+}
+
+/// Replaces the suggestions with those for the current input, best first, and decides whether the first is selected.
+/// A suggestion is an object, a screen, a command, or a command with an object.
+pub fn refresh_suggestions(model: &Model, prompt: &mut Command) {
+    prompt.selected = None;
+    let line = prompt.input.text().trim_start().to_owned();
     if line.is_empty() {
-        let suggestion = |line: String, help: &str| Suggestion { line, help: help.to_owned() };
-        let console_commands = CONSOLE_COMMANDS.iter().map(|command| suggestion(command.name.to_owned(), command.help));
-        let mut commands: Vec<_> = COMMANDS.iter().collect();
-        // Daily work comes first.
-        let daily = ["secret", "service", "node", "rotation"];
-        commands.sort_by_key(|command| daily.iter().position(|noun| *noun == command.noun).unwrap_or(daily.len()));
-        let commands = commands.into_iter().map(|command| suggestion(command.path(), command.help));
-        // A digit leads to the first list of each screen.
-        let has_digit = |list: &&Tab| TABS[list.screen.tab()].screen == list.screen;
-        let lists = tabs::of_lists().filter(|list| !has_digit(list) && list.screen.exists_on(&model.cluster));
-        let lists = lists.filter(|list| !matches!(list.screen, ScreenId::Audit(_)));
-        let lists = lists.map(|list| suggestion(list.name.to_lowercase(), "screen"));
-        open.suggestions = lists.chain(commands).chain(console_commands).collect();
+        prompt.suggestions = suggestions_for_empty_line(model);
         return;
     }
-    let spelt_out = COMMANDS.iter().find(|command| line.starts_with(&format!("{} ", command.path())));
-    let spelt_out = spelt_out.map(|command| (command, &line[command.path().len()..]));
-    let shortened = shortened(&line).filter(|_| spelt_out.is_none());
-    let (command, wanted) = spelt_out.or(shortened).map_or((None, line.as_str()), |(it, rest)| (Some(it), rest));
-    let before = command.map(|command| format!("{} ", command.path())).unwrap_or_default();
-    // For example, complete a command about secrets with the names of secrets.
-    let fits = |kind: &str| {
-        command.is_none_or(|command| command.noun == kind || (command.noun == "rotation" && kind == "secret"))
+
+    let full_command = split_full_command(&line);
+    let abbreviated_command = if full_command.is_none() { split_abbreviated_command(&line) } else { None };
+    let (command, query) = match full_command.or(abbreviated_command) {
+        Some(TypedCommand { command, argument }) => (Some(command), normalize_query(argument)),
+        None => (None, normalize_query(&line)),
     };
-    let wanted = wanted.trim();
-    let wanted = SYNONYMS.iter().find(|(word, _)| *word == wanted).map_or(wanted, |(_, verb)| *verb).to_lowercase();
+    prompt.suggestions = best_suggestions(model, &mut prompt.last_search, command, &query);
+
+    // Enter runs the selected suggestion, or the typed line if none is selected.
+    let Some(best) = prompt.suggestions.first() else { return };
+    let has_incomplete_verb = abbreviated_command.is_some_and(|typed| !line.starts_with(typed.command.verb));
+    if has_incomplete_verb || is_probably_meant(best, line.trim(), &query) {
+        prompt.selected = Some(0);
+    }
+}
+
+/// Whether a suggestion should run instead of the typed line. It should only if the line is a single word that is not
+/// valid by itself. A command that is merely a fuzzy match never should, because the word is then more likely a name.
+fn is_probably_meant(suggestion: &Suggestion, line: &str, query: &str) -> bool {
+    if line.contains(char::is_whitespace) || is_console_command(line) {
+        return false;
+    }
+    let is_command = COMMANDS.iter().any(|command| command.path() == suggestion.line);
+    !is_command || suggestion.line.contains(query)
+}
+
+/// Lists the screens that no digit opens directly, then the wardroom commands, then the console's own commands.
+fn suggestions_for_empty_line(model: &Model) -> Vec<Suggestion> {
+    const MOST_USED_NOUNS: [&str; 4] = ["secret", "service", "node", "rotation"];
+    let mut suggestions = Vec::new();
+
+    for tab in tabs::of_lists() {
+        let has_digit = TABS[tab.screen.tab()].screen == tab.screen || matches!(tab.screen, ScreenId::Audit(_));
+        if !has_digit && tab.screen.exists_on(&model.cluster) {
+            suggestions.push(Suggestion { line: tab.name.to_lowercase(), help: "screen".to_owned() });
+        }
+    }
+
+    let mut commands: Vec<_> = COMMANDS.iter().collect();
+    commands.sort_by_key(|command| {
+        MOST_USED_NOUNS.iter().position(|noun| *noun == command.noun).unwrap_or(MOST_USED_NOUNS.len())
+    });
+    for command in commands {
+        suggestions.push(Suggestion { line: command.path(), help: command.help.to_owned() });
+    }
+
+    for command in &CONSOLE_COMMANDS {
+        suggestions.push(Suggestion { line: command.name.to_owned(), help: command.help.to_owned() });
+    }
+    suggestions
+}
+
+/// Trims the text, translates a verb of another program, and converts the result to lower case.
+fn normalize_query(text: &str) -> String {
+    let text = text.trim();
+    match SYNONYMS.iter().find(|(synonym, _)| *synonym == text) {
+        Some((_, verb)) => (*verb).to_owned(),
+        None => text.to_lowercase(),
+    }
+}
+
+/// Returns the best fuzzy matches for the query. After a `command`, only the objects that it applies to are suggested.
+fn best_suggestions(
+    model: &Model,
+    last_search: &mut Option<SecretSearch>,
+    command: Option<&command::Command>,
+    query: &str,
+) -> Vec<Suggestion> {
     let mut matcher = Matcher::new(Config::DEFAULT);
-    let pattern = Pattern::new(&wanted, CaseMatching::Ignore, Normalization::Smart, AtomKind::Fuzzy);
-    // Of equally good suggestions, the first comes first.
-    let mut found: Vec<(Cow<'_, str>, &str)> = Vec::new();
-    if fits("secret") {
-        let mut characters = Vec::new();
-        let has_letters = |name: &str| {
+    let pattern = Pattern::new(query, CaseMatching::Ignore, Normalization::Smart, AtomKind::Fuzzy);
+
+    // Among equally good matches, the candidate that is added first ranks highest.
+    let mut candidates = Vec::new();
+    if accepts_object(command, "secret") {
+        let mut buffer = Vec::new();
+        let secret_names = matching_secret_names(model, last_search, query, |name| {
             #[cfg(test)]
             crate::model::count_visits(1);
-            pattern.score(Utf32Str::new(name, &mut characters), &mut matcher).is_some()
-        };
-        let secrets = secrets_like(model, &mut open.found, &wanted, has_letters);
-        found.extend(secrets.into_iter().map(|name| (name.into(), "secret")));
+            pattern.score(Utf32Str::new(name, &mut buffer), &mut matcher).is_some()
+        });
+        candidates.extend(secret_names.into_iter().map(|name| Candidate { name: name.into(), help: "secret" }));
     }
-    found.extend(names(model).filter(|(_, kind)| fits(kind)).map(|(name, kind)| (name.into(), kind)));
+    let objects = object_names(model).filter(|(_, noun)| accepts_object(command, noun));
+    candidates.extend(objects.map(|(name, noun)| Candidate { name: name.into(), help: noun }));
     if command.is_none() {
-        let screens = tabs::all().filter(|tab| tab.screen.exists_on(&model.cluster));
-        let screens: BTreeSet<String> = screens.map(|tab| tab.name.to_lowercase()).collect();
-        found.extend(screens.into_iter().map(|name| (name.into(), "screen")));
-        found.extend(CONSOLE_COMMANDS.iter().map(|command| (command.name.into(), command.help)));
-        found.extend(COMMANDS.iter().map(|command| (command.path().into(), command.help)));
+        add_screens_and_commands(model, &mut candidates);
     }
-    let mut best = pattern.match_list(found.iter().map(|(name, _)| name.as_ref()), &mut matcher);
-    // What begins with the typed letters comes before what only contains them.
-    best.sort_by_cached_key(|(name, _)| {
+
+    let mut ranking = pattern.match_list(candidates.iter().map(|candidate| candidate.name.as_ref()), &mut matcher);
+    // An exact match comes first, then the names that start with the query, then the commands whose verb it is.
+    ranking.sort_by_cached_key(|(name, _score)| {
         let name = name.to_lowercase();
-        (name != wanted, !name.starts_with(&wanted), !name.ends_with(&format!(" {wanted}")))
+        (name != query, !name.starts_with(query), !name.ends_with(&format!(" {query}")))
     });
-    let suggestion = |(name, _): (&str, u32)| {
-        let help = found.iter().find(|(known, _)| known == name).map_or("", |(_, help)| *help);
-        Suggestion { line: format!("{before}{name}"), help: help.to_owned() }
-    };
-    open.suggestions = best.into_iter().take(SUGGESTIONS_MAX).map(suggestion).collect();
-    // Enter opens the marked suggestion. A line of several words is run as it was typed.
-    let is_word = !line.trim().contains(char::is_whitespace);
-    // A command that only has some of the letters is not what a name means.
-    let is_meant =
-        |best: &Suggestion| !COMMANDS.iter().any(|command| command.path() == best.line) || best.line.contains(&wanted);
-    open.selected =
-        (is_word && !is_console_command(line.trim()) && open.suggestions.first().is_some_and(is_meant)).then_some(0);
-    // A verb that is cut short cannot run as it was typed.
-    if shortened.is_some_and(|(command, _)| !line.starts_with(command.verb)) && !open.suggestions.is_empty() {
-        open.selected = Some(0);
+
+    let line_start = command.map(|command| format!("{} ", command.path())).unwrap_or_default();
+    let mut suggestions = Vec::new();
+    for (name, _score) in ranking.into_iter().take(SUGGESTIONS_MAX) {
+        let candidate = candidates.iter().find(|candidate| candidate.name == name);
+        let help = candidate.map(|candidate| candidate.help).unwrap_or_default();
+        suggestions.push(Suggestion { line: format!("{line_start}{name}"), help: help.to_owned() });
     }
+    suggestions
 }
 
-/// The command and the rest of a line such as `rot db`, which begins with a verb or a part of one.
-fn shortened(line: &str) -> Option<(&'static command::Command, &str)> {
-    let (first, rest) = line.split_once(' ')?;
+/// Whether the name of an object with this noun may follow the command. Without a command, any name may be typed.
+fn accepts_object(command: Option<&command::Command>, noun: &str) -> bool {
+    let Some(command) = command else { return true };
+    command.noun == noun || (command.noun == "rotation" && noun == "secret")
+}
+
+fn add_screens_and_commands(model: &Model, candidates: &mut Vec<Candidate<'_>>) {
+    let tabs = tabs::all().filter(|tab| tab.screen.exists_on(&model.cluster));
+    let screen_names: BTreeSet<String> = tabs.map(|tab| tab.name.to_lowercase()).collect();
+    candidates.extend(screen_names.into_iter().map(|name| Candidate { name: name.into(), help: "screen" }));
+    candidates
+        .extend(CONSOLE_COMMANDS.iter().map(|command| Candidate { name: command.name.into(), help: command.help }));
+    candidates.extend(COMMANDS.iter().map(|command| Candidate { name: command.path().into(), help: command.help }));
+}
+
+/// Splits a line that starts with a whole command and a space, such as `secret rotate db`.
+fn split_full_command(line: &str) -> Option<TypedCommand<'_>> {
+    let command = COMMANDS.iter().find(|command| line.starts_with(&format!("{} ", command.path())))?;
+    Some(TypedCommand { command, argument: &line[command.path().len()..] })
+}
+
+/// Splits a line that starts with a verb or the prefix of one, such as `rot db`. The verbs of secrets are tried first,
+/// then those of services and nodes.
+fn split_abbreviated_command(line: &str) -> Option<TypedCommand<'_>> {
+    let (first, argument) = line.split_once(' ')?;
     let is_noun = COMMANDS.iter().any(|command| command.path().split(' ').next() == Some(first));
-    if first.len() < 2 || is_noun || tab(&[first, rest]).is_some() || (is_console_command(first) && first != "logs") {
+    // `logs` is a command of the console, but with an argument it means `service logs`.
+    let has_other_meaning =
+        is_noun || find_tab(&[first, argument]).is_some() || (is_console_command(first) && first != "logs");
+    if first.len() < 2 || has_other_meaning {
         return None;
     }
-    let of_noun =
-        |noun: &&str| COMMANDS.iter().find(|command| command.noun == *noun && command.verb.starts_with(first));
-    Some((["secret", "service", "node"].iter().find_map(of_noun)?, rest))
+    for noun in ["secret", "service", "node"] {
+        if let Some(command) = COMMANDS.iter().find(|command| command.noun == noun && command.verb.starts_with(first)) {
+            return Some(TypedCommand { command, argument });
+        }
+    }
+    None
 }
 
-/// The screen, command or object whose name is most like the word.
-pub fn nearest(model: &Model, word: &str) -> Option<String> {
+/// Returns the name of the screen, object or verb that a mistyped word most likely means.
+pub fn most_similar_name(model: &Model, word: &str) -> Option<String> {
     let screens = tabs::all().map(|tab| tab.name.to_lowercase());
     let verbs = COMMANDS.iter().map(|command| command.verb).filter(|verb| did_you_mean::is_asked_for(verb, word));
-    let secrets = model.cluster.secrets.values().take(FEW).map(|secret| secret.name.as_str());
-    let others = names(model).map(|(name, _)| name).chain(secrets).chain(verbs);
-    let known: Vec<String> = screens.chain(others.map(str::to_owned)).collect();
-    did_you_mean::suggest(word, known.iter().map(String::as_str)).map(str::to_owned)
+    let secrets = model.cluster.secrets.values().take(FULL_SEARCH_MAX).map(|secret| secret.name.as_str());
+    let objects_and_verbs = object_names(model).map(|(name, _)| name).chain(secrets).chain(verbs);
+    let candidates: Vec<String> = screens.chain(objects_and_verbs.map(str::to_owned)).collect();
+    did_you_mean::suggest(word, candidates.iter().map(String::as_str)).map(str::to_owned)
 }
 
-/// Whether `run` understands this word as it is.
+/// Whether this word is a complete line for the console: one of its own commands, or the name of a screen.
 fn is_console_command(word: &str) -> bool {
     matches!(word, "q" | "quit" | "exit" | "help" | "context" | "wardroom" | "status")
         || CONSOLE_COMMANDS.iter().any(|command| command.name == word)
-        || tab(&[word]).is_some()
+        || find_tab(&[word]).is_some()
 }

@@ -1,10 +1,10 @@
-//! Applies cluster events to the model, and passes answers to the page that asked.
+//! Applies the events of the watch stream to the model, and passes each response to the module that requested it.
 
 pub mod catch_up;
 pub mod records;
 pub mod secret_pages;
 
-use wardroom_api::v1::{Change, Kind, WatchMessage, change, object, watch_message};
+use wardroom_api::v1::{Change, Kind, StatusResponse, WatchMessage, change, object, watch_message};
 use wardroom_api::{CallError, CallKind, FeedEvent};
 
 use super::config_text;
@@ -17,68 +17,82 @@ use crate::model::{Dirty, Level, Link, Model};
 use crate::operations::{Call, Response};
 use crate::rows::lists;
 
-/// How long after an election the console hears about it at most.
-const ELECTION_MS: i64 = 2000;
+/// The longest time between an election and the moment at which the console learns about it.
+const ELECTION_DELAY_MS: i64 = 2000;
 
 pub fn apply(model: &mut Model, event: FeedEvent) {
     match event {
-        FeedEvent::Connected => {
-            lock::connected(model);
-            // Only a demo knows the first call, and it has no node without a name. Only a daemon knows the second.
-            if model.address.starts_with("unix://") {
-                model.demo_probe = Some(model.call(Call::Demo));
-                model.daemon_probe = Some(model.call(Call::Daemon));
-            }
-            // The stream does not name the connected manager, so ask for it once for each connection.
-            model.call(Call::Status);
-            logs::reconnected(model);
-            secret_pages::read(model);
-        }
-        FeedEvent::Message(message) => {
-            if matches!(&message.body, Some(watch_message::Body::Manager(status)) if model.has_later_status(status)) {
-                return;
-            }
-            let touches = touches(model, &message);
-            secret_pages::observe(model, &message);
-            if !catch_up::apply(model, message) {
-                return;
-            }
-            live(model);
-            observe(model);
-            if !model.staged.is_empty() {
-                grants::drop_outdated_marks(model);
-            }
-            model.refresh_progress();
-            model.cluster_moved |= touches;
-            model.wants_frame(Dirty::Background);
-        }
+        FeedEvent::Connected => on_connected(model),
+        FeedEvent::Message(message) => on_message(model, message),
         FeedEvent::Lost(reason) => {
-            lost(model, &reason);
+            on_connection_lost(model, &reason);
             if let CallError::Locked(_) = reason {
-                lock::refused(model);
+                lock::on_refused_as_locked(model);
             } else {
-                lock::lost(model);
+                lock::on_connection_lost(model);
             }
         }
     }
+}
+
+/// Requests what the watch stream does not deliver, and resumes what the lost connection has interrupted.
+fn on_connected(model: &mut Model) {
+    lock::on_connected(model);
+    // Find out what serves this socket. Only a demo implements the first call, and answers "not found" because the call
+    // names no node. Only a daemon implements the second call.
+    if model.address.starts_with("unix://") {
+        model.demo_probe = Some(model.call(Call::Demo));
+        model.daemon_probe = Some(model.call(Call::Daemon));
+    }
+    // The stream does not name the connected manager, so ask for it once for each connection.
+    model.call(Call::Status);
+    logs::resume_stream(model);
+    secret_pages::request_next_page(model);
+}
+
+/// Applies a message of the watch stream, and updates everything that depends on the view.
+fn on_message(model: &mut Model, message: WatchMessage) {
+    if let Some(watch_message::Body::Manager(status)) = &message.body
+        && model.has_later_status(status)
+    {
+        return;
+    }
+    let affects_rows = may_affect_rows(model, &message);
+    secret_pages::observe(model, &message);
+    let has_changed = catch_up::apply(model, message);
+    if !has_changed {
+        return;
+    }
+
+    mark_live(model);
+    report_leader_change(model);
+    if !model.staged.is_empty() {
+        grants::drop_outdated_marks(model);
+    }
+    model.refresh_progress();
+    model.cluster_moved |= affects_rows;
+    model.wants_frame(Dirty::Background);
 }
 
 /// Whether the message may change the rows of the current screen. Audit records come with every change, but most
 /// screens list none.
-fn touches(model: &Model, message: &WatchMessage) -> bool {
-    let records = lists::shown(model).any(|list| list.follows_records);
-    let is_record = |change: &Change| match &change.action {
+fn may_affect_rows(model: &Model, message: &WatchMessage) -> bool {
+    let Some(body) = &message.body else { return false };
+    let watch_message::Body::Changes(changes) = body else { return true };
+    let screen_lists_records = lists::shown(model).any(|list| list.follows_records);
+    screen_lists_records || !changes.changes.iter().all(affects_only_audit_log)
+}
+
+fn affects_only_audit_log(change: &Change) -> bool {
+    match &change.action {
         Some(change::Action::Put(object)) => matches!(object.kind, Some(object::Kind::Audit(_))),
         Some(change::Action::Removed(key)) => key.kind() == Kind::Audit,
         None => true,
-    };
-    match &message.body {
-        Some(watch_message::Body::Changes(changes)) => records || !changes.changes.iter().all(is_record),
-        body => body.is_some(),
     }
 }
 
-fn live(model: &mut Model) {
+/// Marks the view as current, unless it is still empty or the connected manager is behind.
+fn mark_live(model: &mut Model) {
     if model.cluster.index == 0 || model.lagging.is_some() {
         return;
     }
@@ -89,39 +103,40 @@ fn live(model: &mut Model) {
     }
 }
 
-/// Reports a new leader as information, not as a warning.
-fn observe(model: &mut Model) {
-    let before = model.leadership.last.clone();
-    // A new demo changes its leader while its clock is still hours behind. That is no news.
-    let is_past = model.is_demo && model.cluster.leader().is_some_and(|leader| model.now_ms - leader.at_ms > HOUR_MS);
-    if let Some(sentence) = model.leadership.observe(&model.cluster, model.now_ms)
-        && !is_past
+/// If the leader has changed, shows a message and starts the animation on the map.
+fn report_leader_change(model: &mut Model) {
+    let previous_leader = model.leadership.last.clone();
+    let Some(text) = model.leadership.observe(&model.cluster, model.now_ms) else { return };
+    // A new demo changes its leader while its clock is still hours behind. Such an election is not worth reporting.
+    if model.is_demo && model.cluster.leader().is_some_and(|leader| model.now_ms - leader.at_ms > HOUR_MS) {
+        return;
+    }
+
+    if let Some(previous_leader) = previous_leader
+        && model.shows_motion()
     {
-        if let Some(before) = before.filter(|_| model.shows_motion()) {
-            model.motions.start(Motion::Replaced { node_id: before.node_id }, model.now_ms);
-        }
-        model.show_message(Level::Info, sentence);
-        // The election was a moment ago. Its message does not hide the result of the change that has caused it.
-        if let Some(message) = model.messages.back_mut() {
-            message.at_ms -= ELECTION_MS;
-        }
+        model.motions.start(Motion::Replaced { node_id: previous_leader.node_id }, model.now_ms);
+    }
+    model.show_message(Level::Info, text);
+    // Backdate the message to the election, so that it does not hide the result of the change that caused the election.
+    if let Some(message) = model.messages.back_mut() {
+        message.at_ms -= ELECTION_DELAY_MS;
     }
 }
 
-fn lost(model: &mut Model, reason: &CallError) {
-    let text = error_with_hint(reason);
+/// Marks the view as out of date, and stores the reason for display.
+fn on_connection_lost(model: &mut Model, error: &CallError) {
+    let text = error_with_hint(error);
     model.attached = None;
-    catch_up::lost(model);
-    // While a manager stays locked, every attempt fails for the same reason.
+    catch_up::on_connection_lost(model);
+    // The unlock screen needs no redraw: while the manager stays locked, every attempt fails for the same reason.
     if model.lock.is_none() {
         model.wants_frame(Dirty::Now);
     }
     match &mut model.link {
-        Link::Connecting(why) => *why = Some(text),
+        Link::Connecting(reason) => *reason = Some(text),
         Link::Stale { reason, .. } => *reason = text,
-        Link::Live => {
-            model.link = Link::Stale { since_ms: model.now_ms, reason: text };
-        }
+        Link::Live => model.link = Link::Stale { since_ms: model.now_ms, reason: text },
     }
 }
 
@@ -133,6 +148,7 @@ pub fn error_with_hint(error: &CallError) -> String {
     }
 }
 
+/// Passes the response of a call to the module that waits for it.
 pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<Response, CallError>) {
     if lock::awaits(model, request_id) {
         return lock::on_response(model, response);
@@ -157,29 +173,32 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<Re
         return config_text::on_response(model, response);
     }
     if edit::awaits(model, request_id) {
-        return edit::config_read(model, response);
+        return edit::on_response(model, response);
     }
     if reveal::awaits(model, request_id) {
         return reveal::on_response(model, response);
     }
     match response {
-        Ok(Response::Status(status)) => {
-            model.attached = Some(status.answered_by.clone());
-            for manager in status.managers {
-                if model.has_later_status(&manager) {
-                    continue;
-                }
-                model.cluster.lost_managers.remove(&manager.node_id);
-                model.cluster.managers.insert(manager.node_id.clone(), manager);
-            }
-            for lost in status.lost {
-                model.cluster.lost_managers.insert(lost.node_id, lost.reason);
-            }
-            model.cluster_moved = true;
-            observe(model);
-        }
-        Err(CallError::Locked(_)) => lock::refused(model),
-        // No page waits for the answer any more. A token in it is wiped without being shown.
+        Ok(Response::Status(status)) => apply_status(model, *status),
+        Err(CallError::Locked(_)) => lock::on_refused_as_locked(model),
+        // Nothing waits for this response any more. If it contains a token, the token is wiped without being shown.
         Ok(_) | Err(_) => {}
     }
+}
+
+/// Stores which manager the console is connected to, and the status of every manager.
+fn apply_status(model: &mut Model, status: StatusResponse) {
+    model.attached = Some(status.answered_by.clone());
+    for manager in status.managers {
+        if model.has_later_status(&manager) {
+            continue;
+        }
+        model.cluster.lost_managers.remove(&manager.node_id);
+        model.cluster.managers.insert(manager.node_id.clone(), manager);
+    }
+    for lost_manager in status.lost {
+        model.cluster.lost_managers.insert(lost_manager.node_id, lost_manager.reason);
+    }
+    model.cluster_moved = true;
+    report_leader_change(model);
 }

@@ -10,10 +10,12 @@ use crate::model::{Link, Model, Rebuild};
 use crate::operations::{Call, Response};
 use crate::rows::lists;
 
-/// From this number of records on, the stream's older ones are dropped, so that a console can stay open for weeks.
+/// When the view has more than this many audit records, all but the newest `STREAMED_KEPT` are dropped. This limits the
+/// memory of a console that stays open for weeks.
 const STREAMED_MAX: usize = 10_000;
 const STREAMED_KEPT: usize = 1_000;
 
+/// Limits the number of audit records in the view, and requests the older records if something needs them.
 pub fn sync(model: &mut Model) {
     if model.cluster.audit.len() > STREAMED_MAX {
         while model.cluster.audit.len() > STREAMED_KEPT {
@@ -21,17 +23,18 @@ pub fn sync(model: &mut Model) {
         }
         model.older_records = OlderRecords::NotRead;
     }
+
     let is_needed = lists::shown(model).any(|list| list.needs_older_records)
         || model.followed_changes().any(|followed| followed.needs_records(&model.cluster));
     match model.older_records {
-        // The next screen that needs them tries again.
+        // Forget the failure, so that the next screen or connection that needs the records tries again.
         OlderRecords::Failed(_) if !is_needed || model.link != Link::Live => {
             model.older_records = OlderRecords::NotRead;
         }
         OlderRecords::NotRead if is_needed && model.link == Link::Live && !model.has_all_records() => {
-            let all =
+            let request =
                 ListRequest { kind: Kind::Audit.into(), earlier_changes: true, stale: true, ..Default::default() };
-            model.older_records = OlderRecords::Reading(model.call(Call::List(all)));
+            model.older_records = OlderRecords::Reading(model.call(Call::List(request)));
         }
         _ => {}
     }
@@ -43,9 +46,10 @@ pub fn awaits(model: &Model, request_id: RequestId) -> bool {
 
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     model.older_records = match response {
-        Ok(Response::Listed(listed)) => {
-            let records = listed.objects.into_iter().filter_map(AuditRecord::of).collect();
-            OlderRecords::Read(ReadRecords::new(records, model.cluster.audit.values().next()))
+        Ok(Response::Listed(listing)) => {
+            let records = listing.objects.into_iter().filter_map(AuditRecord::of).collect();
+            let first_of_stream = model.cluster.audit.values().next();
+            OlderRecords::Read(ReadRecords::new(records, first_of_stream))
         }
         Ok(_) => OlderRecords::NotRead,
         Err(error) => OlderRecords::Failed(error_with_hint(&error)),

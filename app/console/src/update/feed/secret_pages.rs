@@ -1,5 +1,5 @@
-//! Reads the secrets that the first summary leaves out. They come in pages and in the order of their names, so the list
-//! soon shows its first rows, and neither the console nor a manager works on all secrets at once.
+//! Reads the secrets that the watch stream's snapshot leaves out in a large cluster. They come in pages, in the order
+//! of their names, so the list soon shows its first rows, and nobody has to process all secrets at once.
 
 use wardroom_api::CallError;
 use wardroom_api::v1::{
@@ -10,93 +10,123 @@ use crate::effect::RequestId;
 use crate::model::{Dirty, Model, UnreadSecrets};
 use crate::operations::{Call, Response};
 
-/// The secrets of a page. A manager applies no entries while it collects them.
-const PAGE: u32 = 1_000;
+/// The number of secrets in a page. It is small because a manager applies no log entries while it collects a page.
+const PAGE_SIZE: u32 = 1_000;
 
-/// Starts after a summary. Notes what is removed, because a page on its way may still have it.
+/// Starts to read pages after a snapshot that leaves secrets out. While reading, remembers which secrets are removed,
+/// because a page that is already on its way may still contain them.
 pub fn observe(model: &mut Model, message: &WatchMessage) {
     match &message.body {
         Some(watch_message::Body::Snapshot(snapshot)) => {
-            let is_summary = snapshot.left_out.as_ref().is_some_and(|left_out| left_out.all > 0);
-            let from = message.index;
-            model.unread = is_summary.then(|| UnreadSecrets { from, ..UnreadSecrets::default() });
-            read(model);
+            if snapshot.left_out.as_ref().is_some_and(|left_out| left_out.all > 0) {
+                model.unread = Some(UnreadSecrets { snapshot_index: message.index, ..UnreadSecrets::default() });
+                request_next_page(model);
+            } else {
+                model.unread = None;
+            }
         }
         Some(watch_message::Body::Changes(changes)) => {
             let Some(unread) = &mut model.unread else { return };
-            let removed = changes.changes.iter().filter_map(|change| match &change.action {
-                Some(change::Action::Removed(key)) if key.kind() == Kind::Secret => Some(key.id.clone()),
-                _ => None,
-            });
-            unread.removed.extend(removed);
+            for change in &changes.changes {
+                if let Some(change::Action::Removed(key)) = &change.action
+                    && key.kind() == Kind::Secret
+                {
+                    unread.removed.insert(key.id.clone());
+                }
+            }
         }
         _ => {}
     }
 }
 
-/// Asks for the next page. An earlier call no longer counts.
-pub fn read(model: &mut Model) {
-    let Some(after) = model.unread.as_ref().map(|unread| unread.after.clone()) else { return };
-    let page = ListRequest { kind: Kind::Secret.into(), stale: true, limit: PAGE, after, ..ListRequest::default() };
-    let call = model.call(Call::List(page));
-    model.unread.iter_mut().for_each(|unread| unread.call = Some(call));
+/// Requests the next page, if secrets are still unread. The response to any earlier request will be ignored.
+pub fn request_next_page(model: &mut Model) {
+    let Some(unread) = &model.unread else { return };
+    let after = unread.after.clone();
+    let request = ListRequest { kind: Kind::Secret.into(), stale: true, limit: PAGE_SIZE, after, ..Default::default() };
+    let request_id = model.call(Call::List(request));
+    if let Some(unread) = &mut model.unread {
+        unread.request_id = Some(request_id);
+    }
 }
 
-/// Repeats a call that has failed on a connection that still exists.
+/// Repeats the request for a page if it has failed although the connection still exists.
 pub fn tick(model: &mut Model) {
-    if model.lacks_secrets() {
-        read(model);
+    if model.must_retry_secret_page() {
+        request_next_page(model);
     }
 }
 
 pub fn awaits(model: &Model, request_id: RequestId) -> bool {
-    model.unread.as_ref().is_some_and(|unread| unread.call == Some(request_id))
+    model.unread.as_ref().is_some_and(|unread| unread.request_id == Some(request_id))
 }
 
+/// Adds a page of secrets to the view, and requests the next page unless this was the last one.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let Some(mut unread) = model.unread.take() else { return };
-    unread.call = None;
+    unread.request_id = None;
     let page = match response {
-        Ok(Response::Listed(page)) if page.index >= unread.from => page,
-        _ => return model.unread = Some(unread),
+        Ok(Response::Listed(page)) if page.index >= unread.snapshot_index => page,
+        // The request has failed or the page is too old. The next tick repeats the request.
+        _ => {
+            model.unread = Some(unread);
+            return;
+        }
     };
-    let is_first = std::mem::replace(&mut unread.after, page.next).is_empty();
-    let is_new = |id: &String| {
-        !unread.removed.contains(id)
-            && !model.cluster.secrets.contains_key(id)
-            && !model.cluster.sources.contains_key(id)
-    };
-    let keyed = page.objects.into_iter().filter_map(|secret| Some((secret.key()?.id, secret)));
-    let (ids, new): (Vec<String>, Vec<Object>) = keyed.filter(|(id, _)| is_new(id)).unzip();
-    let put = |secret| Change { action: Some(change::Action::Put(secret)) };
-    let body = Some(watch_message::Body::Changes(Changes { changes: new.into_iter().map(put).collect() }));
-    model.apply(WatchMessage { index: model.cluster.index, body });
-    if is_first {
+    let is_first_page = unread.after.is_empty();
+    let is_last_page = page.next.is_empty();
+    unread.after = page.next;
+
+    let added_ids = add_missing_secrets(model, &unread, page.objects);
+    if is_first_page {
         model.order_secrets();
     }
-    if unread.after.is_empty() {
+    if is_last_page {
         model.cluster.left_out = SecretsLeftOut::default();
     } else {
-        count_as_read(model, &ids);
+        subtract_from_left_out(model, &added_ids);
         model.unread = Some(unread);
-        read(model);
+        request_next_page(model);
     }
+
     model.cluster_moved = true;
-    // The user may look at a list that is still empty.
-    model.wants_frame(if is_first { Dirty::Now } else { Dirty::Background });
+    // Draw the first page at once, because the user may be looking at an empty list.
+    model.wants_frame(if is_first_page { Dirty::Now } else { Dirty::Background });
 }
 
-/// Takes these secrets out of the numbers of those that are left out.
-fn count_as_read(model: &mut Model, ids: &[String]) {
+/// Adds the secrets of a page to the view, and returns their ids. Skips those that the watch stream has delivered or
+/// removed, because the stream is at least as current as the page.
+fn add_missing_secrets(model: &mut Model, unread: &UnreadSecrets, secrets: Vec<Object>) -> Vec<String> {
+    let mut added_ids = Vec::new();
+    let mut changes = Vec::new();
+    for secret in secrets {
+        let Some(key) = secret.key() else { continue };
+        let is_in_view = model.cluster.secrets.contains_key(&key.id) || model.cluster.sources.contains_key(&key.id);
+        if !is_in_view && !unread.removed.contains(&key.id) {
+            added_ids.push(key.id);
+            changes.push(Change { action: Some(change::Action::Put(secret)) });
+        }
+    }
+    let body = Some(watch_message::Body::Changes(Changes { changes }));
+    model.apply(WatchMessage { index: model.cluster.index, body });
+    added_ids
+}
+
+/// Subtracts newly read secrets from the view's counts of left-out secrets, so that they are not counted twice.
+fn subtract_from_left_out(model: &mut Model, ids: &[String]) {
     let view = &mut model.cluster;
     let states = &model.states;
     let now_ms = model.now_ms;
-    let read: Vec<&Secret> = ids.iter().filter_map(|id| view.secrets.get(id)).collect();
-    let less = |number: &mut u64, secrets: usize| *number = number.saturating_sub(secrets as u64);
-    less(&mut view.left_out.all, read.len());
-    less(&mut view.left_out.current, read.iter().filter(|secret| secret.current != 0).count());
-    for (id, others) in &mut view.left_out.alike {
-        let state = view.secrets.get(id).map(|secret| states.state(secret, now_ms));
-        less(others, read.iter().filter(|secret| Some(states.state(secret, now_ms)) == state).count());
+    let new_secrets: Vec<&Secret> = ids.iter().filter_map(|id| view.secrets.get(id)).collect();
+    let with_value_count = new_secrets.iter().filter(|secret| secret.current != 0).count();
+    view.left_out.all = view.left_out.all.saturating_sub(new_secrets.len() as u64);
+    view.left_out.current = view.left_out.current.saturating_sub(with_value_count as u64);
+
+    // Each entry of `alike` counts the left-out secrets that are in the same state as one example.
+    for (example_id, count) in &mut view.left_out.alike {
+        let Some(example) = view.secrets.get(example_id) else { continue };
+        let state = states.state(example, now_ms);
+        let same_state_count = new_secrets.iter().filter(|secret| states.state(secret, now_ms) == state).count();
+        *count = count.saturating_sub(same_state_count as u64);
     }
 }

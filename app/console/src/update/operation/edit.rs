@@ -5,13 +5,13 @@ use wardroom_api::v1::ReadConfigRequest;
 
 use crate::effect::{EditorError, Effect, RequestId};
 use crate::keymap::{self, Context};
-use crate::model::{Dirty, Editing, Level, Model};
+use crate::model::{Dirty, Editing, Level, Model, OperationPage};
 use crate::operations::catalog::{edit_config, edit_service};
 use crate::operations::{Call, ConsoleChange, Edited, EditedConfig, PageError, Response};
 use crate::rows::selection;
 use crate::update::feed;
 
-pub fn service(model: &mut Model) {
+pub fn open_selected_service(model: &mut Model) {
     match selection::service(model).map(edit_service::begin) {
         Some(Ok(edited)) => open_service(model, edited),
         Some(Err(error)) => model.show_message(Level::Warn, error.to_string()),
@@ -19,7 +19,8 @@ pub fn service(model: &mut Model) {
     }
 }
 
-pub fn config(model: &mut Model) {
+/// Requests the current text of the selected config. The editor opens when the response arrives.
+pub fn open_selected_config(model: &mut Model) {
     let Some(secret) = selection::secret(model) else {
         return model.show_message(Level::Info, "no config is selected");
     };
@@ -32,24 +33,29 @@ pub fn awaits(model: &Model, request_id: RequestId) -> bool {
     matches!(model.editing, Some(Editing::Reading(awaited, _)) if awaited == request_id)
 }
 
-pub fn config_read(model: &mut Model, response: Result<Response, CallError>) {
+/// Opens the editor on the text of a config that has just been read.
+pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let Some(Editing::Reading(_, id)) = model.editing.take() else { return };
     match response {
-        // Keys for a page that the user has opened meanwhile must not go to the editor.
-        Ok(Response::Config(read)) if matches!(keymap::context(model), Context::List(_)) => {
-            open_config(model, EditedConfig { id, version: read.version, before: read.data.clone(), text: read.data });
+        // If the user has opened a page meanwhile, do not start the editor: it would receive the keys for that page.
+        Ok(Response::Config(config)) if matches!(keymap::context(model), Context::List(_)) => {
+            let edited = EditedConfig { id, version: config.version, before: config.data.clone(), text: config.data };
+            open_config(model, edited);
         }
         Ok(_) => {}
         Err(error) => model.show_message(Level::Bad, feed::error_with_hint(&error)),
     }
 }
 
-/// Opens the text of the current page in the editor again, so that the user can correct it.
-pub fn again(model: &mut Model) {
-    let page = model
-        .operation
-        .take_if(|page| matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_))));
-    match page.and_then(|page| page.page.console_change) {
+/// Whether the change of this page comes from a text that the user has edited.
+pub fn has_edited_text(page: &OperationPage) -> bool {
+    matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)))
+}
+
+/// Closes the current page and opens its text in the editor again, so that the user can correct it.
+pub fn reopen(model: &mut Model) {
+    let Some(page) = model.operation.take_if(|page| has_edited_text(page)) else { return };
+    match page.page.console_change {
         Some(ConsoleChange::Edited(edited)) => open_service(model, edited),
         Some(ConsoleChange::Config(edited)) => open_config(model, edited),
         _ => {}
@@ -66,7 +72,8 @@ fn open_config(model: &mut Model, edited: EditedConfig) {
     model.editing = Some(Editing::Config(edited));
 }
 
-pub fn edited(model: &mut Model, response: Result<Vec<u8>, EditorError>) {
+/// Opens the page that applies the edited text, unless the editor has failed or the text is unchanged.
+pub fn on_editor_closed(model: &mut Model, response: Result<Vec<u8>, EditorError>) {
     model.wants_frame(Dirty::Now);
     let Some(editing) = model.editing.take() else { return };
     let text = match response {

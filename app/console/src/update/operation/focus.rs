@@ -3,48 +3,58 @@
 use super::paths;
 use crate::model::{Level, OperationPage};
 
-/// Handles `enter`. The focus leaves the fields only if the change can be run.
-pub fn go_on(page: &mut OperationPage) {
-    if let Some(mistake) = paths::mistake(page) {
-        page.note = Some((Level::Warn, mistake));
+/// Handles `enter`, which moves to the next field that needs input. The focus moves past the last field only if the
+/// change can run.
+pub fn advance(page: &mut OperationPage) {
+    if let Some(error) = paths::focused_path_error(page) {
+        page.note = Some((Level::Warn, error));
         return;
     }
-    let may_leave = page.operation.is_ok() && !page.is_refused();
-    let before = page.page.form.focus;
-    page.page.form.go_on(may_leave);
-    return_to_hidden_input(page, before);
-    if page.page.form.focus == before && page.page.form.takes_text() && page.note.is_none() {
+    let can_run = page.operation.is_ok() && !page.is_refused();
+    let previous_focus = page.page.form.focus;
+    page.page.form.go_on(can_run);
+    return_to_hidden_input(page, previous_focus);
+
+    let is_stuck_in_text_field = page.page.form.focus == previous_focus && page.page.form.takes_text();
+    if is_stuck_in_text_field && page.note.is_none() {
         page.note = Some((Level::Warn, "this command cannot run yet: see the reason below".to_owned()));
     }
 }
 
-/// Returns to a hidden field that is not right yet, if the focus has passed it. `before` is where the focus was.
-fn return_to_hidden_input(page: &mut OperationPage, before: usize) {
-    let value = page.page.value_field().filter(|_| page.lacks_value());
-    let (field, problem) = match (value, page.page.wrong_passphrase_field()) {
-        (Some(field), _) => (field, "type or paste the value first".to_owned()),
-        (None, Some(wrong)) => wrong,
-        (None, None) => return,
+/// Moves the focus back if it has passed a hidden field whose value is missing or whose passphrase is wrong.
+fn return_to_hidden_input(page: &mut OperationPage, previous_focus: usize) {
+    let (field, problem) = if let Some(value_field) = page.page.value_field()
+        && page.lacks_value()
+    {
+        (value_field, "type or paste the value first".to_owned())
+    } else if let Some(field_and_problem) = page.page.wrong_passphrase_field() {
+        field_and_problem
+    } else {
+        return;
     };
-    let is_repetition = page.page.passphrase().is_some_and(|fields| {
-        let form = &page.page.form;
-        fields.repeated.place(form) == field.place(form)
-    });
-    let form = &mut page.page.form;
-    let Some(place) = field.place(form).filter(|place| *place < form.focus) else { return };
-    form.focus = place;
-    // Nobody can correct a repetition without seeing it.
-    if is_repetition {
-        form.clear();
+    let Some(position) = field.place(&page.page.form) else { return };
+    if position >= page.page.form.focus {
+        return;
     }
-    page.note = (place <= before).then_some((Level::Warn, problem));
+
+    let is_repeated_passphrase =
+        page.page.passphrase().is_some_and(|fields| fields.repeated.place(&page.page.form) == Some(position));
+    page.page.form.focus = position;
+    // The user cannot see the repeated passphrase to correct it, so it has to be typed again.
+    if is_repeated_passphrase {
+        page.page.form.clear();
+    }
+    // Warn only if the user has already been at that field.
+    page.note = if position <= previous_focus { Some((Level::Warn, problem)) } else { None };
 }
 
-/// Prepares the correction of a command that has failed.
+/// After a command has failed, moves the focus to its hidden input. If that input is the likely cause, it is wiped.
 pub fn after_failure(page: &mut OperationPage) {
     if page.page.suspects_value {
         page.page.form.ask_again();
-    } else if let Some(place) = page.page.value_field().and_then(|field| field.place(&page.page.form)) {
-        page.page.form.focus = place;
+    } else if let Some(field) = page.page.value_field()
+        && let Some(position) = field.place(&page.page.form)
+    {
+        page.page.form.focus = position;
     }
 }

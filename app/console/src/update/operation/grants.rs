@@ -7,19 +7,21 @@ use crate::operations::catalog::grant_secret;
 use crate::operations::{Edit, Pair};
 use crate::rows::lists;
 
-fn selected(model: &Model) -> Option<Pair> {
+fn selected_pair(model: &Model) -> Option<Pair> {
     let (service, secret) = lists::services::grants::selected_pair(model)?;
     Some(Pair::new(&service.id, &secret.id))
 }
 
-fn granted(model: &Model, pair: &Pair) -> Option<Grant> {
-    let spec = model.cluster.services.get(&pair.service_id)?.spec.as_ref()?;
-    spec.grants.iter().find(|grant| grant.secret_id == pair.secret_id).cloned()
+/// Whether the cluster currently grants the pair's secret to the pair's service.
+fn is_granted(model: &Model, pair: &Pair) -> bool {
+    let Some(service) = model.cluster.services.get(&pair.service_id) else { return false };
+    let Some(spec) = &service.spec else { return false };
+    spec.grants.iter().any(|grant| grant.secret_id == pair.secret_id)
 }
 
 /// A grant with default values: readable by all users in the task, in a file with the secret's name.
 fn default_grant(model: &Model, pair: &Pair) -> Grant {
-    let name = model.cluster.secrets.get(&pair.secret_id).map_or_else(String::new, |secret| secret.name.clone());
+    let name = model.cluster.secrets.get(&pair.secret_id).map(|secret| secret.name.clone()).unwrap_or_default();
     Grant {
         secret_id: pair.secret_id.clone(),
         target: name.clone(),
@@ -29,71 +31,78 @@ fn default_grant(model: &Model, pair: &Pair) -> Grant {
     }
 }
 
-/// Marks the pair: withdraws a granted secret, or grants it otherwise. The second call removes the mark.
+/// Stages the opposite of the selected cell's current state. If the cell already has a staged change, removes that.
 pub fn toggle(model: &mut Model) {
-    let Some(pair) = selected(model) else { return };
-    if model.staged.remove(&pair).is_none() {
-        mark(model, pair);
+    let Some(pair) = selected_pair(model) else { return };
+    let was_staged = model.staged.remove(&pair).is_some();
+    if !was_staged {
+        stage_opposite(model, pair);
     }
 }
 
-fn mark(model: &mut Model, pair: Pair) {
-    let edit = match granted(model, &pair) {
-        Some(_) => Edit::Remove,
-        None => Edit::Add(default_grant(model, &pair)),
-    };
+/// Stages the removal of the grant if it exists, or else its addition.
+fn stage_opposite(model: &mut Model, pair: Pair) {
+    let edit = if is_granted(model, &pair) { Edit::Remove } else { Edit::Add(default_grant(model, &pair)) };
     model.staged.insert(pair, edit);
 }
 
-/// Does the same for every shown service that is like the selected one: it has the secret, or it has not.
+/// Toggles the selected secret for every listed service that is in the same state as the selected service: either all
+/// that are granted the secret, or all that are not.
 pub fn toggle_column(model: &mut Model) {
-    let (Some(chosen), Some(services)) = (selected(model), model.list(ListId::Matrix)) else { return };
-    let has_secret = granted(model, &chosen).is_some();
-    let was_marked = model.staged.contains_key(&chosen);
-    let pairs = services.keys.iter().map(|service| Pair::new(service, &chosen.secret_id));
-    let alike: Vec<Pair> = pairs.filter(|pair| granted(model, pair).is_some() == has_secret).collect();
-    for pair in alike {
-        if was_marked {
+    let Some(selected) = selected_pair(model) else { return };
+    let Some(services) = model.list(ListId::Matrix) else { return };
+    let is_selected_granted = is_granted(model, &selected);
+    let was_staged = model.staged.contains_key(&selected);
+
+    let pairs = services.keys.iter().map(|service_id| Pair::new(service_id, &selected.secret_id));
+    let pairs_in_same_state: Vec<Pair> = pairs.filter(|pair| is_granted(model, pair) == is_selected_granted).collect();
+    for pair in pairs_in_same_state {
+        if was_staged {
             model.staged.remove(&pair);
         } else {
-            mark(model, pair);
+            stage_opposite(model, pair);
         }
     }
 }
 
+/// Removes the staged change of the selected cell.
 pub fn undo(model: &mut Model) {
-    if let Some(pair) = selected(model) {
+    if let Some(pair) = selected_pair(model) {
         model.staged.remove(&pair);
     }
 }
 
-/// Opens the page that sends all marks as one change.
-pub fn plan(model: &mut Model) {
+/// Opens the page that sends all staged changes as one change.
+pub fn open_plan(model: &mut Model) {
     if model.staged.is_empty() {
         return model.show_message(Level::Info, "nothing is marked yet: space adds or removes a grant");
     }
     super::open(model, grant_secret::staged_page());
 }
 
-/// Removes marks that the cluster has already applied or cannot apply any more.
+/// Removes the staged changes that the cluster has already applied or cannot apply any more, and tells the user.
 pub fn drop_outdated_marks(model: &mut Model) {
     let mut staged = std::mem::take(&mut model.staged);
-    let count = staged.len();
-    staged.retain(|pair, edit| {
-        let known = model.cluster.services.contains_key(&pair.service_id)
-            && model.cluster.secrets.contains_key(&pair.secret_id);
-        match (edit, granted(model, pair)) {
-            _ if !known => false,
-            (Edit::Add(_), now) => now.is_none(),
-            (Edit::Remove, now) => now.is_some(),
-        }
-    });
-    let dropped = count - staged.len();
+    let previous_count = staged.len();
+    staged.retain(|pair, edit| is_still_applicable(model, pair, edit));
+    let dropped_count = previous_count - staged.len();
     model.staged = staged;
-    if dropped > 0 {
-        model.show_message(
-            Level::Info,
-            format!("{dropped} of your marks were cleared: those changes are already applied or no longer possible"),
+
+    if dropped_count > 0 {
+        let text = format!(
+            "{dropped_count} of your marks were cleared: those changes are already applied or no longer possible"
         );
+        model.show_message(Level::Info, text);
+    }
+}
+
+/// Whether the service and the secret still exist, and the staged edit would still change something.
+fn is_still_applicable(model: &Model, pair: &Pair, edit: &Edit) -> bool {
+    if !model.cluster.services.contains_key(&pair.service_id) || !model.cluster.secrets.contains_key(&pair.secret_id) {
+        return false;
+    }
+    match edit {
+        Edit::Add(_) => !is_granted(model, pair),
+        Edit::Remove => is_granted(model, pair),
     }
 }

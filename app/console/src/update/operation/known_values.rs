@@ -1,4 +1,4 @@
-//! Leads from the removal of an operator to the rotation of the values that it could read.
+//! After an operator is removed, offers to rotate the values that this operator could read.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::PlanAction;
@@ -8,27 +8,28 @@ use wardroom_view::exposure::known_values::PastAccess;
 
 use crate::operations::{Operation, Page, Request};
 
-/// The words of an operation that has one command line.
-fn words(operation: &Operation) -> Vec<&str> {
+/// Returns the arguments of an operation that consists of one command line, or nothing for any other operation.
+fn single_command_args(operation: &Operation) -> Vec<&str> {
     match operation.requests.as_slice() {
-        [Request::Line(words)] => words.iter().map(String::as_str).collect(),
+        [Request::Line(args)] => args.iter().map(String::as_str).collect(),
         _ => Vec::new(),
     }
 }
 
-/// The page that follows, if the operation has removed an operator.
+/// If the operation has removed an operator, returns the page that rotates the values which that operator could read.
 pub fn rotation_page(operation: &Operation) -> Option<Page> {
-    let ["operator", "rm", name] = words(operation)[..] else { return None };
+    let ["operator", "rm", name] = single_command_args(operation)[..] else { return None };
     Some(Page::of_line(["operator", "exposure", "--rotate", name].map(str::to_owned).to_vec()))
 }
 
-/// Stands in for the plan of that page, which the command does not make if it can rotate none of the values.
+/// Returns a plan that lists the values which have to be rotated manually, if the operation is `operator exposure
+/// --rotate`. That command makes no plan of its own if it can rotate none of the values.
 pub fn manual_plan(operation: &Operation, view: &ClusterView, now_ms: i64) -> Option<Plan> {
-    let ["operator", "exposure", "--rotate", name] = words(operation)[..] else { return None };
+    let ["operator", "exposure", "--rotate", name] = single_command_args(operation)[..] else { return None };
     let mut plan = Plan::new(format!("The values that {name} could read"), "rotate them", name);
-    let past = PastAccess::of(name, history(view), former_operators(view), now_ms);
+    let past_access = PastAccess::of(name, history(view), former_operators(view), now_ms);
     for secret in view.secrets.values() {
-        if let Some(knowledge) = past.of_current(secret) {
+        if let Some(knowledge) = past_access.of_current(secret) {
             plan.step(PlanAction::Keep, &secret.name, format!("{name} {}", knowledge.words()));
         }
     }

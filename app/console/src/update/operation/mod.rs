@@ -10,26 +10,31 @@ mod plan;
 mod result;
 
 pub use confirm::run_unconfirmed;
-pub use plan::follow_subjects;
-pub use result::ran;
+pub use plan::reload_if_subject_changed;
+pub use result::on_job_finished;
 
 use crate::effect::{Effect, RequestId};
 use crate::input::{Code, Key};
-use crate::keymap::{self, Action, Context};
+use crate::keymap::Action;
 use crate::lesson::file::Format;
-use crate::model::operation::LastKey;
-use crate::model::operation::{DetachedJob, OperationPage};
+use crate::model::operation::{DetachedJob, LastKey, OperationPage};
 use crate::model::{Dirty, Level, Model};
-use crate::operations::ConsoleChange;
 use crate::operations::{Operation, OperationId, Page};
 use crate::rows::selection;
-use crate::update::navigation;
+use crate::update::{main_screen_of_key, navigation};
 
-/// Opens the page of an operation for the selected or marked rows.
+/// The number of lines by which the page keys scroll a plan.
+const SCROLL_LINES: usize = 5;
+
+/// Opens the page of an operation for the selected or marked rows. Pausing or resuming a rotation runs at once instead,
+/// because the same key undoes it.
 pub fn open_selected(model: &mut Model, id: OperationId) {
-    let supported = id.check_supported(&model.cluster, model.is_demo);
-    let page = if presses_former_keys(model, id) { OperationId::former_page } else { OperationId::page };
-    match supported.and_then(|()| page(id, &selection::all(model))) {
+    if let Err(error) = id.check_supported(&model.cluster, model.is_demo) {
+        return model.show_message(Level::Info, error.to_string());
+    }
+    let selected = selection::all(model);
+    let page = if lesson_expects_former_page(model, id) { id.former_page(&selected) } else { id.page(&selected) };
+    match page {
         Ok(page) if id == OperationId::PauseOrResumeRotation => match Operation::of_lines(page.lines()) {
             Ok(operation) => run_unconfirmed(model, operation),
             Err(error) => model.show_message(Level::Warn, error.to_string()),
@@ -39,18 +44,20 @@ pub fn open_selected(model: &mut Model, id: OperationId) {
     }
 }
 
-/// Whether a lesson is about to press keys that may be meant for an earlier form of the page.
-fn presses_former_keys(model: &Model, id: OperationId) -> bool {
+/// Whether a lesson is demonstrating keys that may have been written for this page as it was in an earlier release.
+fn lesson_expects_former_page(model: &Model, id: OperationId) -> bool {
     let Some(lesson_state) = &model.lesson_state else { return false };
-    !lesson_state.typing.is_empty() && (lesson_state.lesson.format == Format::First || id == OperationId::GrantSecret)
+    let is_demonstrating = !lesson_state.typing.is_empty();
+    is_demonstrating && (lesson_state.lesson.format == Format::First || id == OperationId::GrantSecret)
 }
 
+/// Opens the page of an operation, and starts to compute its plan.
 pub fn open(model: &mut Model, page: Page) {
     model.overlay = None;
     model.opened_ms = model.now_ms;
-    let operation = plan::read(model, &page);
+    let operation = plan::to_operation(model, &page);
     let mut page = OperationPage::new(page, operation);
-    // A page that asks for a name takes it at once. In another field its letters would be commands.
+    // If a name has to be typed to confirm, start in its field. Anywhere else, its letters would act as commands.
     if page.needs_name() {
         page.page.form.focus = page.page.form.visible().len();
     }
@@ -58,95 +65,143 @@ pub fn open(model: &mut Model, page: Page) {
     plan::refresh(model);
 }
 
-/// A character confirms only if no field takes text, and the key before it was no character that went nowhere. Nor does
-/// it right after the focus has come to the choice above a value, where people begin to type one.
-pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
-    if let Some(tab) = screen_behind_sent_page(model, key) {
-        leave(model);
-        return navigation::tab(model, tab);
+/// Handles a key on the page of an operation. Text that the user types by mistake outside a field must never confirm
+/// the change, even if it contains the key that does.
+pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
+    if can_digit_close_running_page(model)
+        && let Some(index) = main_screen_of_key(model, key)
+    {
+        close(model);
+        return navigation::show_main_screen(model, index);
     }
     let Some(page) = &mut model.operation else { return };
-    let is_character = key.typed().is_some();
-    let is_edited_text = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
-    let edits_again = is_edited_text && action == Some(Action::Edit);
-    let continues_text = match std::mem::replace(&mut page.last_key, LastKey::Other) {
-        LastKey::Stray => is_character,
-        LastKey::RefusedRun => is_character && action != Some(Action::Run) && !edits_again && !page.takes_text(),
-        LastKey::MovedFocus => {
-            is_character && action == Some(Action::Run) && page.page.form.chooses_value() && !page.takes_text()
-        }
-        LastKey::Other => false,
-    };
+
+    let is_stray = key.typed().is_some() && continues_stray_text(page, action);
+    page.last_key = LastKey::Other;
+    let wants_editor = reopens_editor(page, action);
     let is_input = key.typed().is_some_and(|letter| page.takes_letter(letter, action == Some(Action::Run)));
     let action = if is_input { None } else { action };
-    let asks_first = page.asks_before_leaving();
-    page.was_asked_to_leave = action == Some(Action::Back);
-    match action {
-        Some(Action::Back) if asks_first => return refuse(model, "press esc again to discard what you have typed"),
-        Some(Action::Back) => return leave(model),
-        _ if page.sent.is_some() => return,
-        _ if continues_text => return refuse_stray(page),
-        _ => page.note = None,
+
+    let must_warn = page.warns_before_leaving();
+    page.was_esc_pressed = action == Some(Action::Back);
+    if action == Some(Action::Back) {
+        if must_warn {
+            return show_warning(model, "press esc again to discard what you have typed");
+        }
+        return close(model);
     }
-    let focus = page.page.form.focus;
-    let names = page.name_to_confirm().is_some();
+    if page.sent.is_some() {
+        return;
+    }
+    if is_stray {
+        return refuse_stray_character(page);
+    }
+
+    page.note = None;
+    let is_confirmation = match action {
+        Some(Action::Run) => true,
+        Some(Action::Accept) => page.name_to_confirm().is_some(),
+        _ => false,
+    };
+    if is_confirmation {
+        confirm::run(model);
+    } else if wants_editor {
+        edit::reopen(model);
+    } else if action == Some(Action::Copy) {
+        copy_command_lines(model);
+    } else {
+        handle_form_key(model, action, key);
+    }
+}
+
+/// Handles a key that moves the focus, scrolls the plan or edits a field, and then brings the plan up to date.
+fn handle_form_key(model: &mut Model, action: Option<Action>, key: Key) {
+    let Some(page) = &mut model.operation else { return };
+    let previous_focus = page.page.form.focus;
+    let is_typing_name = page.name_to_confirm().is_some();
     match action {
-        Some(Action::Run) => return confirm::run(model),
-        Some(Action::Accept) if names => return confirm::run(model),
-        _ if edits_again => return edit::again(model),
-        Some(Action::Copy) => return copy(model),
-        Some(Action::Next) if key.code == Code::Tab && paths::complete(page) => {}
-        Some(Action::Accept) => focus::go_on(page),
-        Some(Action::Next) => page.page.form.step(true),
+        Some(Action::Accept) => focus::advance(page),
+        Some(Action::Next) => {
+            let has_completed_path = key.code == Code::Tab && paths::complete(page);
+            if !has_completed_path {
+                page.page.form.step(true);
+            }
+        }
         Some(Action::Previous) => page.page.form.step(false),
-        Some(Action::PageDown) => page.top = (page.top + 5).min(page.last_top),
-        Some(Action::PageUp) => page.top = page.top.saturating_sub(5),
-        Some(Action::Clear) if names => page.confirmation.clear(),
+        Some(Action::PageDown) => page.top = (page.top + SCROLL_LINES).min(page.last_top),
+        Some(Action::PageUp) => page.top = page.top.saturating_sub(SCROLL_LINES),
+        Some(Action::Clear) if is_typing_name => page.confirmation.clear(),
         Some(Action::Clear) => page.page.form.clear(),
-        _ if names => page.confirmation.input(key),
-        _ if key.typed().is_some_and(|character| !page.page.form.takes(character)) => return refuse_stray(page),
-        _ => page.note = page.page.form.key(key).err().map(|error| (Level::Warn, error.to_string())),
+        _ if is_typing_name => page.confirmation.input(key),
+        _ => {
+            if key.typed().is_some_and(|character| !page.page.form.takes(character)) {
+                return refuse_stray_character(page);
+            }
+            if let Err(error) = page.page.form.key(key) {
+                page.note = Some((Level::Warn, error.to_string()));
+            }
+        }
     }
-    if page.page.form.focus != focus {
+
+    if page.page.form.focus != previous_focus {
         page.last_key = LastKey::MovedFocus;
     }
     plan::refresh(model);
 }
 
-/// The screen of a digit that is pressed while the change runs. Input that a failure would need again keeps the page.
-fn screen_behind_sent_page(model: &Model, key: Key) -> Option<usize> {
-    let page = model.operation.as_ref().filter(|page| page.sent.is_some())?;
-    let has_input = page.page.form.has_typed_input() || page.page.console_change.is_some();
-    match keymap::binding(&model.options.keys, Context::List(model.focused()), key)?.action {
-        Action::Tab(tab) if !has_input => Some(tab),
-        _ => None,
+/// Whether a character that is bound to `action` is probably part of a text that no field accepts, judging by the key
+/// before it.
+fn continues_stray_text(page: &OperationPage, action: Option<Action>) -> bool {
+    let is_run_key = action == Some(Action::Run);
+    match page.last_key {
+        LastKey::Stray => true,
+        // The refused key was the first letter of a word, unless the user repeats it or goes on to correct the input.
+        LastKey::RefusedRun => !is_run_key && !reopens_editor(page, action) && !page.takes_text(),
+        // On the choice above a value, users often start to type the value one field too early.
+        LastKey::MovedFocus => is_run_key && page.page.form.chooses_value() && !page.takes_text(),
+        LastKey::Other => false,
     }
 }
 
-/// Drops a character that no field takes, and all that follow it until another key is pressed.
-fn refuse_stray(page: &mut OperationPage) {
-    page.last_key = LastKey::Stray;
-    let form = &page.page.form;
-    let next = match () {
-        () if form.awaits_value_below() => "press tab to go to the value field",
-        () if form.takes_digits() => "this field accepts only digits; press enter to leave it",
-        () => "no text field is selected; press enter, and then confirm",
-    };
-    page.note = Some((Level::Warn, format!("nothing was changed: {next}")));
+fn reopens_editor(page: &OperationPage, action: Option<Action>) -> bool {
+    action == Some(Action::Edit) && edit::has_edited_text(page)
 }
 
-/// Copies the equivalent command lines.
-fn copy(model: &mut Model) {
-    let page = model.operation.as_ref().filter(|page| page.has_command_line());
-    let Some(lines) = page.map(|page| model.options.advice.complete(&page.page.shell().join("\n"))) else {
-        return refuse(model, "there is no single equivalent command");
+/// Whether the page's change is running and a digit may close the page. It may not if the page has input that the user
+/// would need again after a failure.
+fn can_digit_close_running_page(model: &Model) -> bool {
+    let Some(page) = &model.operation else { return false };
+    page.sent.is_some() && !page.page.form.has_typed_input() && page.page.console_change.is_none()
+}
+
+/// Drops a character that no field accepts, with a warning. The following characters are dropped too, until the user
+/// presses a key that is not a character.
+fn refuse_stray_character(page: &mut OperationPage) {
+    page.last_key = LastKey::Stray;
+    let form = &page.page.form;
+    let advice = if form.awaits_value_below() {
+        "press tab to go to the value field"
+    } else if form.takes_digits() {
+        "this field accepts only digits; press enter to leave it"
+    } else {
+        "no text field is selected; press enter, and then confirm"
     };
+    page.note = Some((Level::Warn, format!("nothing was changed: {advice}")));
+}
+
+/// Copies the shell commands that are equivalent to the page to the clipboard.
+fn copy_command_lines(model: &mut Model) {
+    let Some(page) = &model.operation else { return };
+    if !page.has_command_line() {
+        return show_warning(model, "there is no single equivalent command");
+    }
+    let lines = model.options.advice.complete(&page.page.shell().join("\n"));
     model.show_message(Level::Info, "the command was sent to the terminal's clipboard, if it has one");
     model.effects.push(Effect::Copy(lines));
 }
 
-/// Closes the page. A change that was sent continues, and its progress is shown.
-fn leave(model: &mut Model) {
+/// Closes the page and wipes its secret input. A change that was sent keeps running, and still reports its result.
+fn close(model: &mut Model) {
     let Some(mut page) = model.operation.take() else { return };
     page.wipe();
     if let (Some(request_id), Ok(operation)) = (page.sent, page.operation) {
@@ -154,29 +209,34 @@ fn leave(model: &mut Model) {
     }
 }
 
+/// Pastes text into the form. The name that confirms a change cannot be pasted.
 pub fn paste(model: &mut Model, text: &str) {
     let Some(page) = &mut model.operation else { return };
     if page.sent.is_some() {
         return;
     }
-    let refusal = if page.name_to_confirm().is_some() {
-        Some("type the name to confirm; pasting is not accepted".to_owned())
+    page.note = if page.name_to_confirm().is_some() {
+        Some((Level::Warn, "type the name to confirm; pasting is not accepted".to_owned()))
+    } else if let Err(error) = page.page.paste(text) {
+        Some((Level::Warn, error.to_string()))
     } else {
-        page.page.paste(text).err().map(|error| error.to_string())
+        None
     };
-    page.note = refusal.map(|text| (Level::Warn, text));
     plan::refresh(model);
 }
 
-pub fn refuse(model: &mut Model, text: impl Into<String>) {
+/// Shows a warning on the open page, if there is one.
+pub fn show_warning(model: &mut Model, text: impl Into<String>) {
     if let Some(page) = &mut model.operation {
         page.note = Some((Level::Warn, text.into()));
     }
 }
 
-/// Shows how far a backup or the change of many objects is.
-pub fn progress(model: &mut Model, request_id: RequestId, text: String) {
-    if let Some(page) = model.operation.as_mut().filter(|page| page.sent == Some(request_id)) {
+/// Shows the progress of a long job, such as a backup or a change of many objects, if its page is still open.
+pub fn show_progress(model: &mut Model, request_id: RequestId, text: String) {
+    if let Some(page) = &mut model.operation
+        && page.sent == Some(request_id)
+    {
         page.note = Some((Level::Info, text));
         model.wants_frame(Dirty::Background);
     }

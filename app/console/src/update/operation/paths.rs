@@ -1,37 +1,49 @@
-//! Completes the path in a form, and describes its file without showing it.
+//! Looks up and completes the paths that the user types into a form. The content of a file is never shown.
 
 use crate::effect::{Effect, PathInfo, RequestId};
 use crate::model::operation::PathLookup;
 use crate::model::{Dirty, Model, OperationPage};
 use crate::operations::form::PathUse;
 
-/// Asks what is at the path that is being typed, unless it is known.
-pub fn look(model: &mut Model) {
+/// Requests a lookup of the path in the focused field, unless the latest lookup was for the same path.
+pub fn request_lookup(model: &mut Model) {
     let Some(page) = &model.operation else { return };
-    let is_new = |typed: &&str| !typed.is_empty() && page.path.as_ref().is_none_or(|known| known.typed != *typed);
-    let Some(typed) = page.page.form.focused_path().filter(is_new).map(str::to_owned) else { return };
+    let Some(path) = page.page.form.focused_path() else { return };
+    let is_requested = page.path.as_ref().is_some_and(|lookup| lookup.typed_path == path);
+    if path.is_empty() || is_requested {
+        return;
+    }
+
+    let typed_path = path.to_owned();
     let request_id = model.request_id();
-    model.effects.push(Effect::LookAtPath(request_id, typed.clone()));
+    model.effects.push(Effect::LookAtPath(request_id, typed_path.clone()));
     if let Some(page) = &mut model.operation {
-        page.path = Some(PathLookup { typed, request_id, found: None });
+        page.path = Some(PathLookup { typed_path, request_id, info: None });
     }
 }
 
-pub fn seen(model: &mut Model, request_id: RequestId, facts: PathInfo) {
+/// Stores the result of a lookup. If the default name for a new file already exists, proposes one with a timestamp.
+pub fn on_lookup_result(model: &mut Model, request_id: RequestId, info: PathInfo) {
     let Some(page) = &mut model.operation else { return };
-    let Some(lookup) = page.path.as_mut().filter(|lookup| lookup.request_id == request_id) else { return };
-    let is_taken = facts.file.is_ok() && page.page.form.focused_path() == Some(&lookup.typed);
-    let other_name = with_time(&lookup.typed, model.now_ms);
-    lookup.found = Some(facts);
-    if is_taken && page.page.form.focused_path_use() == Some(PathUse::New) && page.page.form.propose(&other_name) {
-        model.wants_frame(Dirty::Now);
-        return super::plan::refresh(model);
+    let Some(lookup) = &mut page.path else { return };
+    if lookup.request_id != request_id {
+        return;
     }
+    let form = &mut page.page.form;
+    let needs_other_name = info.file.is_ok()
+        && form.focused_path() == Some(&lookup.typed_path)
+        && form.focused_path_use() == Some(PathUse::New);
+    lookup.info = Some(info);
+
+    let has_form_changed = needs_other_name && form.propose(&with_timestamp(&lookup.typed_path, model.now_ms));
     model.wants_frame(Dirty::Now);
+    if has_form_changed {
+        super::plan::refresh(model);
+    }
 }
 
-/// The name of a file with the time before its extension.
-fn with_time(name: &str, now_ms: i64) -> String {
+/// Inserts the date and time into a file name, before its extension.
+fn with_timestamp(name: &str, now_ms: i64) -> String {
     let time = jiff::Timestamp::from_millisecond(now_ms).unwrap_or_default().strftime("%Y%m%d-%H%M%S");
     match name.rsplit_once('.') {
         Some((stem, extension)) => format!("{stem}-{time}.{extension}"),
@@ -39,24 +51,32 @@ fn with_time(name: &str, now_ms: i64) -> String {
     }
 }
 
-/// Adds what all names have in common that begin like the typed one. Returns false if the focus should move on instead.
+/// Completes the focused path as far as all possible completions agree, as a shell does. Returns false if the path
+/// already names a file or has no completions.
 pub fn complete(page: &mut OperationPage) -> bool {
-    let Some(typed) = page.page.form.focused_path() else { return false };
-    let Some(PathInfo { file: Err(_), names }) = page.found_at(typed) else { return false };
+    let Some(path) = page.page.form.focused_path() else { return false };
+    let Some(PathInfo { file: Err(_), names }) = page.found_at(path) else { return false };
     let (Some(first), Some(last)) = (names.first(), names.last()) else { return false };
-    let common: String = first.chars().zip(last.chars()).take_while(|(a, b)| a == b).map(|(same, _)| same).collect();
-    let folder = typed.rfind('/').map_or("", |end| &typed[..=end]);
-    let completed = format!("{folder}{common}");
-    page.page.form.set_focused(&completed);
+
+    // The names are sorted, so the prefix that the first and the last one share is common to all.
+    let common_prefix: String =
+        first.chars().zip(last.chars()).take_while(|(a, b)| a == b).map(|(character, _)| character).collect();
+    let directory = match path.rfind('/') {
+        Some(last_slash) => &path[..=last_slash],
+        None => "",
+    };
+    let completed_path = format!("{directory}{common_prefix}");
+    page.page.form.set_focused(&completed_path);
     true
 }
 
-/// What is wrong with the path that has the focus, as far as that is known yet.
-pub fn mistake(page: &OperationPage) -> Option<String> {
-    let typed = page.page.form.focused_path()?;
-    match (page.page.form.focused_path_use()?, &page.found_at(typed)?.file) {
+/// Returns what is wrong with the path in the focused field. Returns `None` until its lookup has finished.
+pub fn focused_path_error(page: &OperationPage) -> Option<String> {
+    let path = page.page.form.focused_path()?;
+    let path_use = page.page.form.focused_path_use()?;
+    match (path_use, &page.found_at(path)?.file) {
         (PathUse::Existing, Err(error)) => Some(error.to_string()),
-        (PathUse::New, Ok(_)) => page.taken_path().map(|(_, mistake)| mistake),
+        (PathUse::New, Ok(_)) => page.taken_path().map(|(_, error)| error),
         _ => None,
     }
 }

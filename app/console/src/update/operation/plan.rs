@@ -1,24 +1,23 @@
-//! Keeps the plan of a page up to date with its form, and the page with its objects.
+//! Keeps the plan of a page up to date with its form, and reloads the page when one of its objects changes.
 
 use wardroom_api::v1::Confidential;
 use wardroom_commands::output::{Stage, Transcript};
 use wardroom_commands::secret_value::{self, Addition};
 use zeroize::Zeroizing;
 
-use super::{known_values, paths, refuse};
+use super::{known_values, paths, show_warning};
 use crate::effect::Effect;
-use crate::model::operation::LastKey;
-use crate::model::operation::OperationPage;
+use crate::model::operation::{LastKey, OperationPage};
 use crate::model::{Dirty, Model};
 use crate::operations::catalog::{edit_config, edit_service, grant_secret, typed};
 use crate::operations::{ConsoleChange, Job, Operation, OperationError, Origin, Page, ShownPlan, Subject};
 use crate::rows::selection;
 
 /// Converts the filled-in page to an operation.
-pub fn read(model: &Model, page: &Page) -> Result<Operation, OperationError> {
+pub fn to_operation(model: &Model, page: &Page) -> Result<Operation, OperationError> {
     let view = &model.cluster;
-    if let Some(changed) = page.changed_subject(view) {
-        return Err(OperationError::Outdated(changed.name().to_owned()));
+    if let Some(subject) = page.changed_subject(view) {
+        return Err(OperationError::Outdated(subject.name().to_owned()));
     }
     match &page.console_change {
         Some(ConsoleChange::Staged) => Ok(grant_secret::staged(&model.staged)),
@@ -31,15 +30,15 @@ pub fn read(model: &Model, page: &Page) -> Result<Operation, OperationError> {
     }
 }
 
-/// What the commands of a page read for `-`.
-pub fn input(page: &Page) -> Option<Confidential> {
+/// Returns the data that the commands of a page read from `-`: the edited config, or the input of a hidden field.
+pub fn standard_input(page: &Page) -> Option<Confidential> {
     match &page.console_change {
         Some(ConsoleChange::Config(edited)) => Some(Confidential::new(edited.text.clone())),
         _ => page.input(),
     }
 }
 
-/// Follows a change of the form.
+/// Brings the warnings, the plan and the path lookup up to date after the form may have changed.
 pub fn refresh(model: &mut Model) {
     let Some(page) = &mut model.operation else { return };
     let warnings = typed_value_warnings(page, model.now_ms);
@@ -47,33 +46,35 @@ pub fn refresh(model: &mut Model) {
         page.value_warnings = warnings;
         page.describe_plan(&model.cluster, model.now_ms);
     }
+
     let is_incomplete = matches!(page.operation, Err(OperationError::Form(_))) || page.page.check().is_err();
-    // What such a plan reads may be changed before the focus leaves the field.
+    // While planning is deferred, the plan always counts as outdated: its input may change although the lines do not.
     if page.page.lines() != page.lines || is_incomplete || page.plan_waits() {
-        renew(model);
+        replan(model);
     } else {
-        request(model);
+        request_plan_if_needed(model);
     }
-    paths::look(model);
+    paths::request_lookup(model);
 }
 
-/// Reads the page again, and asks for a new plan.
-pub fn renew(model: &mut Model) {
+/// Converts the form to an operation again, marks the plan as outdated, and requests a new one.
+pub fn replan(model: &mut Model) {
     let Some(mut page) = model.operation.take() else { return };
-    page.operation = read(model, &page.page);
+    page.operation = to_operation(model, &page.page);
     page.lines = page.page.lines();
     page.is_plan_outdated = true;
-    if let Some((_, is_outdated)) = &mut page.planning {
-        *is_outdated = true;
+    if let Some((_, has_input_changed)) = &mut page.planning {
+        *has_input_changed = true;
     }
     page.printed.clear();
     page.top = 0;
     model.operation = Some(page);
-    request(model);
+    request_plan_if_needed(model);
 }
 
-/// Starts the job for a plan, if one is needed. Only one runs at a time, however fast the user types.
-fn request(model: &mut Model) {
+/// Starts the job that computes a plan, if the current plan is outdated. Only one such job runs at a time, however fast
+/// the user types.
+fn request_plan_if_needed(model: &mut Model) {
     let request_id = model.request_id();
     let Some(page) = &mut model.operation else { return };
     let Ok(operation) = &page.operation else { return };
@@ -87,83 +88,100 @@ fn request(model: &mut Model) {
     if page.plan_waits() {
         return;
     }
-    // Other plans are made while the user types, and a part of a value is sent nowhere.
-    let is_complete = page.page.has_slow_plan || page.page.console_change.is_some();
-    let input = if is_complete { input(&page.page) } else { None };
+
+    // Most plans are computed while the user is typing. They get no input, so that a half-typed value is never sent.
+    let is_input_complete = page.page.has_slow_plan || page.page.console_change.is_some();
+    let input = if is_input_complete { standard_input(&page.page) } else { None };
     let job = Job { requests: operation.requests.clone(), input, stage: Stage::Plan };
-    page.planning = Some((request_id, false));
+    let has_input_changed = false;
+    page.planning = Some((request_id, has_input_changed));
     model.effects.push(Effect::Run(request_id, job));
 }
 
-pub fn arrived(model: &mut Model, mut transcripts: Vec<Transcript>) {
+/// Shows the plan that a job has computed. If the input has changed meanwhile, requests another plan instead.
+pub fn on_plan_computed(model: &mut Model, mut transcripts: Vec<Transcript>) {
     let Some(page) = &mut model.operation else { return };
-    match (page.planning.take(), &page.operation) {
-        (Some((_, false)), Ok(operation)) => {
-            if let [Transcript { plans, notes, error: None, .. }] = transcripts.as_mut_slice()
-                && plans.is_empty()
-                && let Some(plan) = known_values::manual_plan(operation, &model.cluster, model.now_ms)
-            {
-                plans.push(plan);
-                notes.clear();
-            }
-            let plan = ShownPlan::new(transcripts, operation, &page.page.title(), &model.cluster);
-            page.set_plan(plan, &model.cluster, model.now_ms);
-        }
-        _ => request(model),
+    let is_for_current_input = page.planning.take().is_some_and(|(_, has_input_changed)| !has_input_changed);
+    let operation = match &page.operation {
+        Ok(operation) if is_for_current_input => operation,
+        _ => return request_plan_if_needed(model),
+    };
+
+    if let [Transcript { plans, notes, error: None, .. }] = transcripts.as_mut_slice()
+        && plans.is_empty()
+        && let Some(plan) = known_values::manual_plan(operation, &model.cluster, model.now_ms)
+    {
+        plans.push(plan);
+        notes.clear();
     }
+    let plan = ShownPlan::new(transcripts, operation, &page.page.title(), &model.cluster);
+    page.set_plan(plan, &model.cluster, model.now_ms);
 }
 
-/// Builds the whole page again if one of its objects has changed. Returns whether one has.
-pub fn follow_subjects(model: &mut Model) -> bool {
-    let Some(page) = model.operation.as_ref().filter(|page| page.sent.is_none()) else { return false };
-    let subjects = &page.page.subjects;
-    let Some(changed) = page.page.changed_subject(&model.cluster) else {
+/// Reloads the page if one of the objects that it acts on has changed in the cluster. A page that cannot be reloaded
+/// shows an error instead. Returns whether an object has changed.
+pub fn reload_if_subject_changed(model: &mut Model) -> bool {
+    let Some(page) = &model.operation else { return false };
+    if page.sent.is_some() {
         return false;
-    };
+    }
+    let Some(subject) = page.page.changed_subject(&model.cluster) else { return false };
     if matches!(page.operation, Err(OperationError::Outdated(_))) {
         return true;
     }
-    let name = changed.name().to_owned();
-    let selected = selection::all(model);
-    let rebuilt = match &page.page.origin {
-        Some(Origin::Key(id)) => id.page(&selected).ok(),
-        Some(Origin::Typed(words)) => typed::page(words, &selected).ok(),
-        None => None,
-    };
-    // After a removal, the selection is on another row.
-    let rebuilt = rebuilt.filter(|new| new.subjects.iter().map(Subject::name).eq(subjects.iter().map(Subject::name)));
+
+    let name = subject.name().to_owned();
+    let reloaded_page = reload_page(model, &page.page);
     model.wants_frame(Dirty::Now);
-    let Some(rebuilt) = rebuilt else {
-        renew(model);
+    let Some(reloaded_page) = reloaded_page else {
+        replan(model);
         return true;
     };
-    super::open(model, rebuilt);
+
+    super::open(model, reloaded_page);
     if let Some(page) = &mut model.operation {
-        // What the user is typing was meant for the old page.
+        // Drop the characters that the user may still be typing, because they were meant for the old page.
         page.last_key = LastKey::Stray;
     }
-    refuse(
-        model,
-        format!("{name} has changed, so this page was reloaded: check it, then press tab or enter to continue"),
-    );
+    let text = format!("{name} has changed, so this page was reloaded: check it, then press tab or enter to continue");
+    show_warning(model, text);
     true
 }
 
-/// Warns of what a paste has added to the value of a secret.
-fn typed_value_warnings(page: &OperationPage, now_ms: i64) -> Vec<String> {
-    // Other commands trim their input.
-    let is_secret = page.operation.as_ref().is_ok_and(|operation| operation.command.noun == "secret");
-    let typed = page.page.typed_value().filter(|_| is_secret);
-    let value = Zeroizing::new(typed.map(|value| value.copy(false)).unwrap_or_default());
-    // A text of several lines, such as a key, usually ends with a newline.
-    let is_one_line = !value.trim_ascii_end().contains(&b'\n');
-    let warning = |addition| match addition {
-        Addition::Newline => is_one_line.then(|| format!("{addition}, which is kept; backspace removes it")),
-        _ => Some(format!("{addition}, which is kept")),
+/// Builds a page again from the key or the command line that opened it. Returns `None` if that fails, or if the new
+/// page would act on other objects, as it would after a removal has moved the selection to another row.
+fn reload_page(model: &Model, page: &Page) -> Option<Page> {
+    let selected = selection::all(model);
+    let new_page = match page.origin.as_ref()? {
+        Origin::Key(id) => id.page(&selected).ok()?,
+        Origin::Typed(args) => typed::page(args, &selected).ok()?,
     };
-    let additions = secret_value::additions(&value).into_iter().filter_map(warning);
-    additions
-        .chain(secret_value::placeholder_note(&value))
-        .chain(secret_value::certificate_warnings(&value, now_ms))
-        .collect()
+    let has_same_subjects = new_page.subjects.iter().map(Subject::name).eq(page.subjects.iter().map(Subject::name));
+    if has_same_subjects { Some(new_page) } else { None }
+}
+
+/// Returns the warnings about the typed value of a secret, such as whitespace that a paste has added to it.
+fn typed_value_warnings(page: &OperationPage, now_ms: i64) -> Vec<String> {
+    // Only the commands for secrets keep their input as it is. Other commands trim it.
+    let is_secret = page.operation.as_ref().is_ok_and(|operation| operation.command.noun == "secret");
+    let value = match page.page.typed_value() {
+        Some(input) if is_secret => Zeroizing::new(input.copy(false)),
+        _ => Zeroizing::new(Vec::new()),
+    };
+    let has_several_lines = value.trim_ascii_end().contains(&b'\n');
+
+    let mut warnings = Vec::new();
+    for addition in secret_value::additions(&value) {
+        match addition {
+            // A text of several lines, such as a key, usually ends with a newline.
+            Addition::Newline if has_several_lines => {}
+            Addition::Newline => warnings.push(format!("{addition}, which is kept; backspace removes it")),
+            _ => warnings.push(format!("{addition}, which is kept")),
+        }
+    }
+    if let Some(note) = secret_value::placeholder_note(&value) {
+        warnings.push(note);
+    }
+    warnings.extend(secret_value::certificate_warnings(&value, now_ms));
+    warnings
 }

@@ -2,52 +2,52 @@
 
 use wardroom_api::v1::Confidential;
 use wardroom_commands::output::{Change, Note, NoteLevel, Outcome, Transcript};
-use wardroom_report::Exit;
+use wardroom_report::{Exit, Report};
 use wardroom_view::Capabilities;
 
-use super::{focus, known_values, plan, refuse};
+use super::{focus, known_values, plan, show_warning};
 use crate::effect::RequestId;
 use crate::keymap::{self, Context};
-use crate::model::Overlay;
-use crate::model::RevealKind;
-use crate::model::ScreenId;
 use crate::model::operation::Changed;
-use crate::model::overlay::Reveal;
-use crate::model::overlay::RevealStage;
-use crate::model::overlay::TextPage;
-use crate::model::overlay::word;
-use crate::model::{Dirty, FollowedChanges, Level, Model};
+use crate::model::overlay::{Reveal, RevealStage, TextPage, word};
+use crate::model::{Dirty, FollowedChanges, Level, Model, Overlay, RevealKind, ScreenId};
 use crate::operations::{ConsoleChange, Operation, in_cluster, one_line};
 use crate::theme::Tone;
 use crate::update::{lock, navigation};
 use crate::widgets::{Text, dim, plain, styled, wrap};
 
-/// More lines of output than this are left to a shell.
+/// The most lines of a command's output that the console shows.
 const LINES_MAX: usize = 20_000;
 
-/// The token of a runner cannot be shown again, so there is more time to store it.
-const RUNNER_TOKEN_SHOWN_MS: i64 = 300_000;
+/// How long the token of a new runner stays on the screen. It cannot be shown again, so it stays longer than others.
+const RUNNER_TOKEN_REVEAL_MS: i64 = 300_000;
 
-pub fn ran(model: &mut Model, request_id: RequestId, transcripts: Vec<Transcript>) {
+/// Handles the end of a job, which has run without a page, computed the plan of the open page, or run its change.
+pub fn on_job_finished(model: &mut Model, request_id: RequestId, transcripts: Vec<Transcript>) {
     model.wants_frame(Dirty::Now);
-    let is_locked = transcripts.iter().any(|it| it.error.as_ref().is_some_and(|error| error.exit == Exit::Locked));
-    let page = model.operation.as_ref();
-    if let Some(at) = model.detached_jobs.iter().position(|job| job.request_id == request_id) {
-        let job = model.detached_jobs.remove(at);
-        show(model, &job.operation, transcripts);
-    } else if page.is_some_and(|page| page.planning.is_some_and(|(planning, _)| planning == request_id)) {
-        plan::arrived(model, transcripts);
-    } else if page.is_some_and(|page| page.sent == Some(request_id)) {
-        page_ran(model, transcripts);
+    let mut errors = transcripts.iter().filter_map(|transcript| transcript.error.as_ref());
+    let is_manager_locked = errors.any(|error| error.exit == Exit::Locked);
+
+    if let Some(index) = model.detached_jobs.iter().position(|job| job.request_id == request_id) {
+        let job = model.detached_jobs.remove(index);
+        show_result(model, &job.operation, transcripts);
+    } else if let Some(page) = &model.operation {
+        if page.planning.is_some_and(|(planning_id, _)| planning_id == request_id) {
+            plan::on_plan_computed(model, transcripts);
+        } else if page.sent == Some(request_id) {
+            on_page_change_finished(model, transcripts);
+        }
     }
-    if is_locked {
-        lock::refused(model);
+
+    if is_manager_locked {
+        lock::on_refused_as_locked(model);
     }
 }
 
-fn page_ran(model: &mut Model, transcripts: Vec<Transcript>) {
-    if let [only] = transcripts.as_slice()
-        && keeps_page(model, only)
+/// Closes the page whose change has finished, and shows the result. A single failed command keeps its page open.
+fn on_page_change_finished(model: &mut Model, transcripts: Vec<Transcript>) {
+    if let [transcript] = transcripts.as_slice()
+        && show_failure_on_page(model, transcript)
     {
         return;
     }
@@ -56,102 +56,116 @@ fn page_ran(model: &mut Model, transcripts: Vec<Transcript>) {
     if page.page.console_change == Some(ConsoleChange::Staged) {
         model.staged.clear();
     }
+
     if let [Transcript { outcomes, .. }] = transcripts.as_slice()
         && let [Outcome::Accepted(_, change)] = outcomes.as_slice()
         && let Some(screen) = progress_screen(model, change)
     {
         navigation::show(model, screen);
     }
-    // The only note of a removal says which values the operator knows.
+
+    // Removing an operator yields a note only if that operator could read current values. Offer to rotate those.
     if let [Transcript { outcomes, notes, error: None, .. }] = transcripts.as_slice()
-        && let ([Outcome::Done(text)], [_]) = (outcomes.as_slice(), notes.as_slice())
-        && let Some(next) = known_values::rotation_page(operation)
+        && let [Outcome::Done(text)] = outcomes.as_slice()
+        && notes.len() == 1
+        && let Some(rotation_page) = known_values::rotation_page(operation)
     {
         model.show_message(Level::Good, text);
-        return super::open(model, next);
+        return super::open(model, rotation_page);
     }
-    show(model, operation, transcripts);
+    show_result(model, operation, transcripts);
 }
 
-/// Keeps the page of a command that has failed or found nothing, so that its input can be corrected.
-fn keeps_page(model: &mut Model, transcript: &Transcript) -> bool {
+/// If the command has failed, or a search for leaks has found nothing, says so on the page and returns true. The page
+/// then stays open, so that the user can correct its input.
+fn show_failure_on_page(model: &mut Model, transcript: &Transcript) -> bool {
     let Some(page) = &mut model.operation else { return false };
     page.sent = None;
     match (transcript.outcomes.as_slice(), &transcript.error) {
-        ([Outcome::Leaks(found)], _) if !found.is_empty() => return false,
+        ([Outcome::Leaks(leaks)], _) if !leaks.is_empty() => return false,
         ([Outcome::Leaks(_)], None) => {
-            refuse(
-                model,
-                "no stored value was found in this text; destroyed, very short or simple values cannot be detected",
-            );
+            let text =
+                "no stored value was found in this text; destroyed, very short or simple values cannot be detected";
+            show_warning(model, text);
         }
         (_, None) => return false,
         (_, Some(error)) if transcript.is_outdated => {
             page.confirmation.clear();
-            plan::renew(model);
-            refuse(model, format!("{}: review the new plan and confirm again", error.message));
+            plan::replan(model);
+            show_warning(model, format!("{}: review the new plan and confirm again", error.message));
         }
-        (_, Some(error)) => {
-            if error.exit == Exit::Timeout {
-                page.changed = Changed::Unknown;
-            } else if transcript.has_changed {
-                page.changed = Changed::Partly;
-            }
-            focus::after_failure(page);
-            if error.exit == Exit::Conflict || transcript.has_changed {
-                plan::renew(model);
-            }
-            if let Some(page) = &mut model.operation {
-                page.note = Some((Level::Bad, in_cluster(error, &model.cluster)));
-                page.printed = printed(transcript);
-                page.printed.extend(remarks(&transcript.notes).map(|note| plain(note.line())));
-            }
-        }
+        (_, Some(error)) => show_error_on_page(model, transcript, error),
     }
     true
 }
 
-fn remarks(notes: &[Note]) -> impl Iterator<Item = &Note> {
+/// Shows the error and the output of a failed command on its page, and prepares the page for another attempt.
+fn show_error_on_page(model: &mut Model, transcript: &Transcript, error: &Report) {
+    let Some(page) = &mut model.operation else { return };
+    if error.exit == Exit::Timeout {
+        page.changed = Changed::Unknown;
+    } else if transcript.has_changed {
+        page.changed = Changed::Partly;
+    }
+    focus::after_failure(page);
+    if error.exit == Exit::Conflict || transcript.has_changed {
+        plan::replan(model);
+    }
+
+    if let Some(page) = &mut model.operation {
+        page.note = Some((Level::Bad, in_cluster(error, &model.cluster)));
+        page.printed = output_lines(transcript);
+        page.printed.extend(important_notes(&transcript.notes).map(|note| plain(note.line())));
+    }
+}
+
+fn important_notes(notes: &[Note]) -> impl Iterator<Item = &Note> {
     notes.iter().filter(|note| note.level != NoteLevel::Info)
 }
 
-fn show(model: &mut Model, operation: &Operation, mut transcripts: Vec<Transcript>) {
-    if let [only] = transcripts.as_slice()
-        && (only.outcomes.is_empty() || operation.only_reads())
+/// Shows the result of a job that has no page any more: its output, or its outcomes and its error.
+fn show_result(model: &mut Model, operation: &Operation, mut transcripts: Vec<Transcript>) {
+    if let [transcript] = transcripts.as_slice()
+        && (transcript.outcomes.is_empty() || operation.only_reads())
     {
-        return show_answer(model, operation, only);
+        return show_output(model, operation, transcript);
     }
-    let succeeded = transcripts.iter().filter(|transcript| transcript.error.is_none()).count();
+    let success_count = transcripts.iter().filter(|transcript| transcript.error.is_none()).count();
+    // A change stops at its first failed command, so only the last transcript can have an error.
     let error = transcripts.last_mut().and_then(|last| last.error.take());
+
     let mut notes = Vec::new();
     let mut changes = Vec::new();
     for transcript in transcripts {
-        notes.extend(remarks(&transcript.notes).cloned());
+        notes.extend(important_notes(&transcript.notes).cloned());
         for outcome in transcript.outcomes {
             match outcome {
-                Outcome::Leaks(found) if !found.is_empty() => return show_leaks(model, &found),
-                Outcome::Locked(facts) => return lock::closed(model, facts),
+                Outcome::Leaks(leaks) if !leaks.is_empty() => return show_leaks(model, &leaks),
+                Outcome::Locked(status) => return lock::on_locked(model, status),
                 Outcome::RunnerToken(token) => show_runner_token(model, token),
                 outcome => changes.push(outcome),
             }
         }
     }
-    follow(model, changes, &notes);
-    let all = operation.requests.len();
-    if all > 1 {
+    report_changes(model, changes, &notes);
+
+    let request_count = operation.requests.len();
+    if request_count > 1 {
         model.history.forget_marks();
     }
     match error {
-        Some(error) if all > 1 => {
-            model.show_message(Level::Bad, format!("{succeeded} of {all} are done. {}", one_line(&error)));
+        Some(error) if request_count > 1 => {
+            let text = format!("{success_count} of {request_count} are done. {}", one_line(&error));
+            model.show_message(Level::Bad, text);
         }
         Some(error) => model.show_message(Level::Bad, one_line(&error)),
         None => {}
     }
 }
 
-/// Shows the progress of changes, and the notes about them.
-fn follow(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
+/// Shows the notes about the changes, and starts to follow their progress. A single change that is already complete
+/// may only get a message.
+fn report_changes(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
     if let Some(Outcome::Created(created, _)) = changes.first() {
         model.created = Some(created.clone());
     }
@@ -160,38 +174,42 @@ fn follow(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
         ([Outcome::Done(text) | Outcome::Created(_, text)], [note]) => {
             return model.show_message(Level::Warn, format!("{text}; {}", note.text));
         }
+        // Several notes do not fit into a message, so they get a page.
         ([Outcome::Done(text) | Outcome::Created(_, text)], [_, ..]) if model.overlay.is_none() => {
             model.show_message(Level::Good, text);
-            return show_text(model, text.clone(), Vec::new(), notes);
+            return show_text_page(model, text.clone(), Vec::new(), notes);
         }
-        // A change that is complete must not take the place of one whose result is still to come.
+        // A complete change must not replace the progress of an earlier one whose result is still to come.
         ([Outcome::Done(text)], []) if model.last_change.as_ref().is_some_and(FollowedChanges::is_under_way) => {
             return model.show_message(Level::Good, text);
         }
         ([Outcome::Accepted(_, Change::UnlockKey)], _) if model.overlay.is_none() => offer_unlock_key(model),
         _ => {}
     }
+
     for note in notes {
-        model.show_message(if note.level == NoteLevel::Warning { Level::Warn } else { Level::Info }, &note.text);
+        let level = if note.level == NoteLevel::Warning { Level::Warn } else { Level::Info };
+        model.show_message(level, &note.text);
     }
     let is_erasure = matches!(changes[..], [Outcome::Accepted(_, Change::Erasure { .. })]);
-    let mut followed = FollowedChanges::new(changes, model.now_ms);
-    followed.has_page = is_erasure && matches!(model.screen(), ScreenId::Leak { .. });
-    model.follow_change(followed);
+    let mut followed_changes = FollowedChanges::new(changes, model.now_ms);
+    followed_changes.screen_shows_notes = is_erasure && matches!(model.screen(), ScreenId::Leak { .. });
+    model.follow_change(followed_changes);
 }
 
+/// Opens the page on which the user can reveal a new unlock key.
 fn offer_unlock_key(model: &mut Model) {
-    let mut shown = Reveal::new(RevealKind::UnlockKey);
-    shown.hide(if Capabilities::of(&model.cluster).confirms_unlock_key {
+    let message = if Capabilities::of(&model.cluster).confirms_unlock_key {
         "the new key takes effect only after you confirm it: press y to show it"
     } else {
         "the new key is active, and managers now require it: press y to show it"
-    });
-    model.overlay = Some(Overlay::Shown(shown));
+    };
+    let stage = RevealStage::Hidden(message.to_owned());
+    model.overlay = Some(Overlay::Shown(Reveal { what: RevealKind::UnlockKey, stage }));
 }
 
 fn show_runner_token(model: &mut Model, token: Confidential) {
-    let until_ms = model.now_ms.saturating_add(RUNNER_TOKEN_SHOWN_MS);
+    let until_ms = model.now_ms.saturating_add(RUNNER_TOKEN_REVEAL_MS);
     let stage = match word(Some(token)) {
         Some(text) => RevealStage::Open { text, address: String::new(), epoch: 0, until_ms },
         None => RevealStage::Hidden("the manager's response is not a token".to_owned()),
@@ -199,33 +217,42 @@ fn show_runner_token(model: &mut Model, token: Confidential) {
     model.overlay = Some(Overlay::Shown(Reveal { what: RevealKind::RunnerToken, stage }));
 }
 
-fn show_leaks(model: &mut Model, found: &[(String, u32)]) {
-    let (name, version) = &found[0];
+/// Opens the Leak screen for the first leak, and lists all leaks in a message. Each leak is the name of a secret and a
+/// version, and there must be at least one.
+fn show_leaks(model: &mut Model, leaks: &[(String, u32)]) {
+    let (name, version) = &leaks[0];
     if let Some(secret) = model.cluster.secret_named(name) {
         navigation::show(model, ScreenId::Leak { secret: secret.name.clone(), version: *version, is_result: false });
     }
-    let mut all: Vec<String> = found.iter().map(|(name, version)| format!("{name}@{version}")).collect();
-    all.dedup();
-    let others = if all.len() > 1 { "; open each one with :leak NAME@N" } else { "" };
-    model.show_message(Level::Warn, format!("the text contains the value of {}{others}", all.join(", ")));
+    let mut references: Vec<String> = leaks.iter().map(|(name, version)| format!("{name}@{version}")).collect();
+    references.dedup();
+    let advice = if references.len() > 1 { "; open each one with :leak NAME@N" } else { "" };
+    model.show_message(Level::Warn, format!("the text contains the value of {}{advice}", references.join(", ")));
 }
 
-/// One line is a message, and more are a page.
-fn show_answer(model: &mut Model, operation: &Operation, transcript: &Transcript) {
-    let lines = printed(transcript);
-    let line = operation.line();
-    match (&transcript.error, lines.as_slice(), transcript.notes.as_slice()) {
-        (Some(error), [], _) => return model.show_message(Level::Bad, one_line(error)),
-        (Some(error), ..) => model.show_message(Level::Bad, one_line(error)),
-        (None, [only], []) => return model.show_message(Level::Good, only.string()),
-        (None, [], []) => return model.show_message(Level::Good, format!("done: {line}")),
-        (None, ..) => model.show_message(Level::Good, format!("done: {line}")),
+/// Shows what a command has printed. A single line is shown as a message, and longer output on a text page.
+fn show_output(model: &mut Model, operation: &Operation, transcript: &Transcript) {
+    let lines = output_lines(transcript);
+    let notes = &transcript.notes;
+    let command_line = operation.line();
+
+    let needs_page = if let Some(error) = &transcript.error {
+        model.show_message(Level::Bad, one_line(error));
+        !lines.is_empty()
+    } else if lines.len() == 1 && notes.is_empty() {
+        model.show_message(Level::Good, lines[0].string());
+        false
+    } else {
+        model.show_message(Level::Good, format!("done: {command_line}"));
+        !lines.is_empty() || !notes.is_empty()
+    };
+    if needs_page {
+        show_text_page(model, format!("wardroom {command_line}"), lines, notes);
     }
-    show_text(model, format!("wardroom {line}"), lines, &transcript.notes);
 }
 
-/// Opens a page of text, unless that would hide what the user has opened meanwhile.
-fn show_text(model: &mut Model, title: String, mut lines: Vec<Text>, notes: &[Note]) {
+/// Opens a text page with the lines and then the notes, unless that would hide what the user has opened meanwhile.
+fn show_text_page(model: &mut Model, title: String, mut lines: Vec<Text>, notes: &[Note]) {
     let width = usize::from(model.size.width.saturating_sub(2));
     for note in notes {
         let tone = if note.level == NoteLevel::Warning { Tone::Warning } else { Tone::Plain };
@@ -236,7 +263,8 @@ fn show_text(model: &mut Model, title: String, mut lines: Vec<Text>, notes: &[No
     }
 }
 
-fn printed(transcript: &Transcript) -> Vec<Text> {
+/// Returns the lines that a command has printed, followed by a remark if some of them had to be left out.
+fn output_lines(transcript: &Transcript) -> Vec<Text> {
     let text = String::from_utf8_lossy(&transcript.printed.bytes);
     let mut lines: Vec<Text> = text.lines().take(LINES_MAX).map(|line| plain(line.replace('\t', "    "))).collect();
     if transcript.is_cut || text.lines().count() > LINES_MAX {
@@ -245,23 +273,25 @@ fn printed(transcript: &Transcript) -> Vec<Text> {
     lines
 }
 
-/// The screen that shows the progress of a change.
+/// Returns the screen that shows the progress of a change, or `None` if the console should stay on the current screen.
 fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
+    // The Leak screen shows the progress of its steps itself.
+    if matches!(model.screen(), ScreenId::Leak { .. }) {
+        return None;
+    }
     let shows_grants = matches!(model.screen(), ScreenId::Secrets | ScreenId::Secret(_) | ScreenId::Grants);
     Some(match change {
-        // That screen shows the progress itself.
-        _ if matches!(model.screen(), ScreenId::Leak { .. }) => return None,
-        // A lesson goes on with the keys of the screen that it expects.
+        // A lesson does not expect the Leak screen, and its next keys would not work there.
         Change::Erasure { secret_name, version, .. } if model.lesson_state.is_none() => {
             ScreenId::Leak { secret: secret_name.clone(), version: *version, is_result: true }
         }
-        // The map shows these as they happen.
+        // The map shows rotations and erasures as they happen.
         Change::Rotation { .. } | Change::Erasure { .. } if *model.screen() == ScreenId::Cluster => return None,
         Change::Rotation { secret_id, .. } | Change::Erasure { secret_id, .. } => ScreenId::Secret(secret_id.clone()),
-        // The user may want to change more of them.
+        // Stay on a screen that shows grants, because the user may want to change more of them.
         Change::Service { .. } if shows_grants => return None,
         Change::Service { id } if model.cluster.services.contains_key(id) => ScreenId::Service(id.clone()),
-        // The console does not know the new service yet.
+        // The view does not contain the new service yet.
         Change::Service { .. } => ScreenId::Services,
         Change::Node { id } => ScreenId::Node(id.clone()),
         Change::Leader { .. } => ScreenId::Raft,
