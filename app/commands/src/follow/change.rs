@@ -1,5 +1,5 @@
-//! Waits until the verdict on a rotation or a revocation is final, or until the change makes no more progress. In that
-//! case it continues without the command.
+//! Waits until a rotation or a revocation has finished or has stalled. A stalled change continues in the cluster after
+//! the command has ended.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{AuditFilter, AuditRecord, Kind};
@@ -12,60 +12,68 @@ use crate::session::Session;
 use crate::time;
 use crate::verdict::{self, Facts, State, Verdict};
 
-/// The cluster at the end of a wait.
+/// The state of the cluster at the end of a wait.
+// RENAME: FinalState
 pub struct Ending {
     pub view: Box<ClusterView>,
+    /// The audit records if the verdict needs them, or the reason why they cannot be read.
     records: Result<Vec<AuditRecord>, String>,
     has_stalled: bool,
 }
 
 impl Ending {
-    /// Calls `judge` with the facts for a verdict.
+    /// Calls `judge` with this state, in the form that the functions of [`verdict`] take.
+    // RENAME: with_inputs
     pub fn with_facts<T>(&self, judge: impl FnOnce(&Facts<'_>) -> T) -> T {
-        let all: Vec<&AuditRecord> = self.records.iter().flatten().collect();
+        let record_refs: Vec<&AuditRecord> = self.records.as_deref().unwrap_or_default().iter().collect();
         let records = match &self.records {
-            Ok(_) => Ok(all.as_slice()),
+            Ok(_) => Ok(record_refs.as_slice()),
             Err(cause) => Err(cause.as_str()),
         };
         judge(&Facts { view: &self.view, records, now_ms: time::now_ms(), has_stalled: self.has_stalled })
     }
 }
 
-/// `index` is the Raft index of the change, and `command` shows its progress. Fails only if the user interrupts.
+/// Shows the progress of a change until it has finished or stalled, and returns the verdict on it. `index` is the Raft
+/// index of the change. Fails only if the user interrupts; the error then suggests `command` to follow the change.
 pub async fn wait(change: &Change, index: u64, command: &str, session: &Session) -> Result<(Verdict, Ending), Report> {
     let output = &session.output;
-    let mut steps: Vec<String> = Vec::new();
+    let mut seen_texts: Vec<String> = Vec::new();
     let observe = |view: &ClusterView| {
-        let facts = Facts { view, records: Ok(&[]), now_ms: time::now_ms(), has_stalled: false };
-        let Verdict { state: State::UnderWay { patience }, text, notes } = Verdict::of(change, index, &facts) else {
+        let inputs = Facts { view, records: Ok(&[]), now_ms: time::now_ms(), has_stalled: false };
+        let Verdict { state: State::UnderWay { patience }, text, notes } = Verdict::of(change, index, &inputs) else {
             return Observation::Done(Box::new(view.clone()));
         };
-        // A task that fails again and again moves the numbers back and forth, which is no progress.
-        if !steps.contains(&text) {
-            steps.push(text);
+        // Only a new text counts as progress, because a task that keeps failing moves the counts back and forth.
+        if !seen_texts.contains(&text) {
+            seen_texts.push(text);
             if !output.is_live() {
                 output.notes(&notes);
             }
         }
-        Observation::Pending { progress: steps[steps.len() - 1].clone(), timeout: patience }
+        let newest_text = &seen_texts[seen_texts.len() - 1];
+        Observation::Pending { progress: newest_text.clone(), timeout: patience }
     };
-    let following = wait::until_stalled(&session.client, copies::KINDS, index, observe, |text| {
+    let watching = wait::until_stalled(&session.client, copies::KINDS, index, observe, |text| {
         if output.is_live() {
             output.progress(text);
         }
     });
-    let ended = wait::unless_interrupted(command, following).await;
+    let result = wait::unless_interrupted(command, watching).await;
     output.end_progress();
-    let (mut view, has_stalled) = match ended? {
+
+    let (mut view, has_stalled) = match result? {
         Ok(view) => (view, false),
         Err(view) => (view, true),
     };
-    let mut records = Ok(Vec::new());
-    if verdict::needs_records(change, &view) {
-        records = read_history(&mut view, session).await.map_err(|error| error.message);
-    }
+    let records = if verdict::needs_records(change, &view) {
+        read_history(&mut view, session).await.map_err(|error| error.message)
+    } else {
+        Ok(Vec::new())
+    };
     let ending = Ending { view, records, has_stalled };
-    Ok((ending.with_facts(|facts| Verdict::of(change, index, facts)), ending))
+    let verdict = ending.with_facts(|inputs| Verdict::of(change, index, inputs));
+    Ok((verdict, ending))
 }
 
 /// Returns the audit records, and adds the list of backups to the view.
@@ -73,5 +81,6 @@ async fn read_history(view: &mut ClusterView, session: &Session) -> Result<Vec<A
     if Capabilities::of(view).has_monitoring {
         view.monitoring = session.view(&[Kind::Cluster, Kind::Monitoring]).await?.monitoring;
     }
-    Ok(session.audit_records(AuditFilter::default()).await?.1)
+    let (_cluster, records) = session.audit_records(AuditFilter::default()).await?;
+    Ok(records)
 }

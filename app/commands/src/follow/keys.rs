@@ -18,47 +18,56 @@ pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyP
     if !session.target.capabilities().reports_disk_keys {
         return KeyProgress::default();
     }
-    let observe = |view: &ClusterView| match parts(view, target) {
-        all if all.is_complete() => Observation::Done(all),
-        some => Observation::Pending { timeout: some.patience(), progress: some },
+
+    let observe = |view: &ClusterView| {
+        let progress = parts(view, target);
+        if progress.is_complete() {
+            Observation::Done(progress)
+        } else {
+            Observation::Pending { timeout: progress.patience(), progress }
+        }
     };
     let client = session.client.clone();
-    let mut known = KeyProgress::default();
-    let ended = wait::until_stalled(&client, WATCHED, target.index, observe, |now| {
+    let mut previous = KeyProgress::default();
+    let result = wait::until_stalled(&client, WATCHED, target.index, observe, |current| {
         if !quiet {
-            report_progress(&known, now, session);
+            report_progress(&previous, current, session);
         }
-        known.clone_from(now);
-    });
-    let ended = ended.await.unwrap_or_else(|view| parts(&view, target));
+        previous.clone_from(current);
+    })
+    .await;
+
+    let final_progress = result.unwrap_or_else(|last_view| parts(&last_view, target));
     if !quiet {
-        report_progress(&known, &ended, session);
+        report_progress(&previous, &final_progress, session);
     }
     session.output.end_progress();
-    ended
+    final_progress
 }
 
 /// Reports the managers that have finished since the last view, and on a terminal the progress of the others.
 fn report_progress(before: &KeyProgress, now: &KeyProgress, session: &mut Session) {
-    let arrived = now.done().filter(|part| !before.done().any(|old| old.node_id == part.node_id));
-    for part in arrived {
-        session.output.info(&part.arrived());
+    for manager in now.done() {
+        let was_done = before.done().any(|earlier| earlier.node_id == manager.node_id);
+        if !was_done {
+            session.output.info(&manager.arrived());
+        }
     }
     if session.output.is_live() && !now.is_complete() {
         session.output.progress(&now.text());
     }
 }
 
-/// Checks that every manager has applied `what`. Managers that are down are only named in a note, because they apply
-/// the change when they return.
-pub fn check(what: &str, parts: &KeyProgress, session: &mut Session) -> Result<(), Report> {
-    if parts.is_complete() || !session.target.capabilities().reports_disk_keys {
+/// Fails unless every manager has applied the change. Managers that are down only cause a note, because they apply the
+/// change when they return. `change_text` describes the change at the start of the error.
+pub fn check(change_text: &str, progress: &KeyProgress, session: &mut Session) -> Result<(), Report> {
+    if progress.is_complete() || !session.target.capabilities().reports_disk_keys {
         return Ok(());
     }
-    if parts.only_down_managers_left() {
-        let owing = parts.owing_text();
-        session.output.note(&format!("these managers will apply the change when they are back online: {owing}"));
+    if progress.only_down_managers_left() {
+        let managers = progress.owing_text();
+        session.output.note(&format!("these managers will apply the change when they are back online: {managers}"));
         return Ok(());
     }
-    Err(incomplete_error(&format!("{what}, but not every manager has applied the change yet"), parts))
+    Err(incomplete_error(&format!("{change_text}, but not every manager has applied the change yet"), progress))
 }

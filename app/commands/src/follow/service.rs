@@ -22,18 +22,18 @@ pub struct ServiceChange {
     pub service_id: String,
     /// Raft index of the change. 0 if nothing was changed; then the current state of the service is checked.
     pub index: u64,
-    /// The status of the previous update, whose end must not be taken for the end of this one.
+    /// The status of the previous update, so that its completion is not mistaken for the completion of this one.
     pub before: Option<v1::UpdateStatus>,
 }
 
-/// What the waits of one command share, so that the manager sends each object only once.
+/// The state that one command shares between its waits for services, so that the manager sends each object only once.
 #[derive(Default)]
 pub struct ServiceWatch {
     clock: ClusterClock,
     view: Option<LiveView>,
 }
 
-/// Waits for the result. Fails unless the service runs as it should, or is a job that is done.
+/// Waits until the status of the changed service is final. Fails unless it has converged or is a job that is done.
 pub async fn wait(
     change: &ServiceChange,
     watch: &mut ServiceWatch,
@@ -42,8 +42,8 @@ pub async fn wait(
 ) -> Result<(), Report> {
     let ServiceWatch { clock, view } = watch;
     let view = view.get_or_insert_with(|| LiveView::new(&session.client, WATCHED));
-    // Without a change there may be no event that tells the managers' time, so this machine's clock is used.
-    let mut local_clock = ClusterClock(Some((time::now_ms(), Instant::now())));
+    // If nothing was changed, there may be no recent event to take the managers' time from.
+    let mut local_clock = ClusterClock::starting_at(time::now_ms());
     let clock = if change.index == 0 { &mut local_clock } else { clock };
     let output = &session.output;
     let on_progress = |wait: &Wait| {
@@ -52,16 +52,18 @@ pub async fn wait(
         }
     };
     let command = format!("wardroom service ps {}", change.service_id);
-    let ended = wait::unless_interrupted(&command, follow(view, change, clock, on_progress)).await;
+    let result = wait::unless_interrupted(&command, wait_for_final_status(view, change, clock, on_progress)).await;
     session.output.end_progress();
-    let (spec, status) = ended??;
+    let (spec, status) = result??;
+
     let name = &spec.name;
     let id = &change.service_id;
     let condition = spec.restart_or_default().condition();
-    let may_end = matches!(condition, v1::RestartCondition::None | v1::RestartCondition::OnFailure);
+    let may_exit = matches!(condition, v1::RestartCondition::None | v1::RestartCondition::OnFailure);
+    let has_tasks = spec.global || spec.replicas > 0;
     let message = match status {
-        // Such a program may still fail, so this is not its result.
-        ServiceStatus::Settled if may_end && (spec.global || spec.replicas > 0) => {
+        // A program that is expected to exit may still fail, so its result is not known yet.
+        ServiceStatus::Settled if may_exit && has_tasks => {
             format!(
                 "verify: Service {id} started and is still running; `wardroom service ps {name}` will show its result"
             )
@@ -78,7 +80,8 @@ pub async fn wait(
     Ok(())
 }
 
-/// Prints a note if the command does not wait for the result.
+/// Tells the user that a change continues in the background, and that `command` shows its progress.
+// RENAME: note_accepted
 pub fn accepted(session: &mut Session, command: &str, quiet: bool) {
     if !quiet {
         let text = format!("the change was accepted and continues in the background; `{command}` shows its progress");
@@ -86,16 +89,20 @@ pub fn accepted(session: &mut Session, command: &str, quiet: bool) {
     }
 }
 
-/// Adds to the JSON whether the service runs as it should (null if the command did not wait), and the error.
+/// Adds the fields `converged` and `reason` (the error message) to a JSON document. `outcome` is `None` if the command
+/// did not wait, and both fields are then null.
+// RENAME: with_outcome
 pub fn document(mut document: Value, outcome: Option<&Result<(), Report>>) -> Value {
     document["converged"] = outcome.map(Result::is_ok).into();
-    document["reason"] =
-        outcome.and_then(|outcome| outcome.as_ref().err()).map_or(Value::Null, |report| json!(report.message));
+    document["reason"] = match outcome {
+        Some(Err(report)) => json!(report.message),
+        Some(Ok(())) | None => Value::Null,
+    };
     document
 }
 
-/// Returns the service's spec and its final status.
-async fn follow(
+/// Watches the service until its status is final, and returns its spec and that status.
+async fn wait_for_final_status(
     view: &mut LiveView,
     change: &ServiceChange,
     clock: &mut ClusterClock,
@@ -110,11 +117,12 @@ async fn follow(
         let now_ms = clock.now_ms(service_status::last_event_ms(service, &tasks));
         match service_status::verdict(view, service, &tasks, change.before.as_ref(), now_ms) {
             ServiceStatus::Waiting(wait) => {
-                // One millisecond more, because both times are rounded down.
-                let left = u64::try_from(wait.until_ms.saturating_sub(now_ms)).unwrap_or(0).saturating_add(1);
-                Observation::Pending { progress: wait, timeout: Duration::from_millis(left).min(CHECK_INTERVAL_MAX) }
+                let remaining_ms = u64::try_from(wait.until_ms.saturating_sub(now_ms)).unwrap_or(0);
+                // Wait one millisecond longer, because both times are rounded down.
+                let timeout = Duration::from_millis(remaining_ms.saturating_add(1)).min(CHECK_INTERVAL_MAX);
+                Observation::Pending { progress: wait, timeout }
             }
-            ended => Observation::Done(Ok((service.spec.clone().unwrap_or_default(), ended))),
+            final_status => Observation::Done(Ok((service.spec.clone().unwrap_or_default(), final_status))),
         }
     };
     view.until_stalled(change.index, observe, on_progress).await.unwrap_or_else(|| {
@@ -126,21 +134,30 @@ async fn follow(
 /// The longest time between two checks of a service.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The managers' clock: the time of their newest event, plus the time that has passed since. This clock can be late but
-/// never early, so that no service counts as stable too soon, even if this machine's clock is wrong.
+/// Estimates the managers' time as the time of their newest event plus the time that has passed since. The estimate can
+/// be late but never early, so that no service counts as stable too soon, even if this machine's clock is wrong.
 #[derive(Default)]
-struct ClusterClock(Option<(i64, Instant)>);
+struct ClusterClock {
+    /// A time on the managers' clock, and the instant at which this process learned it.
+    reference: Option<(i64, Instant)>,
+}
 
 impl ClusterClock {
-    fn now_ms(&mut self, newest_ms: i64) -> i64 {
-        let passed = |(at_ms, received): (i64, Instant)| {
-            at_ms.saturating_add(i64::try_from(received.elapsed().as_millis()).unwrap_or(i64::MAX))
-        };
-        let known = self.0.map(passed).filter(|now_ms| *now_ms >= newest_ms);
-        known.unwrap_or_else(|| {
-            self.0 = Some((newest_ms, Instant::now()));
-            newest_ms
-        })
+    fn starting_at(now_ms: i64) -> Self {
+        Self { reference: Some((now_ms, Instant::now())) }
+    }
+
+    /// Returns the estimated time. If the newest event is later than the estimate, the clock is first set to it.
+    fn now_ms(&mut self, newest_event_ms: i64) -> i64 {
+        if let Some((reference_ms, received_at)) = self.reference {
+            let elapsed_ms = i64::try_from(received_at.elapsed().as_millis()).unwrap_or(i64::MAX);
+            let estimate_ms = reference_ms.saturating_add(elapsed_ms);
+            if estimate_ms >= newest_event_ms {
+                return estimate_ms;
+            }
+        }
+        *self = Self::starting_at(newest_event_ms);
+        newest_event_ms
     }
 }
 
@@ -150,7 +167,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_clusters_clock_is_never_early() {
-        let mut clock = ClusterClock(None);
+        let mut clock = ClusterClock::default();
         assert_eq!(clock.now_ms(1_000), 1_000);
         tokio::time::advance(Duration::from_secs(2)).await;
         assert_eq!(clock.now_ms(1_000), 3_000);

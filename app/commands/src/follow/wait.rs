@@ -17,7 +17,8 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// After a lost connection is restored, missed events arrive within this time.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
-/// Waits until `done` returns a value, or returns the last view at the deadline.
+/// Calls `done` with each new view from the Raft index `index` on, until it returns a value. After [`DEADLINE`], fails
+/// with the last view.
 pub async fn until<T>(
     client: &Client,
     kinds: &[Kind],
@@ -31,12 +32,12 @@ pub async fn until<T>(
     until_stalled(client, kinds, index, observe, |()| {}).await
 }
 
-/// Returns the result of `waiting`. On Ctrl-C, the error says that the change continues, and which command shows its
-/// progress.
+/// Awaits `waiting`, unless the user presses Ctrl-C. The error then says that the change continues, and that `command`
+/// shows its progress.
 pub async fn unless_interrupted<T>(command: &str, waiting: impl Future<Output = T>) -> Result<T, Report> {
     tokio::select! {
         biased;
-        ended = waiting => Ok(ended),
+        result = waiting => Ok(result),
         _ = tokio::signal::ctrl_c(), if wardroom_docker::active_rotations::is_busy() => {
             Err(swarm_rotation_interrupted())
         }
@@ -47,6 +48,7 @@ pub async fn unless_interrupted<T>(command: &str, waiting: impl Future<Output = 
     }
 }
 
+/// What a caller concludes from one view of the cluster while it waits for a change.
 pub enum Observation<P, T> {
     Done(T),
     /// The current progress, and how long to wait for more.
@@ -73,8 +75,9 @@ pub async fn until_stalled<P: PartialEq, T>(
 pub struct LiveView {
     feed: WatchFeed,
     view: Box<ClusterView>,
+    /// Whether the first snapshot of the objects has arrived.
     has_objects: bool,
-    /// Whether the view contains all changes up to now, and at least that of the last wait.
+    /// Whether the view is connected and up to date, and includes the change that is being waited for.
     is_current: bool,
 }
 
@@ -87,8 +90,8 @@ impl LiveView {
     /// Checks each new view with `observe` until the change is over. Returns `None` if there is no more progress, or if
     /// the connection is lost. `on_progress` receives each new progress.
     ///
-    /// `index` is the Raft index of the change; older views are ignored. The view is checked again when the patience is
-    /// over, because a change can also be over because of the time that has passed.
+    /// `index` is the Raft index of the change; older views are ignored. The view is checked once more when the timeout
+    /// expires, because a change can also finish through the passing of time alone.
     pub async fn until_stalled<P: PartialEq, T>(
         &mut self,
         index: u64,
@@ -97,16 +100,17 @@ impl LiveView {
     ) -> Option<T> {
         let Self { feed, view, has_objects, is_current } = self;
         *is_current &= view.index >= index;
-        let mut last = None;
+        let mut last_progress = None;
         let mut stalled_at = Instant::now() + DEADLINE;
         let mut wake_at = if *is_current { Instant::now() } else { stalled_at };
         loop {
             match timeout_at(wake_at, feed.event()).await {
                 Ok(FeedEvent::Message(message)) => {
-                    // Messages about managers can arrive first.
+                    // Messages about the status of managers can arrive before the snapshot.
                     *has_objects |= matches!(message.body, Some(watch_message::Body::Snapshot(_)));
                     *is_current |= view.take(message) && *has_objects && view.index >= index;
                 }
+                // After a reconnect, let the missed events arrive before the view is checked again.
                 Ok(FeedEvent::Connected) if !*is_current && view.index > 0 && view.index >= index => {
                     *is_current = true;
                     wake_at = Instant::now() + CATCH_UP_TIME;
@@ -122,14 +126,15 @@ impl LiveView {
             if !*is_current {
                 continue;
             }
-            // Decided first: the time may run out while `observe` judges by an earlier one.
+
+            // Read the clock before `observe` does, so that it has seen the expired timeout before the wait gives up.
             let is_overdue = Instant::now() >= stalled_at;
             match observe(view) {
                 Observation::Done(result) => return Some(result),
-                Observation::Pending { progress, timeout } if last.as_ref() != Some(&progress) => {
+                Observation::Pending { progress, timeout } if last_progress.as_ref() != Some(&progress) => {
                     on_progress(&progress);
                     stalled_at = Instant::now() + timeout;
-                    last = Some(progress);
+                    last_progress = Some(progress);
                 }
                 Observation::Pending { .. } if is_overdue => return None,
                 Observation::Pending { .. } => {}
@@ -139,14 +144,13 @@ impl LiveView {
     }
 }
 
-/// The next message of a feed that is read for as long as it takes. A lost connection is restored, and reported in a
-/// note.
+/// Waits without a deadline for the next message of a feed. A lost connection is reported in a note and then restored.
 pub async fn next_message(feed: &mut WatchFeed, output: &Output) -> Result<WatchMessage, Report> {
     loop {
         match feed.event().await {
             FeedEvent::Message(message) => return Ok(message),
             FeedEvent::Connected => {}
-            // The operator was removed, or has lost the role. Another attempt gets the same answer.
+            // Retrying is pointless if the operator was removed or has lost the required role.
             FeedEvent::Lost(refused @ CallError::PermissionDenied(_)) => return Err(refused.into()),
             FeedEvent::Lost(reason) => output.note(&format!("{reason}; retrying")),
         }

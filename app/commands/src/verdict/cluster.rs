@@ -15,22 +15,25 @@ use super::{Facts, State, Verdict};
 /// How long a node may take for one step, such as copying the log or stopping a task.
 const NODE_PATIENCE: Duration = Duration::from_secs(60);
 
+/// Judges a change of the leader, which is complete as soon as it is accepted.
 pub(super) fn leader(view: &ClusterView, id: &str, gap_ms: u64) -> Verdict {
     Verdict::done(format!("{} is the leader; changes were delayed by {}", view.hostname(id), time::precise(gap_ms)))
 }
 
-pub(super) fn service(facts: &Facts<'_>, id: &str) -> Verdict {
-    let Some(service) = facts.view.services.get(id) else {
+/// Judges a change of a service by its current status.
+pub(super) fn service(inputs: &Facts<'_>, id: &str) -> Verdict {
+    let Some(service) = inputs.view.services.get(id) else {
         return Verdict::failed(Report::new(Exit::Conflict, "the service has been removed"));
     };
-    of_service_status(format::service_name(service), service_status::of_service(facts.view, service, facts.now_ms))
+    of_service_status(format::service_name(service), service_status::of_service(inputs.view, service, inputs.now_ms))
 }
 
+/// Converts the status of the service `name` into a verdict.
 pub fn of_service_status(name: &str, status: ServiceStatus) -> Verdict {
     match status {
         ServiceStatus::Settled => Verdict::done(format!("{name}: every task is running and has its files")),
         ServiceStatus::Done => Verdict::done(format!("{name}: the job is done")),
-        // The status itself tells when a step is late.
+        // No timeout is needed, because the status changes to `Failed` when a step takes too long.
         ServiceStatus::Waiting(wait) => Verdict {
             state: State::UnderWay { patience: Duration::MAX },
             text: format!("{name}: {}", wait.what),
@@ -50,75 +53,79 @@ pub fn of_service_status(name: &str, status: ServiceStatus) -> Verdict {
     }
 }
 
-pub(super) fn node(facts: &Facts<'_>, id: &str) -> Verdict {
-    let view = facts.view;
+/// Judges a change of a node's role or availability. It is done once the node has that role and, if it is being
+/// drained, has no tasks or files left.
+pub(super) fn node(inputs: &Facts<'_>, id: &str) -> Verdict {
+    let view = inputs.view;
     let Some(node) = view.nodes.get(id) else {
         return Verdict::failed(Report::new(Exit::Conflict, "the node has been removed"));
     };
     let name = &node.hostname;
     let tasks = view.tasks_on_node(id).filter(|task| format::is_active(task)).count();
     let files = secrets::file_records_on(view, id).filter(|file| secrets::is_in_memory(file)).count();
-    let votes = matches!(members::manager_status(view, node), RaftStatus::Leader | RaftStatus::Voter);
+    let is_voter = matches!(members::manager_status(view, node), RaftStatus::Leader | RaftStatus::Voter);
     match (node.desired_role(), node.availability()) {
-        (Role::Manager, _) if !votes => {
-            waiting_for_nodes(facts, &format!("{name} is becoming a manager and is copying the log"))
+        (Role::Manager, _) if !is_voter => {
+            waiting_for_nodes(inputs, &format!("{name} is becoming a manager and is copying the log"))
         }
         (Role::Worker, _) if members::is_changing(node) => {
-            waiting_for_nodes(facts, &format!("{name} is becoming a worker"))
+            waiting_for_nodes(inputs, &format!("{name} is becoming a worker"))
         }
         (_, Availability::Drain) if tasks + files > 0 => {
-            let left = format!("{} and {} left", format::count(tasks, "task"), format::count(files, "file"));
-            waiting_for_nodes(facts, &format!("{name} is draining: {left}"))
+            let remaining = format!("{} and {} left", format::count(tasks, "task"), format::count(files, "file"));
+            waiting_for_nodes(inputs, &format!("{name} is draining: {remaining}"))
         }
         (role, Availability::Drain) => {
-            let manages = if role == Role::Manager { "is a voting manager and " } else { "" };
-            Verdict::done(format!("{name} {manages}is drained: it runs no tasks and has no secrets in memory"))
+            let manager_clause = if role == Role::Manager { "is a voting manager and " } else { "" };
+            Verdict::done(format!("{name} {manager_clause}is drained: it runs no tasks and has no secrets in memory"))
         }
         (Role::Manager, _) => Verdict::done(format!("{name} is a voting manager")),
         _ => Verdict::done(format!("the settings of {name} are saved")),
     }
 }
 
-fn waiting_for_nodes(facts: &Facts<'_>, text: &str) -> Verdict {
-    Verdict::waiting(facts, text, NODE_PATIENCE, || Report::new(Exit::Timeout, text))
+fn waiting_for_nodes(inputs: &Facts<'_>, text: &str) -> Verdict {
+    Verdict::waiting(inputs, text, NODE_PATIENCE, || Report::new(Exit::Timeout, text))
 }
 
-pub(super) fn root(facts: &Facts<'_>) -> Verdict {
-    let change = key_changes::root(facts.view);
+/// Judges a rotation of the root CA. It is done once every node has a new certificate.
+pub(super) fn root(inputs: &Facts<'_>) -> Verdict {
+    let change = key_changes::root(inputs.view);
     if change.is_done() {
         return Verdict::done("every node has a certificate from the new root CA");
     }
     let (done, total) = change.share();
-    let (_, away) = change.owing();
+    let (_, down_nodes) = change.owing();
     let mut text = format!("{}: {done} of {total} done", change.what);
-    if !away.is_empty() {
-        text = format!("{text}; waiting for {} to come back", away.join(", "));
+    if !down_nodes.is_empty() {
+        text = format!("{text}; waiting for {} to come back", down_nodes.join(", "));
     }
-    waiting_for_nodes(facts, &text)
+    waiting_for_nodes(inputs, &text)
 }
 
-pub(super) fn unlock_key(facts: &Facts<'_>) -> Verdict {
-    let view = facts.view;
+/// Judges a change of the unlock key. The user must confirm the new key, and every manager must then switch to it.
+pub(super) fn unlock_key(inputs: &Facts<'_>) -> Verdict {
+    let view = inputs.view;
     if !Capabilities::of(view).confirms_unlock_key {
         return Verdict::done("managers now require the new unlock key");
     }
     if !keys::is_unlock_key_active(view) {
-        return waiting_for_nodes(facts, "a new unlock key was created: show it, store it safely, and confirm it");
+        return waiting_for_nodes(inputs, "a new unlock key was created: show it, store it safely, and confirm it");
     }
-    let done = "every manager uses the new unlock key";
+    let success_text = "every manager uses the new unlock key";
     match key_changes::of_unlock_key(view) {
-        Some(order) => disk_keys(facts, order, done),
-        None => Verdict::done(done),
+        Some(order) => disk_keys(inputs, order, success_text),
+        None => Verdict::done(success_text),
     }
 }
 
-/// Judges the DEK rotation with the number `order`.
-pub(super) fn disk_keys(facts: &Facts<'_>, order: u64, done: &str) -> Verdict {
-    let managers = parts(facts.view, KeyTarget { order, ..KeyTarget::default() });
+/// Judges the DEK rotation with the number `order`. It is done once every manager has applied it.
+pub(super) fn disk_keys(inputs: &Facts<'_>, order: u64, success_text: &str) -> Verdict {
+    let managers = parts(inputs.view, KeyTarget { order, ..KeyTarget::default() });
     if managers.is_complete() {
-        return Verdict::done(done);
+        return Verdict::done(success_text);
     }
-    Verdict::waiting(facts, format!("new disk keys: {}", managers.text()), managers.patience(), || {
+    Verdict::waiting(inputs, format!("new disk keys: {}", managers.text()), managers.patience(), || {
         incomplete_error(&format!("DEK rotation {order} is not finished"), &managers)
     })
 }

@@ -17,12 +17,14 @@ use crate::output::NoteLevel;
 /// The time in which a container of a Docker Swarm must stop.
 const STOP_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How far the revocation of a secret, or of one version, is.
+/// The progress of the revocation of a secret, or of one of its versions.
 pub struct Revocation<'a> {
     secret_id: &'a str,
     name: &'a str,
-    /// 0 for all versions.
+    /// The revoked version, or 0 for all versions.
     version: u32,
+    /// The versions and copies in which the value still exists.
+    // RENAME: remaining
     pub left: Erasure,
     /// The files that have or had the value.
     pub files: Vec<&'a FileRecord>,
@@ -32,7 +34,7 @@ pub struct Revocation<'a> {
     pub shredding: Option<(u64, KeyProgress)>,
 }
 
-/// What only the audit records tell, because the state forgets a copy that is closed.
+/// What only the audit records show about a value, because the state forgets a copy once it is erased or written off.
 #[derive(Default)]
 pub struct History {
     /// The copies that an admin has written off. Nobody has confirmed their erasure.
@@ -42,9 +44,10 @@ pub struct History {
 }
 
 impl<'a> Revocation<'a> {
-    /// `order` is the number of the DEK rotation that shreds the value; 0 for none.
-    pub fn of(facts: &Facts<'a>, secret_id: &'a str, name: &'a str, version: u32, order: u64) -> Self {
-        let view = facts.view;
+    /// Reads the progress of a revocation from the view. `version` is 0 for all versions, and `order` is the number of
+    /// the DEK rotation that shreds the value, or 0 for none.
+    pub fn of(inputs: &Facts<'a>, secret_id: &'a str, name: &'a str, version: u32, order: u64) -> Self {
+        let view = inputs.view;
         let files = view
             .file_records
             .of(secret_id)
@@ -57,29 +60,35 @@ impl<'a> Revocation<'a> {
             left: Erasure::after_revoke(view, secret_id, version),
             files: files.filter(|file| version == 0 || file.version == version).collect(),
             is_stored: is_stored(view, secret_id, version),
-            shredding: shredding(view, secret_id, order),
+            shredding: shredding_progress(view, secret_id, order),
         }
     }
 
-    /// Whether the value is erased and no longer works. That says nothing about a shredding.
+    /// Whether the value is erased everywhere and its credentials no longer work. A shredding may still be running.
     pub fn is_complete(&self, view: &ClusterView) -> bool {
-        let works = !credentials::unfinished_in(view, self.secret_id, self.version).is_empty();
-        !self.is_stored && self.left.is_complete() && !works
+        let has_working_credentials = !credentials::unfinished_in(view, self.secret_id, self.version).is_empty();
+        !self.is_stored && self.left.is_complete() && !has_working_credentials
     }
 
-    pub fn history(&self, facts: &Facts<'_>) -> History {
-        let since_ms = facts.view.secrets.get(self.secret_id).map_or(0, |secret| secret.created_at_ms);
+    /// Searches the audit records for copies that were written off, and for deliveries to a Docker Swarm.
+    pub fn history(&self, inputs: &Facts<'_>) -> History {
+        // Older records belong to an earlier secret of the same name.
+        let since_ms = match inputs.view.secrets.get(self.secret_id) {
+            Some(secret) => secret.created_at_ms,
+            None => 0,
+        };
         let filter = AuditFilter { object: self.name.to_owned(), since_ms, ..AuditFilter::default() };
-        let records = facts.records.unwrap_or_default().iter().copied();
+        let records = inputs.records.unwrap_or_default().iter().copied();
+        let events = records.filter(|record| filter.takes(record, |_| None)).filter_map(AuditRecord::event);
+
+        let all_versions = self.version == 0;
         let mut history = History::default();
-        for event in records.filter(|record| filter.takes(record, |_| None)).filter_map(AuditRecord::event) {
+        for event in events {
             match event {
-                Event::WrittenOff { versions, .. }
-                    if self.version == 0 || versions.includes(self.name, self.version) =>
-                {
+                Event::WrittenOff { versions, .. } if all_versions || versions.includes(self.name, self.version) => {
                     history.written_off += 1;
                 }
-                Event::Receipt(receipt) if self.version == 0 || receipt.version == self.version => {
+                Event::Receipt(receipt) if all_versions || receipt.version == self.version => {
                     history.was_in_swarm |= receipt.hostname == DOCKER_SWARM;
                 }
                 _ => {}
@@ -88,35 +97,46 @@ impl<'a> Revocation<'a> {
         history
     }
 
-    pub(super) fn verdict(&self, facts: &Facts<'_>) -> Verdict {
+    /// Judges the three parts of a revocation together: the shredding, the withdrawal of credentials and the erasure.
+    pub(super) fn verdict(&self, inputs: &Facts<'_>) -> Verdict {
         let revoked = format!("{} is revoked", self.reference());
-        let withdrawal = leftovers::withdrawal(facts, self.secret_id, self.version, &revoked);
-        let parts = [self.shredding_part(facts), withdrawal, self.erasure_part(facts)];
-        let mut verdict = match Verdict::of_parts(&revoked, parts.into_iter().flatten().collect()) {
+        let mut unfinished_parts = Vec::new();
+        if let Some(shredding) = self.unfinished_shredding(inputs) {
+            unfinished_parts.push(shredding);
+        }
+        if let Some(withdrawal) = leftovers::unfinished_withdrawal(inputs, self.secret_id, self.version, &revoked) {
+            unfinished_parts.push(withdrawal);
+        }
+        if let Some(erasure) = self.unfinished_erasure(inputs) {
+            unfinished_parts.push(erasure);
+        }
+
+        let mut verdict = match Verdict::combine(&revoked, unfinished_parts) {
             Some(unfinished) => unfinished,
-            None => self.result(facts),
+            None => self.success(inputs),
         };
         if !verdict.is_under_way() {
-            leftovers::warn(&mut verdict, facts, self.secret_id, self.version);
+            leftovers::add_warnings(&mut verdict, inputs, self.secret_id, self.version);
         }
         verdict
     }
 
-    /// `db`, or `db@2`.
+    /// Names what is revoked: `db` for a whole secret, or `db@2` for one version.
     fn reference(&self) -> String {
         if self.version == 0 { self.name.to_owned() } else { format!("{}@{}", self.name, self.version) }
     }
 
-    /// `2 erasure receipts`.
-    fn receipts(&self) -> String {
+    /// Counts the files whose erasure a worker has confirmed, as in `2 erasure receipts`.
+    fn receipts_text(&self) -> String {
         let erased = self.files.iter().filter(|file| file.state() == FileRecordState::Erased && !file.erasure_pending);
         format::count(erased.count(), "erasure receipt")
     }
 
-    fn result(&self, facts: &Facts<'_>) -> Verdict {
-        let disks = if self.shredding.is_some() { "; the managers' old records are unreadable" } else { "" };
-        let mut verdict = Verdict::done(self.erased_text(facts) + disks);
-        let written_off = self.history(facts).written_off;
+    /// Returns the verdict on a complete revocation, with a warning if any copy was written off instead of erased.
+    fn success(&self, inputs: &Facts<'_>) -> Verdict {
+        let shredded = if self.shredding.is_some() { "; the managers' old records are unreadable" } else { "" };
+        let mut verdict = Verdict::done(self.erased_text(inputs) + shredded);
+        let written_off = self.history(inputs).written_off;
         if written_off > 0 {
             let files = format::count(written_off, "written-off file");
             verdict.note(NoteLevel::Warning, format!("no erasure was confirmed for {files}"));
@@ -124,15 +144,16 @@ impl<'a> Revocation<'a> {
         verdict
     }
 
-    /// The result of a complete erasure.
-    pub fn erased_text(&self, facts: &Facts<'_>) -> String {
+    /// Describes a complete erasure, claiming only as much as the cluster can confirm.
+    pub fn erased_text(&self, inputs: &Facts<'_>) -> String {
         let reference = self.reference();
-        let History { written_off, was_in_swarm } = self.history(facts);
-        if !Capabilities::of(facts.view).destroys_revoked_values {
+        let History { written_off, was_in_swarm } = self.history(inputs);
+        if !Capabilities::of(inputs.view).destroys_revoked_values {
             let command = if self.version == 0 { "wardroom secret rm" } else { "wardroom secret prune" };
-            let but = if written_off == 0 { "" } else { ", except those that were written off" };
+            let exception = if written_off == 0 { "" } else { ", except those that were written off" };
             return format!(
-                "{reference}: revoked, no container has it{but}; Docker stores the value until you run `{command} {}`",
+                "{reference}: revoked, no container has it{exception}; Docker stores the value until you run \
+                 `{command} {}`",
                 self.name
             );
         }
@@ -144,12 +165,16 @@ impl<'a> Revocation<'a> {
             (0, false) => ", no task has a file with it",
             _ => "",
         };
-        format!("{reference}: revoked and destroyed, {}{files}", self.receipts())
+        format!("{reference}: revoked and destroyed, {}{files}", self.receipts_text())
     }
 
-    fn shredding_part(&self, facts: &Facts<'_>) -> Option<Verdict> {
-        let (order, managers) = self.shredding.as_ref().filter(|(_, managers)| !managers.is_complete())?;
-        Some(Verdict::waiting(facts, format!("shredding: {}", managers.text()), managers.patience(), || {
+    /// Judges the DEK rotation of a shredding. Returns `None` if there is none, or if every manager has finished it.
+    fn unfinished_shredding(&self, inputs: &Facts<'_>) -> Option<Verdict> {
+        let (order, managers) = self.shredding.as_ref()?;
+        if managers.is_complete() {
+            return None;
+        }
+        Some(Verdict::waiting(inputs, format!("shredding: {}", managers.text()), managers.patience(), || {
             let reference = self.reference();
             let text =
                 format!("DEK rotation {order}, which makes old records of {reference} unreadable, is not finished");
@@ -157,50 +182,59 @@ impl<'a> Revocation<'a> {
         }))
     }
 
-    fn erasure_part(&self, facts: &Facts<'_>) -> Option<Verdict> {
-        let view = facts.view;
+    /// Judges the erasure of the value on the managers and in all files. Returns `None` if it is complete.
+    fn unfinished_erasure(&self, inputs: &Facts<'_>) -> Option<Verdict> {
+        let view = inputs.view;
         let capabilities = Capabilities::of(view);
-        if self.left.pending.is_empty() && !self.is_stored {
+        let is_in_progress = self.is_stored || !self.left.pending.is_empty();
+        if !is_in_progress {
+            // Anything that is still left will not go away by waiting.
             return if self.left.is_complete() { None } else { Some(Verdict::failed(self.error(capabilities))) };
         }
-        let mut awaited = Copies::of(view, self.secret_id, self.version).awaited.into_iter();
-        let waits_for_docker = !capabilities.confirms_erasures || awaited.any(|copy| swarm::copy_of(copy).is_some());
+
+        let mut awaited_copies = Copies::of(view, self.secret_id, self.version).awaited.into_iter();
+        let waits_for_docker =
+            !capabilities.confirms_erasures || awaited_copies.any(|copy| swarm::copy_of(copy).is_some());
         let text = match self.left.pending.len() {
             0 => "the managers are destroying it".to_owned(),
-            places if waits_for_docker => format!("it is being removed from {}", format::count(places, "place")),
-            places => format!("waiting for {} of its erasure", format::count(places, "confirmation")),
+            count if waits_for_docker => format!("it is being removed from {}", format::count(count, "place")),
+            count => format!("waiting for {} of its erasure", format::count(count, "confirmation")),
         };
         let patience = if waits_for_docker { STOP_PATIENCE } else { PATIENCE };
-        Some(Verdict::waiting(facts, text, patience, || self.error(capabilities)))
+        Some(Verdict::waiting(inputs, text, patience, || self.error(capabilities)))
     }
 
-    /// Why a container still has the value, after a colon. Empty if Docker has not said.
-    fn cause_in_docker(&self, capabilities: Capabilities) -> String {
-        let is_all_in_docker = capabilities.backend == Backend::DockerSwarm;
-        let in_docker = self.files.iter().filter(|file| is_all_in_docker || swarm::copy_of(file).is_some());
-        let of_services = swarm::users(self.files.iter().copied()).map(|user| &user.service.problem);
-        match in_docker.map(|file| &file.message).chain(of_services).find(|problem| !problem.is_empty()) {
+    /// Returns Docker's reason why a container still has the value, as `: REASON`, or an empty text if it gave none.
+    fn docker_reason_suffix(&self, capabilities: Capabilities) -> String {
+        let is_docker_swarm = capabilities.backend == Backend::DockerSwarm;
+        let docker_files = self.files.iter().filter(|file| is_docker_swarm || swarm::copy_of(file).is_some());
+        let file_problems = docker_files.map(|file| &file.message);
+        let service_problems = swarm::users(self.files.iter().copied()).map(|user| &user.service.problem);
+        match file_problems.chain(service_problems).find(|problem| !problem.is_empty()) {
             Some(problem) => format!(": {problem}"),
             None => String::new(),
         }
     }
 
+    /// Returns the error for an incomplete erasure, which lists everywhere that the value may still exist.
     fn error(&self, capabilities: Capabilities) -> Report {
         let Erasure { stored, pending, lost, .. } = &self.left;
         let reference = self.reference();
-        let places = copies::list(&Vec::from_iter(pending.clone()));
-        let cause = self.cause_in_docker(capabilities);
+        let locations = copies::list(&Vec::from_iter(pending.clone()));
+        let reason = self.docker_reason_suffix(capabilities);
         if !capabilities.confirms_erasures && !pending.is_empty() {
-            let text = format!("{reference} is revoked, but containers still have it: {places}{cause}");
+            let text = format!("{reference} is revoked, but containers still have it: {locations}{reason}");
             return Report::new(Exit::Timeout, text)
                 .hint("a container keeps its files until it stops, or until its node is switched off");
         }
-        let receipts = if capabilities.confirms_erasures { format!(" ({})", self.receipts()) } else { String::new() };
+
+        let receipts =
+            if capabilities.confirms_erasures { format!(" ({})", self.receipts_text()) } else { String::new() };
         let revoked = format!("{reference} is revoked{receipts}");
         let mut reports = Vec::new();
-        // Without anything left, the managers have not answered.
+        // If no copy is left, the erasure is incomplete only because the managers have yet to destroy the value.
         if !pending.is_empty() || self.left.is_complete() {
-            let text = format!("{revoked}, but the erasure is not confirmed yet: {places}{cause}");
+            let text = format!("{revoked}, but the erasure is not confirmed yet: {locations}{reason}");
             let hint = format!("the erasure continues; follow it with `wardroom secret holders {}`", self.name);
             reports.push(Report::new(Exit::Timeout, text).hint(hint));
         }
@@ -208,35 +242,41 @@ impl<'a> Revocation<'a> {
             reports.push(leftovers::lost(&revoked, &reference, lost));
         }
         if !stored.is_empty() {
-            let done = format!("{revoked}, but the same value is still stored in");
-            reports.push(leftovers::stored(&done, self.name, stored));
+            let lead_in = format!("{revoked}, but the same value is still stored in");
+            reports.push(leftovers::stored(&lead_in, self.name, stored));
         }
         Report::joined(reports)
     }
 }
 
-/// A value that is kept for its retire hook does not count: it is reported with its credential. Nor does one that
-/// Docker stores, because a revocation leaves it there.
+/// Whether the managers have yet to destroy the value of this version, or of any version if `version` is 0.
+///
+/// A value that is kept for its retire hook does not count, because it is reported with its credential. Neither does a
+/// value in a Docker Swarm, where a revocation never destroys it.
 fn is_stored(view: &ClusterView, secret_id: &str, version: u32) -> bool {
     let Some(secret) = view.secrets.get(secret_id) else { return false };
     if !Capabilities::of(view).destroys_revoked_values {
         return false;
     }
-    let unfinished = credentials::unfinished(secret);
-    secret.versions.iter().filter(|known| version == 0 || known.number == version).any(|known| {
-        let is_kept = unfinished.iter().any(|credential| credential.version == known.number && credential.value_kept);
-        known.state() != VersionState::Destroyed && !is_kept
+    let credentials = credentials::unfinished(secret);
+    let mut revoked_versions = secret.versions.iter().filter(|candidate| version == 0 || candidate.number == version);
+    revoked_versions.any(|revoked| {
+        let is_kept_for_hook =
+            credentials.iter().any(|credential| credential.version == revoked.number && credential.value_kept);
+        revoked.state() != VersionState::Destroyed && !is_kept_for_hook
     })
 }
 
-fn shredding(view: &ClusterView, secret_id: &str, mut order: u64) -> Option<(u64, KeyProgress)> {
+/// Returns the number of the DEK rotation that completes a shredding, and each manager's progress with it. `order` is
+/// the rotation that the revocation has started, or 0 if the value is not shredded.
+fn shredding_progress(view: &ClusterView, secret_id: &str, mut order: u64) -> Option<(u64, KeyProgress)> {
     if order == 0 {
         return None;
     }
-    // A value that was kept for its retire hook gets a second order once it is deleted.
-    if view.secrets.get(secret_id).is_some_and(|secret| secret.retire_hook.is_some()) {
-        let orders = view.cluster.iter().flat_map(|cluster| &cluster.keys).flat_map(|keys| &keys.orders);
-        order = orders.map(|later| later.number).fold(order, u64::max);
+    // A value that was kept for its retire hook gets a second DEK rotation when it is deleted, so use the newest one.
+    let has_retire_hook = view.secrets.get(secret_id).is_some_and(|secret| secret.retire_hook.is_some());
+    if has_retire_hook && let Some(cluster_keys) = keys::cluster_keys(view) {
+        order = cluster_keys.orders.iter().map(|dek_order| dek_order.number).fold(order, u64::max);
     }
     Some((order, keys::parts(view, KeyTarget { order, ..KeyTarget::default() })))
 }

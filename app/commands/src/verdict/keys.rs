@@ -22,6 +22,7 @@ pub struct KeyTarget {
     /// Raft index of the change. Older views are ignored.
     pub index: u64,
     /// The DEK rotation to finish; 0 for none.
+    // RENAME: dek_order
     pub order: u64,
     /// The oldest accepted epoch of the unlock key; 0 for any.
     pub unlock_key_epoch: u32,
@@ -32,12 +33,13 @@ pub struct KeyTarget {
 /// How far a manager has applied the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// When the old DEK was destroyed or the keys were recorded, in milliseconds; 0 if that is no longer known.
+    /// The manager finished at this time, in Unix milliseconds; 0 if the time is no longer known.
     Done(i64),
     /// The manager has not reported any step of the DEK rotation yet.
     NotStarted,
     /// The current step of the DEK rotation, for example `snapshot`.
     Working(String),
+    /// The manager cannot continue, for this reason.
     Stuck(String),
     Down,
 }
@@ -55,44 +57,80 @@ pub struct ManagerProgress {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyProgress(pub Vec<ManagerProgress>);
 
+/// Returns how far each manager has got towards the keys of `target`.
+// RENAME: key_progress
 pub fn parts(view: &ClusterView, target: KeyTarget) -> KeyProgress {
-    let keys = view.cluster.as_ref().and_then(|cluster| cluster.keys.as_ref());
-    let order = keys.and_then(|keys| keys.orders.iter().find(|order| order.number == target.order));
-    let managers = view.nodes.values().filter(|node| node.role() == Role::Manager);
-    let part = |node: &v1::Node| {
-        let known = keys.and_then(|keys| keys.managers.iter().find(|known| known.node_id == node.id));
-        ManagerProgress {
-            node_id: node.id.clone(),
-            hostname: node.hostname.clone(),
-            stage: done(&node.id, known, order, target).map_or_else(|| unfinished_stage(view, node), Stage::Done),
-            keys: known.cloned(),
-        }
-    };
-    let mut parts: Vec<ManagerProgress> = managers.map(part).collect();
-    parts.sort_by(|a, b| natural_order(&a.hostname, &b.hostname));
-    KeyProgress(parts)
+    let mut managers: Vec<ManagerProgress> = view
+        .nodes
+        .values()
+        .filter(|node| node.role() == Role::Manager)
+        .map(|node| manager_progress(view, node, target))
+        .collect();
+    managers.sort_by(|a, b| natural_order(&a.hostname, &b.hostname));
+    KeyProgress(managers)
 }
 
-/// When the manager finished the change, if it has. A DEK rotation that is no longer listed was finished by all
-/// managers.
-fn done(node_id: &str, keys: Option<&v1::ManagerKeys>, order: Option<&v1::DekOrder>, target: KeyTarget) -> Option<i64> {
-    let owes = order.is_some_and(|order| order.owing.iter().any(|id| id == node_id));
-    let has_unlock_key = target.unlock_key_epoch == 0 || keys?.unlock_key_epoch >= target.unlock_key_epoch;
-    let locks = target.locks.is_none_or(|locks| keys.is_some_and(|keys| keys.locks == locks));
-    if owes || !has_unlock_key || !locks {
+pub(super) fn cluster_keys(view: &ClusterView) -> Option<&v1::ClusterKeys> {
+    view.cluster.as_ref()?.keys.as_ref()
+}
+
+fn manager_progress(view: &ClusterView, node: &v1::Node, target: KeyTarget) -> ManagerProgress {
+    let (keys, dek_order) = match cluster_keys(view) {
+        Some(cluster) => (
+            cluster.managers.iter().find(|keys| keys.node_id == node.id),
+            cluster.orders.iter().find(|dek_order| dek_order.number == target.order),
+        ),
+        None => (None, None),
+    };
+    let stage = match finished_at_ms(&node.id, keys, dek_order, target) {
+        Some(at_ms) => Stage::Done(at_ms),
+        None => unfinished_stage(view, node),
+    };
+    ManagerProgress { node_id: node.id.clone(), hostname: node.hostname.clone(), stage, keys: keys.cloned() }
+}
+
+/// Returns when the manager finished the change, or `None` if it has not. `keys` is what the cluster has recorded for
+/// the manager. `dek_order` is `None` if the cluster no longer lists the DEK rotation, which means that all managers
+/// have finished it.
+fn finished_at_ms(
+    node_id: &str,
+    keys: Option<&v1::ManagerKeys>,
+    dek_order: Option<&v1::DekOrder>,
+    target: KeyTarget,
+) -> Option<i64> {
+    if !has_target_unlock_key(keys, target) {
         return None;
     }
-    let fulfilled = order.and_then(|order| order.done.iter().find(|done| done.node_id == node_id));
-    let recorded = keys.map_or(0, |keys| keys.at_ms);
-    Some(fulfilled.map_or(recorded, |done| done.at_ms))
+    if let Some(dek_order) = dek_order {
+        if dek_order.owing.iter().any(|id| id == node_id) {
+            return None;
+        }
+        if let Some(completion) = dek_order.done.iter().find(|completion| completion.node_id == node_id) {
+            return Some(completion.at_ms);
+        }
+    }
+    match keys {
+        Some(keys) => Some(keys.at_ms),
+        None => Some(0),
+    }
 }
 
+/// Whether a manager's recorded keys have the unlock key epoch and the lock setting that `target` requires.
+fn has_target_unlock_key(keys: Option<&v1::ManagerKeys>, target: KeyTarget) -> bool {
+    let Some(keys) = keys else {
+        // Without recorded keys, the manager satisfies only a target that requires nothing.
+        return target.unlock_key_epoch == 0 && target.locks.is_none();
+    };
+    keys.unlock_key_epoch >= target.unlock_key_epoch && target.locks.is_none_or(|locks| keys.locks == locks)
+}
+
+/// Returns the stage of a manager that has not finished the change, from the status that it has last reported.
 fn unfinished_stage(view: &ClusterView, node: &v1::Node) -> Stage {
-    let status = view.managers.get(&node.id).and_then(|status| status.keys.as_ref());
     if view.lost_managers.contains_key(&node.id) || node.state() == NodeState::Down {
         return Stage::Down;
     }
-    match status {
+    let Some(status) = view.managers.get(&node.id) else { return Stage::NotStarted };
+    match &status.keys {
         Some(keys) if !keys.trouble.is_empty() => Stage::Stuck(keys.trouble.clone()),
         Some(keys) if !keys.step.is_empty() => Stage::Working(keys.step.clone()),
         _ => Stage::NotStarted,
@@ -100,40 +138,43 @@ fn unfinished_stage(view: &ClusterView, node: &v1::Node) -> Stage {
 }
 
 impl KeyProgress {
+    /// Returns the managers that have finished.
     pub fn done(&self) -> impl Iterator<Item = &ManagerProgress> {
-        self.0.iter().filter(|part| matches!(part.stage, Stage::Done(_)))
+        self.0.iter().filter(|manager| matches!(manager.stage, Stage::Done(_)))
     }
 
-    /// The managers that have not finished, whether they are up or down.
+    /// Returns the managers that have not finished, whether they are up or down.
+    // RENAME: pending
     pub fn owing(&self) -> impl Iterator<Item = &ManagerProgress> {
-        self.0.iter().filter(|part| !matches!(part.stage, Stage::Done(_)))
+        self.0.iter().filter(|manager| !matches!(manager.stage, Stage::Done(_)))
     }
 
+    /// Whether every manager has finished. This is false while no manager is known.
     pub fn is_complete(&self) -> bool {
         !self.0.is_empty() && self.owing().next().is_none()
     }
 
     pub fn only_down_managers_left(&self) -> bool {
-        !self.0.is_empty() && self.owing().all(|part| part.stage == Stage::Down)
+        !self.0.is_empty() && self.owing().all(|manager| manager.stage == Stage::Down)
     }
 
-    /// How long to wait for more progress.
+    /// Returns how long to wait for more progress.
     pub fn patience(&self) -> Duration {
         if self.only_down_managers_left() { DOWN_TIMEOUT } else { PROGRESS_TIMEOUT }
     }
 
-    /// `1 of 3 managers done, manager-2: snapshot, manager-3: down`.
+    /// Formats the progress line, such as `1 of 3 managers done, manager-2: snapshot, manager-3: down`.
     pub fn text(&self) -> String {
-        let owing = self.owing().map(ManagerProgress::stage_text);
-        let all = enum_names::count(self.0.len(), "manager");
-        let head = format!("{} of {all} done", self.done().count());
-        std::iter::once(head).chain(owing).collect::<Vec<_>>().join(", ")
+        let total = enum_names::count(self.0.len(), "manager");
+        let mut clauses = vec![format!("{} of {total} done", self.done().count())];
+        clauses.extend(self.owing().map(ManagerProgress::stage_text));
+        clauses.join(", ")
     }
 
-    /// `manager-3 is down: DEK epoch 1, requires the unlock key of epoch 1; ...` for every manager that has not
-    /// finished.
+    /// Describes the stage and the keys of every manager that has not finished.
+    // RENAME: pending_text
     pub fn owing_text(&self) -> String {
-        self.owing().map(ManagerProgress::owes).collect::<Vec<_>>().join("; ")
+        self.owing().map(ManagerProgress::detailed_text).collect::<Vec<_>>().join("; ")
     }
 
     pub fn json(&self) -> Value {
@@ -153,7 +194,8 @@ impl ManagerProgress {
         format!("{}: {stage}", self.hostname)
     }
 
-    /// The keys of a manager that has finished.
+    /// Describes a manager that has finished, with the keys that it now has.
+    // RENAME: finished_text
     pub fn arrived(&self) -> String {
         let hostname = &self.hostname;
         match &self.keys {
@@ -162,8 +204,9 @@ impl ManagerProgress {
         }
     }
 
-    fn owes(&self) -> String {
-        let what = match &self.stage {
+    /// Describes the stage and the keys, as in `manager-3 is down: DEK epoch 1, requires no unlock key`.
+    fn detailed_text(&self) -> String {
+        let stage = match &self.stage {
             Stage::Done(_) => "is done".to_owned(),
             Stage::NotStarted => "has not started".to_owned(),
             Stage::Working(step) => format!("is at step {step}"),
@@ -171,8 +214,8 @@ impl ManagerProgress {
             Stage::Down => "is down".to_owned(),
         };
         match &self.keys {
-            None => format!("{} {what}", self.hostname),
-            Some(keys) => format!("{} {what}: DEK epoch {}, {}", self.hostname, keys.dek_epoch, opens_with(keys)),
+            None => format!("{} {stage}", self.hostname),
+            Some(keys) => format!("{} {stage}: DEK epoch {}, {}", self.hostname, keys.dek_epoch, opens_with(keys)),
         }
     }
 
@@ -203,7 +246,8 @@ impl ManagerProgress {
     }
 }
 
-/// Whether the manager's disk needs the unlock key, and which one.
+/// Says whether the manager's disk requires an unlock key, and which one.
+// RENAME: unlock_requirement
 pub fn opens_with(keys: &v1::ManagerKeys) -> String {
     if keys.locks {
         format!("requires the unlock key of epoch {}", keys.unlock_key_epoch)
@@ -212,9 +256,11 @@ pub fn opens_with(keys: &v1::ManagerKeys) -> String {
     }
 }
 
-pub fn incomplete_error(what: &str, parts: &KeyProgress) -> Report {
-    let owing = if parts.0.is_empty() { "no manager has reported its progress".to_owned() } else { parts.owing_text() };
-    Report::new(Exit::Timeout, format!("{what}: {owing}"))
+/// Returns the error for a key change that has stalled: `summary`, followed by the managers that have not finished.
+pub fn incomplete_error(summary: &str, progress: &KeyProgress) -> Report {
+    let details =
+        if progress.0.is_empty() { "no manager has reported its progress".to_owned() } else { progress.owing_text() };
+    Report::new(Exit::Timeout, format!("{summary}: {details}"))
         .hint("the change continues; `wardroom swarm dek` shows the progress of each manager")
 }
 

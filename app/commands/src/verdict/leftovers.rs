@@ -11,16 +11,19 @@ use wardroom_view::{Capabilities, copies, credentials, format, secrets};
 use super::{Facts, Verdict};
 use crate::output::NoteLevel;
 
-/// Longer than a hook or a database may take.
+/// How long to wait for one step of a withdrawal. It is longer than the time limits of hooks and databases.
 const STEP_PATIENCE: Duration = Duration::from_secs(75);
-/// A program may be about to read the new value, and `render --watch` about to confirm its files.
+/// How long to wait for a credential that is still in use. A program may be about to read the new value, or
+/// `render --watch` may be about to confirm its files.
 const USE_PATIENCE: Duration = Duration::from_secs(4);
 
-/// The error for copies that nobody will erase. `done` says what has succeeded, and `reference` names the value.
-pub fn lost(done: &str, reference: &str, places: &BTreeSet<String>) -> Report {
-    let places = copies::list(&Vec::from_iter(places.clone()));
+/// Returns the error for copies whose erasure nobody will confirm. `achieved` says what has succeeded, and `reference`
+/// names the secret or version.
+// RENAME: lost_copies_error
+pub fn lost(achieved: &str, reference: &str, locations: &BTreeSet<String>) -> Report {
+    let locations = copies::list(&Vec::from_iter(locations.clone()));
     Report::failure(format!(
-        "{done}, but the value may still exist in these places, where its erasure was never confirmed: {places}"
+        "{achieved}, but the value may still exist in these places, where its erasure was never confirmed: {locations}"
     ))
     .hint(format!(
         "erase the value there, or treat it as leaked; an admin can then write off the copy with `wardroom secret \
@@ -28,29 +31,37 @@ pub fn lost(done: &str, reference: &str, places: &BTreeSet<String>) -> Report {
     ))
 }
 
-/// The error for versions that still have a value which should be gone.
-pub fn stored(done: &str, name: &str, versions: &BTreeSet<u32>) -> Report {
-    let revokes: Vec<String> =
+/// Returns the error for versions of the secret `name` that still store a value which should be gone. The message is
+/// `lead_in` followed by the versions.
+// RENAME: still_stored_error
+pub fn stored(lead_in: &str, name: &str, versions: &BTreeSet<u32>) -> Report {
+    let commands: Vec<String> =
         versions.iter().map(|number| format!("`wardroom secret revoke {name}@{number}`")).collect();
-    Report::failure(format!("{done} {}", secrets::version_names(versions.iter().copied())))
-        .hint(format!("erase it with {}", revokes.join(" and ")))
+    Report::failure(format!("{lead_in} {}", secrets::version_names(versions.iter().copied())))
+        .hint(format!("erase it with {}", commands.join(" and ")))
 }
 
-/// Judges the withdrawal of the database accounts or keys of a version, or of all with 0. `None` once none works.
-pub(super) fn withdrawal(facts: &Facts<'_>, secret_id: &str, version: u32, done: &str) -> Option<Verdict> {
-    let open = credentials::unfinished_in(facts.view, secret_id, version);
-    let newest = open.last()?;
-    let patience = if open.iter().all(|credential| credential.failure.is_some()) {
+/// Judges the withdrawal of the database accounts or keys of a version, or of all versions if `version` is 0. Returns
+/// `None` once none of them works any more. `achieved` says what has succeeded so far.
+pub(super) fn unfinished_withdrawal(
+    inputs: &Facts<'_>,
+    secret_id: &str,
+    version: u32,
+    achieved: &str,
+) -> Option<Verdict> {
+    let unfinished = credentials::unfinished_in(inputs.view, secret_id, version);
+    let newest = unfinished.last()?;
+    let patience = if unfinished.iter().all(|credential| credential.failure.is_some()) {
         Duration::ZERO
-    } else if open.iter().all(credentials::is_held_up) {
+    } else if unfinished.iter().all(credentials::is_held_up) {
         USE_PATIENCE
     } else {
         STEP_PATIENCE
     };
-    Some(Verdict::waiting(facts, credentials::problem(newest), patience, || {
-        let mut text = format!("{done}, but {}", credentials::problem(newest));
+    Some(Verdict::waiting(inputs, credentials::problem(newest), patience, || {
+        let mut text = format!("{achieved}, but {}", credentials::problem(newest));
         let mut hint = credentials::next_steps(newest);
-        if let Some(other) = open.iter().rfind(|other| other.accounts != newest.accounts) {
+        if let Some(other) = unfinished.iter().rfind(|other| other.accounts != newest.accounts) {
             text = format!("{text}; also, {}", credentials::summary(other));
             hint = format!("{hint} {}", credentials::sql(other));
         }
@@ -58,32 +69,37 @@ pub(super) fn withdrawal(facts: &Facts<'_>, secret_id: &str, version: u32, done:
     }))
 }
 
-/// The backups that contain the value of a version, or of any with 0. The error says why that is not known.
-pub fn backups<'a>(facts: &Facts<'a>, secret_id: &str, version: u32) -> Result<Vec<Containing>, &'a str> {
-    match facts.view.secrets.get(secret_id) {
-        Some(secret) if Capabilities::of(facts.view).has_backups => {
-            Ok(backups::containing(facts.view, secret, &remains::with_value_of(secret, version), facts.records?))
+/// Returns the backups that contain the value of a version, or of any version if `version` is 0. Fails with the reason
+/// if the audit records cannot be read.
+// RENAME: affected_backups
+pub fn backups<'a>(inputs: &Facts<'a>, secret_id: &str, version: u32) -> Result<Vec<Containing>, &'a str> {
+    match inputs.view.secrets.get(secret_id) {
+        Some(secret) if Capabilities::of(inputs.view).has_backups => {
+            let versions = remains::with_value_of(secret, version);
+            Ok(backups::containing(inputs.view, secret, &versions, inputs.records?))
         }
         _ => Ok(Vec::new()),
     }
 }
 
-/// Warns of the places from which wardroom cannot erase a value.
-pub(super) fn warn(verdict: &mut Verdict, facts: &Facts<'_>, secret_id: &str, version: u32) {
-    let files = remains::readers(facts.view, secret_id, |number| version == 0 || number == version);
+/// Adds warnings about the places from which wardroom cannot erase a value: running programs and backups. `version` is
+/// 0 for all versions.
+pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &Facts<'_>, secret_id: &str, version: u32) {
+    let read_files = remains::readers(inputs.view, secret_id, |number| version == 0 || number == version);
     let tasks: BTreeSet<String> =
-        files.iter().map(|file| format::with_hostnames(facts.view, &file.task_name)).collect();
+        read_files.iter().map(|file| format::with_hostnames(inputs.view, &file.task_name)).collect();
     if !tasks.is_empty() {
         let tasks = copies::list(&Vec::from_iter(tasks));
         verdict.note(NoteLevel::Warning, format!("restart the running programs that have read the value: {tasks}"));
         verdict.note(NoteLevel::Info, "`wardroom service update --force SERVICE` restarts those of a service");
     }
-    match backups(facts, secret_id, version) {
-        Ok(found) => {
-            if let Some(sentence) = backups::sentence(&found) {
+
+    match backups(inputs, secret_id, version) {
+        Ok(affected_backups) => {
+            if let Some(sentence) = backups::sentence(&affected_backups) {
                 // A backup that the schedule has removed matters only if somebody has copied it.
-                let is_left = found.iter().any(|backup| !backup.is_removed);
-                let level = if is_left { NoteLevel::Warning } else { NoteLevel::Note };
+                let any_exists = affected_backups.iter().any(|backup| !backup.is_removed);
+                let level = if any_exists { NoteLevel::Warning } else { NoteLevel::Note };
                 verdict.note(level, sentence);
             }
         }

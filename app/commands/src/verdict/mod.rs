@@ -22,67 +22,69 @@ pub use self::cluster::of_service_status;
 pub use self::erasure::Revocation;
 use crate::output::{Change, Note, NoteLevel};
 
-/// How long the workers may take to answer.
+/// How long to wait for the workers' responses before a change counts as stalled.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 const ACCEPTED: &str = "accepted";
 
-/// What a change is judged by.
+/// The state of the cluster from which a verdict is derived.
 #[derive(Clone, Copy)]
+// RENAME: VerdictInputs
 pub struct Facts<'a> {
     pub view: &'a ClusterView,
     /// All audit records, oldest first, or why they cannot be read. Only the notes about an erased value need them.
     pub records: Result<&'a [&'a AuditRecord], &'a str>,
     pub now_ms: i64,
-    /// Whether the text of the verdict has stayed the same for longer than its patience.
+    /// Whether the text of the verdict has stayed the same for longer than [`State::UnderWay`] allows.
     pub has_stalled: bool,
 }
 
+/// The progress or the result of a change.
 #[derive(Debug)]
 pub struct Verdict {
     pub state: State,
     /// How far the change is, what it has achieved, or the message of its error.
     pub text: String,
-    /// What remains although the change has ended, such as a backup that contains an erased value.
+    /// Warnings and remarks, for example that a backup still contains an erased value.
     pub notes: Vec<Note>,
 }
 
 #[derive(Debug)]
 pub enum State {
-    /// The change has stalled if its text stays the same for this long.
+    /// The change is in progress. It counts as stalled if the verdict's text stays the same for `patience`.
     UnderWay {
         patience: Duration,
     },
-    /// The change continues once the cause of this error is gone.
+    /// The change makes no progress, but will continue once the cause of this error is gone.
     Stalled(Report),
     Failed(Report),
     Done,
 }
 
 impl Verdict {
-    /// `index` is the Raft index at which the cluster has accepted the change.
-    pub fn of(change: &Change, index: u64, facts: &Facts<'_>) -> Self {
-        let view = facts.view;
+    /// Judges a change that the cluster has accepted at the Raft index `index`.
+    pub fn of(change: &Change, index: u64, inputs: &Facts<'_>) -> Self {
+        let view = inputs.view;
         match change {
             Change::Leader { id, gap_ms } => cluster::leader(view, id, *gap_ms),
-            _ if view.index < index => Self::waiting(facts, ACCEPTED, PATIENCE, || {
+            _ if view.index < index => Self::waiting(inputs, ACCEPTED, PATIENCE, || {
                 Report::new(Exit::Timeout, "the change was accepted, but the managers have not reported its result")
                     .hint("the change continues; `wardroom status` reports what is left")
             }),
-            Change::Rotation { id, is_cancelled, .. } => rotation::of(facts, id, *is_cancelled),
+            Change::Rotation { id, is_cancelled, .. } => rotation::judge(inputs, id, *is_cancelled),
             Change::Erasure { secret_id, secret_name, version, order } => {
-                Revocation::of(facts, secret_id, secret_name, *version, *order).verdict(facts)
+                Revocation::of(inputs, secret_id, secret_name, *version, *order).verdict(inputs)
             }
-            Change::Service { id } => cluster::service(facts, id),
-            Change::Node { id } => cluster::node(facts, id),
-            Change::Root => cluster::root(facts),
-            Change::UnlockKey => cluster::unlock_key(facts),
+            Change::Service { id } => cluster::service(inputs, id),
+            Change::Node { id } => cluster::node(inputs, id),
+            Change::Root => cluster::root(inputs),
+            Change::UnlockKey => cluster::unlock_key(inputs),
             Change::DiskKeys { order } => {
-                cluster::disk_keys(facts, *order, "every manager has a new disk key; the old keys are destroyed")
+                cluster::disk_keys(inputs, *order, "every manager has a new disk key; the old keys are destroyed")
             }
         }
     }
 
-    /// The verdict on a change that the view does not have yet.
+    /// Returns the verdict on a change that was accepted, but that the view does not contain yet.
     pub fn accepted() -> Self {
         Self { state: State::UnderWay { patience: PATIENCE }, text: ACCEPTED.to_owned(), notes: Vec::new() }
     }
@@ -95,36 +97,45 @@ impl Verdict {
         Self { text: error.message.clone(), state: State::Failed(error), notes: Vec::new() }
     }
 
-    /// A change that is not complete. Its error is built only once it has stalled, because it may name every task.
-    fn waiting(facts: &Facts<'_>, text: impl Into<String>, patience: Duration, error: impl FnOnce() -> Report) -> Self {
-        if !facts.has_stalled {
+    /// Returns the verdict on an incomplete change: in progress with `text`, or stalled with `error`. The error is
+    /// built only when it is needed, because it may list every task.
+    fn waiting(
+        inputs: &Facts<'_>,
+        text: impl Into<String>,
+        patience: Duration,
+        error: impl FnOnce() -> Report,
+    ) -> Self {
+        if !inputs.has_stalled {
             return Self { state: State::UnderWay { patience }, text: text.into(), notes: Vec::new() };
         }
         let error = error();
         Self { text: error.message.clone(), state: State::Stalled(error), notes: Vec::new() }
     }
 
-    /// Joins the unfinished parts of one change, of which `reached` is done. `None` if there is no such part.
-    fn of_parts(reached: &str, parts: Vec<Self>) -> Option<Self> {
-        let mut clauses = vec![reached.to_owned()];
-        let mut longest = None;
+    /// Combines the verdicts on the parts of one change, or returns `None` if all parts are done. The change is in
+    /// progress while any part is, with a text that starts with `achieved`. Otherwise it is stalled if any part is, and
+    /// else it has failed.
+    fn combine(achieved: &str, parts: Vec<Self>) -> Option<Self> {
+        let mut clauses = vec![achieved.to_owned()];
+        let mut longest_patience = None;
         let mut errors = Vec::new();
-        let mut may_continue = false;
+        let mut is_any_stalled = false;
         for part in parts {
             match part.state {
                 State::UnderWay { patience } => {
                     clauses.push(part.text);
-                    longest = longest.max(Some(patience));
+                    longest_patience = longest_patience.max(Some(patience));
                 }
                 State::Stalled(error) => {
-                    may_continue = true;
+                    is_any_stalled = true;
                     errors.push(error);
                 }
                 State::Failed(error) => errors.push(error),
                 State::Done => {}
             }
         }
-        if let Some(patience) = longest {
+
+        if let Some(patience) = longest_patience {
             return Some(Self { state: State::UnderWay { patience }, text: clauses.join("; "), notes: Vec::new() });
         }
         if errors.is_empty() {
@@ -132,7 +143,7 @@ impl Verdict {
         }
         let error = Report::joined(errors);
         let text = error.message.clone();
-        let state = if may_continue { State::Stalled(error) } else { State::Failed(error) };
+        let state = if is_any_stalled { State::Stalled(error) } else { State::Failed(error) };
         Some(Self { state, text, notes: Vec::new() })
     }
 
@@ -144,7 +155,7 @@ impl Verdict {
         self.notes.iter().any(|note| note.level == NoteLevel::Warning)
     }
 
-    /// The result of a command that ends now. A change that is still under way has not failed.
+    /// Converts the verdict into the result of a command. A change that is still in progress counts as success.
     pub fn into_result(self) -> Result<(), Report> {
         match self.state {
             State::Stalled(error) | State::Failed(error) => Err(error),

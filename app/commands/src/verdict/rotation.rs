@@ -15,26 +15,28 @@ use super::proof::Proof;
 use super::{Facts, PATIENCE, Verdict, leftovers};
 use crate::output::NoteLevel;
 
-/// Only whoever runs a rotation in a Docker Swarm knows the time limits of its services, and reports when one is over.
+/// How long to wait for a rotation in a Docker Swarm. This is practically unlimited, because the process that runs the
+/// rotation knows the time limits of the services, and reports when one is exceeded.
 const SWARM_PATIENCE: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// How long replaced tasks may take to stop and to confirm the erasure of an old value.
 const ERASURE_PATIENCE: Duration = Duration::from_secs(30);
-/// How long to wait for an erasure that something is known to hold up.
+/// How long to wait for an erasure if it is already known that something prevents it.
 const HELD_UP_PATIENCE: Duration = Duration::from_secs(2);
 
-pub(super) fn of(facts: &Facts<'_>, id: &str, is_cancelled: bool) -> Verdict {
-    let Some(rotation) = facts.view.rotations.get(id) else {
-        return Verdict::waiting(facts, "the rotation is starting", PATIENCE, || {
+/// Judges the rotation with this id. If the user has cancelled it, a rollback is the successful result.
+pub(super) fn judge(inputs: &Facts<'_>, id: &str, is_cancelled: bool) -> Verdict {
+    let Some(rotation) = inputs.view.rotations.get(id) else {
+        return Verdict::waiting(inputs, "the rotation is starting", PATIENCE, || {
             Report::new(Exit::Timeout, "the managers have not reported the rotation yet")
                 .hint("`wardroom rotation ls` shows its progress")
         });
     };
     if rotations::is_running(rotation) {
-        return running(facts, rotation);
+        return judge_running(inputs, rotation);
     }
-    let v1::Rotation { id, secret_name: name, from, to, message, .. } = rotation;
+    let v1::Rotation { secret_name: name, from, to, .. } = rotation;
     match (rotation.phase(), is_cancelled) {
-        (RotationPhase::Done, false) => delivered(facts, rotation),
+        (RotationPhase::Done, false) => judge_delivered(inputs, rotation),
         (RotationPhase::RolledBack, true) => Verdict::done(format!("{}: version {from} is current again", shown(name))),
         (RotationPhase::Done, true) => {
             let text = format!("the rotation of {name} to version {to} finished before it could be cancelled");
@@ -42,30 +44,36 @@ pub(super) fn of(facts: &Facts<'_>, id: &str, is_cancelled: bool) -> Verdict {
                 "rotate to the old value again, or revoke the new version: wardroom secret revoke {name}@{to}"
             )))
         }
-        (phase, _) => {
-            let text = format!("the rotation of {name} to version {to} did not complete ({}): {message}", phase.word());
-            let mut verdict = Verdict::failed(Report::failure(text).hint(format!(
-                "find the cause with `wardroom rotation inspect {id}` and `wardroom secret holders {name}`, then \
-                 rotate again"
-            )));
-            if let Some(back) = rotations::way_back(rotation) {
-                verdict.note(NoteLevel::Note, back);
-            }
-            if rotation.erases_old && secrets::is_encrypted(facts.view, &rotation.secret_id, *from) {
-                verdict.note(NoteLevel::Warning, format!("v{from} was not erased"));
-            }
-            verdict
-        }
+        _ => judge_failed(inputs, rotation),
     }
 }
 
-fn running(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
-    let view = facts.view;
+/// Judges a rotation that has failed, or that was rolled back although nobody cancelled it.
+fn judge_failed(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
+    let v1::Rotation { id, secret_name: name, from, to, message, .. } = rotation;
+    let phase = rotation.phase().word();
+    let text = format!("the rotation of {name} to version {to} did not complete ({phase}): {message}");
+    let mut verdict = Verdict::failed(Report::failure(text).hint(format!(
+        "find the cause with `wardroom rotation inspect {id}` and `wardroom secret holders {name}`, then \
+         rotate again"
+    )));
+    if let Some(rollback_note) = rotations::way_back(rotation) {
+        verdict.note(NoteLevel::Note, rollback_note);
+    }
+    if rotation.erases_old && secrets::is_encrypted(inputs.view, &rotation.secret_id, *from) {
+        verdict.note(NoteLevel::Warning, format!("v{from} was not erased"));
+    }
+    verdict
+}
+
+/// Judges a rotation that has not ended. If it is paused or blocked, it counts as stalled at once.
+fn judge_running(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
+    let view = inputs.view;
     let v1::Rotation { secret_name: name, from, to, message, .. } = rotation;
-    let progress = progress(view, rotation);
     if rotation.paused {
+        let progress = progress_text(view, rotation);
         let text = format!("the rotation of {name} to version {to} is paused{}: {progress}", reason_suffix(rotation));
-        return Verdict::waiting(facts, &text, Duration::ZERO, || {
+        return Verdict::waiting(inputs, &text, Duration::ZERO, || {
             Report::failure(&text).hint(format!(
                 "continue with `wardroom rotation resume {name}`, or run `wardroom rotation cancel {name}` to \
                  return to version {from}"
@@ -74,27 +82,19 @@ fn running(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
     }
     if let Some(service) = rotations::blocking_service(rotation) {
         let text = format!("version {to} of {name} was created, but its rotation is blocked: {message}");
-        return Verdict::waiting(facts, &text, Duration::ZERO, || {
+        return Verdict::waiting(inputs, &text, Duration::ZERO, || {
             Report::new(Exit::Timeout, &text).hint(format!(
                 "the rotation continues after you fix the service with `wardroom service update` or run `wardroom \
                  service rollback {service}`"
             ))
         });
     }
+
     let leader_runs_it = Capabilities::of(view).runs_rotations;
-    let mut services = rotation.services.iter().filter_map(|part| view.services.get(&part.service_id));
-    // The one task that syncs a Docker Swarm has its file at once. The message says how far the Swarm is.
-    let has_report = (!leader_runs_it || services.any(swarm::syncs)) && !message.is_empty();
-    let progress = if has_report { message.clone() } else { progress };
-    let text = match rotation.phase() {
-        RotationPhase::RollingBack => {
-            format!("rolling {} back to v{from}: {}", shown(name), going_back(view, rotation))
-        }
-        _ => format!("rotating {} to v{to}: {progress}", shown(name)),
-    };
-    let patience = if leader_runs_it { patience(view, rotation) } else { SWARM_PATIENCE };
-    let mut verdict = Verdict::waiting(facts, text, patience, || stalled_error(view, rotation));
-    // A command waits for minutes then, which must not look like a hang in a log.
+    let patience = if leader_runs_it { stall_timeout(view, rotation) } else { SWARM_PATIENCE };
+    let mut verdict =
+        Verdict::waiting(inputs, running_text(view, rotation), patience, || stalled_error(view, rotation));
+    // The command may now wait for minutes, and without a note that would look like a hang in a log.
     if let Some(cause) = rotations::blocked_in_swarm(rotation)
         && !leader_runs_it
     {
@@ -103,108 +103,163 @@ fn running(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
     verdict
 }
 
-/// Judges a rotation whose tasks all have the new version.
-fn delivered(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
-    let view = facts.view;
+/// Formats the progress line of a running rotation or of its rollback.
+fn running_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
+    let v1::Rotation { secret_name: name, from, to, message, .. } = rotation;
+    if rotation.phase() == RotationPhase::RollingBack {
+        return format!("rolling {} back to v{from}: {}", shown(name), rollback_text(view, rotation));
+    }
+    // If a Docker Swarm is involved, the rotation's message has the real progress. The count of tasks would include
+    // only the one task that syncs the Swarm, which gets its file at once.
+    let mut services = rotation.services.iter().filter_map(|progress| view.services.get(&progress.service_id));
+    let involves_swarm = !Capabilities::of(view).runs_rotations || services.any(swarm::syncs);
+    let progress = if involves_swarm && !message.is_empty() { message.clone() } else { progress_text(view, rotation) };
+    format!("rotating {} to v{to}: {progress}", shown(name))
+}
+
+/// Judges a rotation whose tasks all have the new version. It may still have to erase the old value.
+fn judge_delivered(inputs: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
+    let view = inputs.view;
     let v1::Rotation { secret_id, from, to, .. } = rotation;
-    let version = view.secrets.get(secret_id).and_then(|secret| secret.version(*to));
-    let version_name = version.map(|version| format!(" ({})", version.name)).unwrap_or_default();
-    let current = format!("{}: version {to} is current{version_name}", shown(&rotation.secret_name));
-    let capabilities = Capabilities::of(view);
-    let erases = rotation.erases_old && *from > 0;
-    let mut unfinished = None;
-    if erases {
-        // The value is kept for as long as it works, so that is the cause to report.
-        let part =
-            leftovers::withdrawal(facts, secret_id, *from, &current).or_else(|| erasure(facts, rotation, &current));
-        unfinished = Verdict::of_parts(&current, Vec::from_iter(part));
-    }
-    if let Some(verdict) = unfinished.take_if(|verdict| verdict.is_under_way()) {
-        return verdict;
-    }
-    let proof = Proof::of_version(view, secret_id, *to);
-    let mut verdict = unfinished.unwrap_or_else(|| {
-        let is_erased = erases && Erasure::after_rotation(view, rotation).is_complete();
-        let ending = if is_erased { format!("; v{from} is erased") } else { String::new() };
-        Verdict::done(format!("{current}, {}{ending}", proof.verified_text()))
+    let achieved = current_version_text(view, rotation);
+    let erases_old = rotation.erases_old && *from > 0;
+    let cleanup = if erases_old { unfinished_cleanup(inputs, rotation, &achieved) } else { None };
+    let cleanup_failure = match cleanup {
+        Some(verdict) if verdict.is_under_way() => return verdict,
+        stalled_or_failed => stalled_or_failed,
+    };
+
+    let delivery = Proof::of_version(view, secret_id, *to);
+    let mut verdict = cleanup_failure.unwrap_or_else(|| {
+        let is_erased = erases_old && Erasure::after_rotation(view, rotation).is_complete();
+        let erased = if is_erased { format!("; v{from} is erased") } else { String::new() };
+        Verdict::done(format!("{achieved}, {}{erased}", delivery.verified_text()))
     });
-    if let Some(text) = proof.unreachable_text() {
+
+    let capabilities = Capabilities::of(view);
+    if let Some(text) = delivery.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);
     }
     if !capabilities.runs_rotations && !rotation.message.is_empty() {
         verdict.note(NoteLevel::Warning, &rotation.message);
     }
-    if erases && capabilities.confirms_erasures {
-        leftovers::warn(&mut verdict, facts, secret_id, *from);
+    if erases_old && capabilities.confirms_erasures {
+        leftovers::add_warnings(&mut verdict, inputs, secret_id, *from);
         note_kept_versions(&mut verdict, view, rotation);
     }
     verdict
 }
 
-/// Judges the erasure of the value that the rotation has replaced. `None` once nothing is left to wait for.
-fn erasure(facts: &Facts<'_>, rotation: &v1::Rotation, current: &str) -> Option<Verdict> {
-    let view = facts.view;
+/// Says that the new version is current, and gives the name of the version if the view has it.
+fn current_version_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
+    let text = format!("{}: version {} is current", shown(&rotation.secret_name), rotation.to);
+    if let Some(secret) = view.secrets.get(&rotation.secret_id)
+        && let Some(version) = secret.version(rotation.to)
+    {
+        return format!("{text} ({})", version.name);
+    }
+    text
+}
+
+/// Judges the withdrawal and then the erasure of the old value. Returns `None` once both are complete. `achieved` says
+/// what has succeeded so far.
+fn unfinished_cleanup(inputs: &Facts<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
+    // The old value is kept for as long as its credential works, so an unfinished withdrawal is the cause to report.
+    let part = match leftovers::unfinished_withdrawal(inputs, &rotation.secret_id, rotation.from, achieved) {
+        Some(withdrawal) => withdrawal,
+        None => unfinished_erasure(inputs, rotation, achieved)?,
+    };
+    Verdict::combine(achieved, vec![part])
+}
+
+/// Judges the erasure of the value that the rotation has replaced. Returns `None` once nothing is left to wait for or
+/// to report. `achieved` says what has succeeded so far.
+fn unfinished_erasure(inputs: &Facts<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
+    let view = inputs.view;
     let name = &rotation.secret_name;
-    let left = Erasure::after_rotation(view, rotation);
-    // On a Docker Swarm, the rotation itself has removed the old version.
+    let remaining = Erasure::after_rotation(view, rotation);
+    // A Docker Swarm confirms no erasures. There, the rotation itself has removed the old version.
     let confirms_erasures = Capabilities::of(view).confirms_erasures;
-    if left.stored.contains(&rotation.to) && confirms_erasures {
+    if remaining.stored.contains(&rotation.to) && confirms_erasures {
         let text =
-            format!("{current}, but this version has the same value as the old one, so that value was not erased");
+            format!("{achieved}, but this version has the same value as the old one, so that value was not erased");
         let hint = format!("rotate to a different value: wardroom secret rotate --erase-old {name}");
         return Some(Verdict::failed(Report::failure(text).hint(hint)));
     }
-    let oldest = left.versions.first()?;
-    let versions = format!("{} {}", left.version_names(), if left.versions.len() == 1 { "is" } else { "are" });
-    let mut lost = None;
-    if !left.lost.is_empty() {
-        let done = format!("{current}, and {versions} replaced");
-        lost = Some(leftovers::lost(&done, &format!("{name}@{oldest}"), &left.lost));
+
+    let oldest = remaining.versions.first()?;
+    let verb = if remaining.versions.len() == 1 { "is" } else { "are" };
+    let versions_are = format!("{} {verb}", remaining.version_names());
+    let lost_copies_error = if remaining.lost.is_empty() {
+        None
+    } else {
+        let replaced = format!("{achieved}, and {versions_are} replaced");
+        Some(leftovers::lost(&replaced, &format!("{name}@{oldest}"), &remaining.lost))
+    };
+    let is_in_progress = confirms_erasures && (!remaining.stored.is_empty() || !remaining.pending.is_empty());
+    if !is_in_progress {
+        return lost_copies_error.map(Verdict::failed);
     }
-    if !confirms_erasures || (left.stored.is_empty() && left.pending.is_empty()) {
-        return lost.map(Verdict::failed);
-    }
-    let secret = view.secrets.get(&rotation.secret_id);
+
+    let (condition, patience) = erasure_condition(inputs, &rotation.secret_id, &remaining);
+    Some(Verdict::waiting(inputs, format!("{versions_are} kept until {condition}"), patience, || {
+        let text = format!("{achieved}, but {versions_are} not erased yet: the old value is kept until {condition}");
+        let hint = format!("the erasure continues; follow it with `wardroom secret holders {name}`");
+        let mut errors = vec![Report::new(Exit::Timeout, text).hint(hint)];
+        if let Some(error) = lost_copies_error {
+            errors.push(error);
+        }
+        Report::joined(errors)
+    }))
+}
+
+/// Returns what must happen before an old value is erased, worded to follow "kept until", and how long to wait for it.
+fn erasure_condition(inputs: &Facts<'_>, secret_id: &str, remaining: &Erasure) -> (String, Duration) {
+    let secret = inputs.view.secrets.get(secret_id);
     let mut obstacles = BTreeSet::new();
     if let Some(secret) = secret {
-        obstacles.extend(left.versions.iter().flat_map(|old| old_values::obstacles(view, secret, *old, facts.now_ms)));
+        for &version in &remaining.versions {
+            obstacles.extend(old_values::obstacles(inputs.view, secret, version, inputs.now_ms));
+        }
     }
-    let until = if !obstacles.is_empty() {
-        old_values::all(&obstacles)
-    } else if !left.pending.is_empty() {
-        format!("its erasure is confirmed by {}", copies::list(&Vec::from_iter(left.pending)))
+    if !obstacles.is_empty() {
+        return (old_values::all(&obstacles), HELD_UP_PATIENCE);
+    }
+
+    let condition = if !remaining.pending.is_empty() {
+        format!("its erasure is confirmed by {}", copies::list(&Vec::from_iter(remaining.pending.clone())))
     } else if secret.is_some_and(|secret| secret.retire_hook.is_some()) {
         "its retire hook has run, which happens only when no program can still use the value".to_owned()
     } else {
         "nothing needs it".to_owned()
     };
-    let patience = if obstacles.is_empty() { ERASURE_PATIENCE } else { HELD_UP_PATIENCE };
-    Some(Verdict::waiting(facts, format!("{versions} kept until {until}"), patience, || {
-        let text = format!("{current}, but {versions} not erased yet: the old value is kept until {until}");
-        let hint = format!("the erasure continues; follow it with `wardroom secret holders {name}`");
-        Report::joined(std::iter::once(Report::new(Exit::Timeout, text).hint(hint)).chain(lost).collect())
-    }))
+    (condition, ERASURE_PATIENCE)
 }
 
-/// Names the earlier versions with other values, which stay for a rollback.
+/// Adds a note if earlier versions have other values, which the rotation does not erase and which allow a rollback.
 fn note_kept_versions(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::Rotation) {
     let Some(secret) = view.secrets.get(&rotation.secret_id) else { return };
-    let mut going = Erasure::after_rotation(view, rotation).versions;
-    going.extend(credentials::unfinished(secret).iter().map(|credential| credential.version));
-    let earlier = secret.versions.iter().filter(|version| version.number < rotation.to && version.has_value());
-    let kept: Vec<u32> = earlier.map(|version| version.number).filter(|number| !going.contains(number)).collect();
-    if !kept.is_empty() {
+    let mut being_erased = Erasure::after_rotation(view, rotation).versions;
+    being_erased.extend(credentials::unfinished(secret).iter().map(|credential| credential.version));
+    let kept_versions: Vec<u32> = secret
+        .versions
+        .iter()
+        .filter(|version| version.number < rotation.to && version.has_value())
+        .map(|version| version.number)
+        .filter(|number| !being_erased.contains(number))
+        .collect();
+    if !kept_versions.is_empty() {
         let text = format!(
             "other earlier values are kept for rollback ({}); to destroy them, run `wardroom secret prune --keep 0 {}`",
-            secrets::version_names(kept),
+            secrets::version_names(kept_versions),
             shown(&secret.name)
         );
         verdict.note(NoteLevel::Note, text);
     }
 }
 
-/// The service with the longest step determines how long to wait for progress.
-fn patience(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
+/// Returns how long the rotation may go without progress. Normally, that is the longest step of any of its services.
+fn stall_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
     match RotationMessage::parse(&rotation.message) {
         Some(RotationMessage::SwarmNotSynced { .. } | RotationMessage::SwarmBlocked { .. }) => return PATIENCE,
         Some(RotationMessage::SwarmBusy { .. }) => return SWARM_PATIENCE,
@@ -214,12 +269,15 @@ fn patience(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
         let service = view.services.get(&progress.service_id)?;
         service.spec.as_ref()
     });
-    let longest_ms = specs.map(service_status::longest_step_ms).max();
-    longest_ms.map_or(PATIENCE, Duration::from_millis)
+    match specs.map(service_status::longest_step_ms).max() {
+        Some(longest_ms) => Duration::from_millis(longest_ms),
+        None => PATIENCE,
+    }
 }
 
-/// `1 of 4 tasks updated, 0 stable`. Tasks that have the new file but may still be replaced are counted separately.
-fn progress(view: &ClusterView, rotation: &v1::Rotation) -> String {
+/// Counts the updated tasks, as in `1 of 4 tasks updated, 0 stable`. Tasks that have the new file but may still be
+/// replaced are counted separately.
+fn progress_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     let rotations::Progress { done, monitored, tasks } = rotations::progress(view, rotation);
     let updated = format!("{} of {} updated", format::number(done), format::count(tasks, "task"));
     if monitored > 0 {
@@ -228,29 +286,34 @@ fn progress(view: &ClusterView, rotation: &v1::Rotation) -> String {
     format!("{updated}, {} stable", format::number(rotations::count(rotation).settled.min(done)))
 }
 
-/// The cause of a rollback, and how many tasks still have the new version.
-fn going_back(view: &ClusterView, rotation: &v1::Rotation) -> String {
+/// Describes the cause of a rollback, and how many tasks still have the new version.
+fn rollback_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     let cause = format::with_hostnames(view, rotations::cause(rotation));
     format!("{cause}; {} left", format::count(rotations::count(rotation).verified, "task"))
 }
 
+/// Returns the name of the rotation's phase, followed by `, paused` if it is paused.
+// RENAME: phase_text
 pub fn phase(rotation: &v1::Rotation) -> String {
     let phase = rotation.phase().word();
     if rotations::is_paused(rotation) { format!("{phase}, paused") } else { phase.to_owned() }
 }
 
+/// Returns the rotation's message as ` (MESSAGE)`, or an empty text if it has none.
 fn reason_suffix(rotation: &v1::Rotation) -> String {
     if rotation.message.is_empty() { String::new() } else { format!(" ({})", rotation.message) }
 }
 
+/// Returns the error for a rotation that has stopped making progress, which says what it is waiting for.
 fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
     if let Some(node) = rotations::blocking_node(view, rotation) {
         let text = format!("the rollback is waiting for {}, which is down, to erase its files", node.hostname);
         return Report::new(Exit::Timeout, text)
             .hint("the rollback finishes when that node is back online or is removed");
     }
+
     let name = &rotation.secret_name;
-    // The one task of a sync says nothing about the tasks of its Docker Swarm.
+    // If a synced Docker Swarm holds up the rotation, only the message says why. The sync task's own state does not.
     if let Some(RotationMessage::SwarmNotSynced { .. } | RotationMessage::SwarmBlocked { .. }) =
         RotationMessage::parse(&rotation.message)
     {
@@ -260,10 +323,11 @@ fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
             rotation.from
         ));
     }
+
     let capabilities = Capabilities::of(view);
-    let progress = progress(view, rotation);
-    let proof = Proof::of_version(view, &rotation.secret_id, rotation.to);
-    let waiting = format!("{}{}", proof.waiting_text(), reason_suffix(rotation));
+    let progress = progress_text(view, rotation);
+    let delivery = Proof::of_version(view, &rotation.secret_id, rotation.to);
+    let waiting = format!("{}{}", delivery.waiting_text(), reason_suffix(rotation));
     let verb = if capabilities.verifies_deliveries { "have confirmed it" } else { "have received it" };
     let hint = if capabilities.runs_rotations {
         format!("the rotation continues; follow it with `wardroom rotation inspect {}`", rotation.id)

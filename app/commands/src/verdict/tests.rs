@@ -21,7 +21,8 @@ fn cluster(versions: &[VersionState], file: FileRecordState) -> ClusterView {
         ..testing::version(number, *state)
     };
     let versions: Vec<Version> = (1..).zip(versions).map(version).collect();
-    let current = versions.iter().find(|it| it.state() == VersionState::Current).map_or(0, |it| it.number);
+    let current =
+        versions.iter().find(|version| version.state() == VersionState::Current).map_or(0, |version| version.number);
     view.secrets.insert("x".into(), Secret { current, versions, ..testing::secret("x", "db") });
     let grant = testing::grant("x", "db");
     let spec = ServiceSpec { grants: vec![grant], ..testing::spec("web", 4) };
@@ -89,8 +90,8 @@ fn a_revocation_warns_of_a_running_reader_and_of_a_backup() {
 #[test]
 fn unreadable_records_are_no_proof_that_no_backup_has_the_value() {
     let view = cluster(&[VersionState::Destroyed], FileRecordState::Erased);
-    let facts = Facts { view: &view, records: Err("no leader"), now_ms: 10_000, has_stalled: false };
-    let verdict = Verdict::of(&revocation(), 9, &facts);
+    let inputs = Facts { view: &view, records: Err("no leader"), now_ms: 10_000, has_stalled: false };
+    let verdict = Verdict::of(&revocation(), 9, &inputs);
     assert_eq!(verdict.notes[2].text, "cannot determine which backups contain the value: no leader");
 }
 
