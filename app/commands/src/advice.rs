@@ -1,4 +1,5 @@
-//! Adds the options that selected the cluster to the command lines in advice, so that those reach the same cluster.
+//! Adds the options that selected the cluster, such as `--context prod`, to the command lines that hints and notes
+//! suggest. A suggested command then runs on the same cluster as the command that printed it.
 
 use std::borrow::Cow;
 
@@ -6,18 +7,20 @@ use crate::arguments::Selection;
 use crate::command::Command;
 
 const PROGRAM: &str = "wardroom ";
-/// Commands that take no cluster, or start one.
+/// The commands that do not connect to a cluster, or that start their own.
 const WITHOUT_CLUSTER: [&str; 5] = ["context", "daemon", "demo", "help", "settings"];
-/// Commands for the managers of this machine. They accept only a socket.
+/// The commands that act on the managers of this machine. They can connect only through a local socket.
 const LOCAL: [&str; 7] =
     ["backup restore", "swarm info", "swarm init", "swarm join ", "swarm leave", "swarm lock", "swarm unlock"];
 
-/// Adds the options that have selected the cluster. The default has none, as when a variable or the current context
-/// selects it, because that holds for the next command, too.
+/// Completes suggested command lines with the options that selected the cluster. There are no such options if an
+/// environment variable or the current context selected it, because those also apply to the next command.
 ///
-/// It works on finished text, because managers send advice too, and they do not know how they were reached.
+/// The options are inserted into finished text, because managers send hints too, and a manager does not know how the
+/// client has reached it.
 #[derive(Clone, Debug, Default)]
 pub struct Advice {
+    /// The options as they are typed in a shell, such as `--context prod`.
     options: String,
     /// Whether the options only work with the caller's own bundle.
     needs_bundle: bool,
@@ -28,13 +31,20 @@ pub struct Advice {
 
 impl Advice {
     pub fn new(selection: &Selection, commands: &'static [Command]) -> Self {
-        let bundle = selection.bundle.as_ref().map(|path| path.display().to_string());
-        let given =
-            [("--host", selection.host.clone()), ("--context", selection.context.clone()), ("--bundle", bundle)];
-        let given = given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(&value?))));
+        let mut options = Vec::new();
+        if let Some(host) = &selection.host {
+            options.push(format!("--host {}", quoted(host)));
+        }
+        if let Some(context) = &selection.context {
+            options.push(format!("--context {}", quoted(context)));
+        }
+        if let Some(bundle) = &selection.bundle {
+            options.push(format!("--bundle {}", quoted(&bundle.display().to_string())));
+        }
+
         let host = quoted(selection.host.as_deref().unwrap_or_default());
         Self {
-            options: given.collect::<Vec<_>>().join(" "),
+            options: options.join(" "),
             needs_bundle: selection.bundle.is_some() || host.starts_with("wardroom:"),
             is_socket: host.starts_with("unix:"),
             commands,
@@ -42,52 +52,63 @@ impl Advice {
     }
 
     /// Adds the options to each command line in the text that needs them.
+    // RENAME: add_options
     pub fn complete(&self, text: &str) -> String {
         let options = &self.options;
         if options.is_empty() {
             return text.to_owned();
         }
+
         let mut completed = String::with_capacity(text.len() + options.len());
-        let mut rest = text;
-        while let Some(at) = rest.find(PROGRAM) {
-            let (before, line) = rest.split_at(at + PROGRAM.len());
-            let is_word = before[..at].chars().next_back().is_none_or(|last| " \n`(\"".contains(last));
+        let mut unread = text;
+        while let Some(position) = unread.find(PROGRAM) {
+            let (before, after) = (&unread[..position], &unread[position + PROGRAM.len()..]);
             completed.push_str(before);
-            // The first line of a bundle is quoted in errors, and is no command.
-            let is_command = is_word && !before[..at].ends_with("# ");
-            // An admin does not connect with the bundle of the one who asks for help, and cannot without one.
-            let clause = before.rsplit([';', '\n']).next().unwrap_or_default();
-            let is_for_another = self.needs_bundle && clause.contains("an admin");
-            if is_command && !is_for_another && self.needs_options(line) {
+            completed.push_str(PROGRAM);
+            // An admin whom the user asks for help does not have the user's bundle.
+            let is_for_another_user = self.needs_bundle && last_clause(before).contains("an admin");
+            if can_precede_command(before) && !is_for_another_user && self.needs_options(after) {
                 completed.push_str(options);
                 completed.push(' ');
             }
-            rest = line;
+            unread = after;
         }
-        completed.push_str(rest);
+        completed.push_str(unread);
         completed
     }
 
-    /// `line` follows the program's name.
+    /// Whether `line`, the text after the program's name, starts with a command that can use the options.
     fn needs_options(&self, line: &str) -> bool {
-        let word = line.split(|character: char| !character.is_ascii_alphanumeric() && character != '-').next();
-        let word = word.unwrap_or_default();
+        let mut words = line.split(|character: char| !character.is_ascii_alphanumeric() && character != '-');
+        let first_word = words.next().unwrap_or_default();
         let is_command = self
             .commands
             .iter()
-            .any(|command| command.noun == word || (command.noun.is_empty() && command.verb == word));
+            .any(|command| command.noun == first_word || (command.noun.is_empty() && command.verb == first_word));
         let is_local = LOCAL.iter().any(|local| line.starts_with(local)) && !line.starts_with("swarm unlock-key");
-        is_command && !WITHOUT_CLUSTER.contains(&word) && (!is_local || self.is_socket)
+        is_command && !WITHOUT_CLUSTER.contains(&first_word) && (!is_local || self.is_socket)
     }
 }
 
-/// Quotes a word for a shell, if necessary.
-pub fn quoted(word: &str) -> Cow<'_, str> {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_=,.:/@%+".contains(&byte);
-    if !word.is_empty() && word.bytes().all(plain) {
-        return Cow::Borrowed(word);
+/// Whether the program's name starts a command line when it directly follows `text`.
+fn can_precede_command(text: &str) -> bool {
+    let ends_at_word_boundary = text.chars().next_back().is_none_or(|last| " \n`(\"".contains(last));
+    // Errors quote the first line of a bundle, which is a comment that starts with the program's name.
+    ends_at_word_boundary && !text.ends_with("# ")
+}
+
+/// Returns the text after the last semicolon or line break.
+fn last_clause(text: &str) -> &str {
+    text.rsplit([';', '\n']).next().unwrap_or_default()
+}
+
+/// Quotes an argument for a shell, unless it contains only characters that are safe without quotes.
+pub fn quoted(argument: &str) -> Cow<'_, str> {
+    let is_safe = argument.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_=,.:/@%+".contains(&byte));
+    if is_safe && !argument.is_empty() {
+        return Cow::Borrowed(argument);
     }
-    shlex::try_quote(word).unwrap_or_default()
+    shlex::try_quote(argument).unwrap_or_default()
 }
 
 #[cfg(test)]

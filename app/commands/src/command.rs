@@ -6,7 +6,7 @@ pub struct Command {
     /// Empty for commands without a noun (`demo`, `status`).
     pub noun: &'static str,
     pub verb: &'static str,
-    /// The alias, or empty.
+    /// Another name for the verb, such as `list` for `ls`, or empty for none.
     pub alias: &'static str,
     /// One sentence that starts with a verb, without a full stop, in at most 72 characters.
     pub help: &'static str,
@@ -22,9 +22,9 @@ pub struct Command {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Review {
     None,
-    /// It has `--plan`.
+    /// The command accepts `--plan`.
     Plan,
-    /// It has `--plan`, and may ask unless `--yes` is given.
+    /// The command accepts `--plan`, and may ask for confirmation unless `--yes` is given.
     PlanAndPrompt,
 }
 
@@ -33,12 +33,12 @@ pub enum Review {
 pub enum Changes {
     Never,
     Always,
-    /// Only with this option.
+    /// The command changes the cluster only if the flag with this id is set.
     With(&'static str),
 }
 
 impl Command {
-    /// `secret create`, or `status`.
+    /// Returns the command as the user types it, such as `secret create` or `status`.
     pub fn path(&self) -> String {
         format!("{} {}", self.noun, self.verb).trim().to_owned()
     }
@@ -55,6 +55,7 @@ impl Command {
         self
     }
 
+    /// Marks the command as one that changes the cluster, which also gives it `--plan`.
     #[must_use]
     pub const fn changing(mut self) -> Self {
         self.changes = Changes::Always;
@@ -67,17 +68,20 @@ impl Command {
         self
     }
 
+    /// Marks the command as one that may ask for confirmation, which gives it `--plan` and `--yes`.
     #[must_use]
     pub const fn asking(self) -> Self {
         self.review(Review::PlanAndPrompt)
     }
 
+    /// Marks the command as one that destroys something permanently.
     #[must_use]
     pub const fn destroying(mut self) -> Self {
         self.destroys = true;
         self
     }
 
+    /// Marks the command as one that changes the cluster only if the flag `option` is set.
     #[must_use]
     pub const fn changing_with(mut self, option: &'static str) -> Self {
         self.changes = Changes::With(option);
@@ -94,6 +98,7 @@ pub struct NounHelp {
     pub page: &'static str,
 }
 
+/// Returns the row of a read-only command without an alias or a console key. The methods of [`Command`] change that.
 #[must_use]
 pub const fn command(noun: &'static str, verb: &'static str, help: &'static str) -> Command {
     Command { noun, verb, alias: "", help, key: "", changes: Changes::Never, review: Review::None, destroys: false }

@@ -1,4 +1,5 @@
-//! Says what to type when an object exists, is missing or is in use. No step destroys more than the refused command.
+//! Builds the hint for an object that exists already, is missing or is in use. A hint never suggests a command that
+//! destroys more than the refused command would have.
 
 use wardroom_api::{Condition, ObjectKind, Obstacle};
 use wardroom_report::Report;
@@ -6,11 +7,12 @@ use wardroom_spec::did_you_mean;
 
 use crate::advice::quoted;
 
-/// How many of an object's users get a command line of their own.
+/// A hint for an object in use shows a command line for at most this many of its users.
 const USERS_MAX: usize = 3;
 
-/// What is known besides the error. All of it is optional.
+/// Optional information about the cluster and the refused command, which makes a hint more specific.
 #[derive(Debug, Default)]
+// RENAME: HintContext
 pub struct Surroundings {
     /// The names of the objects of the obstacle's kind.
     pub names: Vec<String>,
@@ -20,14 +22,15 @@ pub struct Surroundings {
     pub value: Option<String>,
 }
 
-pub fn next_step(obstacle: &Obstacle, known: &Surroundings) -> String {
+/// Returns the hint that tells the user how to get past an obstacle.
+pub fn next_step(obstacle: &Obstacle, context: &Surroundings) -> String {
     let Obstacle { kind, condition, .. } = obstacle;
     let name = quoted(&obstacle.name);
     match condition {
-        Condition::Exists => format!("choose another name, or {}", change_existing(*kind, &name, known)),
-        Condition::Missing => find_missing(obstacle, known),
-        Condition::MissingVersion => list_versions(*kind, &name),
-        Condition::UsedBy(users) => release(*kind, &name, users),
+        Condition::Exists => format!("choose another name, or {}", change_existing_hint(*kind, &name, context)),
+        Condition::Missing => missing_hint(obstacle, context),
+        Condition::MissingVersion => list_versions_hint(*kind, &name),
+        Condition::UsedBy(users) => in_use_hint(*kind, &name, users),
         Condition::KeptForRollback(services) => {
             format!("try again when the update has ended; `wardroom service ps {}` shows it", services.join(" "))
         }
@@ -41,7 +44,9 @@ pub fn next_step(obstacle: &Obstacle, known: &Surroundings) -> String {
     }
 }
 
-/// For an error that has got no next step, such as that of a runner, which cannot list any objects.
+/// Adds a general hint to an error about an obstacle, unless it has one. This is for callers that cannot list objects
+/// to find a better hint, such as a runner.
+// RENAME: with_default_hint
 pub fn or_next_step(report: Report) -> Report {
     match report.message.lines().find_map(Obstacle::of) {
         Some(obstacle) if report.hint.is_none() => report.hint(next_step(&obstacle, &Surroundings::default())),
@@ -49,13 +54,14 @@ pub fn or_next_step(report: Report) -> Report {
     }
 }
 
-/// The first word of the commands for this kind.
+/// Returns the noun of the commands that manage this kind of object.
 fn noun(kind: ObjectKind) -> &'static str {
     if kind == ObjectKind::Receiver { "alert" } else { kind.word() }
 }
 
-fn change_existing(kind: ObjectKind, name: &str, known: &Surroundings) -> String {
-    let value = known.value.as_deref().unwrap_or("-");
+/// Says how to change or use the existing object, instead of creating one with the same name.
+fn change_existing_hint(kind: ObjectKind, name: &str, context: &Surroundings) -> String {
+    let value = context.value.as_deref().unwrap_or("-");
     let list = format!("`wardroom {} ls`", noun(kind));
     match kind {
         ObjectKind::Secret => format!("give it a new value with `wardroom secret rotate {name} {value}`"),
@@ -78,57 +84,69 @@ fn change_existing(kind: ObjectKind, name: &str, known: &Surroundings) -> String
     }
 }
 
-fn find_missing(Obstacle { kind, name, .. }: &Obstacle, known: &Surroundings) -> String {
+/// Suggests what the user may have meant by a name that does not exist, or else how to create the object.
+fn missing_hint(Obstacle { kind, name, .. }: &Obstacle, context: &Surroundings) -> String {
     let list = format!("`wardroom {} ls` lists all {}s", noun(*kind), kind.word());
     if matches!(kind, ObjectKind::Secret | ObjectKind::Config)
-        && let Some(step) = find_version(*kind, name, &known.names)
+        && let Some(hint) = version_suffix_hint(*kind, name, &context.names)
     {
-        return step;
+        return hint;
     }
     if name.contains('*') {
         return format!("this command takes names, not patterns; {list}");
     }
-    if known.namesake == Some(ObjectKind::Operator) {
+    if context.namesake == Some(ObjectKind::Operator) {
         return format!("{name} is an operator, and `wardroom operator inspect {name}` shows its access; {list}");
     }
-    if let Some(other) = known.namesake {
+    if let Some(other) = context.namesake {
         return format!("{name} is a {}, which `wardroom {} ls` shows; {list}", other.word(), noun(other));
     }
-    if let Some(near) = similar_name(name, &known.names) {
-        return format!("did you mean {near}? {list}");
+    if let Some(suggestion) = similar_name(name, &context.names) {
+        return format!("did you mean {suggestion}? {list}");
     }
-    match creation(*kind, name) {
+    match create_command(*kind, name) {
         Some(command) => format!("{list}; to add one, run `{command}`"),
         None => list,
     }
 }
 
-/// For a name that ends in a version. The most similar name would be that of the whole secret, which `secret revoke
-/// db:1` does not mean.
-fn find_version(kind: ObjectKind, name: &str, names: &[String]) -> Option<String> {
-    let (typed, version) = name.split_once(['@', ':', '#']).or_else(|| name.rsplit_once("_v"))?;
-    let number = version.trim_start_matches('v').parse::<u32>().ok();
-    let exists = names.iter().any(|known| known == typed);
-    if exists && name.contains('@') {
-        return Some(format!("this command does not take a version after @; {}", list_versions(kind, typed)));
+/// Returns the hint for a name with a version suffix, such as `db:1` or `db_v1`. Suggesting the most similar name would
+/// be dangerous here: `secret revoke db:1` must not lead the user to revoke all of `db`.
+fn version_suffix_hint(kind: ObjectKind, name: &str, names: &[String]) -> Option<String> {
+    let (base_name, version) = match name.split_once(['@', ':', '#']) {
+        Some(parts) => parts,
+        None => name.rsplit_once("_v")?,
+    };
+    let base_exists = names.iter().any(|existing| existing == base_name);
+    if base_exists && name.contains('@') {
+        return Some(format!("this command does not take a version after @; {}", list_versions_hint(kind, base_name)));
     }
-    let whole = if exists { typed } else { similar_name(typed, names)? };
-    Some(format!("did you mean {whole}@{}? {}", number?, list_versions(kind, whole)))
+
+    let number: u32 = version.trim_start_matches('v').parse().ok()?;
+    let suggestion = if base_exists { base_name } else { similar_name(base_name, names)? };
+    Some(format!("did you mean {suggestion}@{number}? {}", list_versions_hint(kind, suggestion)))
 }
 
-/// A mistyped name, or one without the prefix of its stack or environment.
-fn similar_name<'a>(wanted: &str, names: &'a [String]) -> Option<&'a str> {
-    let names = || names.iter().map(String::as_str).filter(|name| *name != wanted);
-    let has_prefix = |name: &&str| name.strip_suffix(wanted).is_some_and(|prefix| prefix.ends_with(['_', '.']));
-    did_you_mean::suggest(wanted, names()).or_else(|| names().find(has_prefix))
+/// Returns the name that the user has probably mistyped, or typed without the prefix of its stack or environment.
+fn similar_name<'a>(typed: &str, names: &'a [String]) -> Option<&'a str> {
+    let mut candidates = names.iter().map(String::as_str).filter(|name| *name != typed);
+    if let Some(name) = did_you_mean::suggest(typed, candidates.clone()) {
+        return Some(name);
+    }
+    candidates.find(|name| name.strip_suffix(typed).is_some_and(|prefix| prefix.ends_with(['_', '.'])))
 }
 
-fn creation(kind: ObjectKind, name: &str) -> Option<String> {
-    let is_inner = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
-    let is_valid = name.starts_with(|first: char| first.is_ascii_alphanumeric())
+/// Whether a new object of this kind could have this name.
+fn is_valid_name(kind: ObjectKind, name: &str) -> bool {
+    let punctuation = if kind == ObjectKind::Secret { "-_." } else { "-_" };
+    name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.ends_with(|last: char| last.is_ascii_alphanumeric())
-        && name.chars().all(|letter| is_inner(letter) || (letter == '.' && kind == ObjectKind::Secret));
-    let name = if is_valid { name } else { "NAME" };
+        && name.chars().all(|character| character.is_ascii_alphanumeric() || punctuation.contains(character))
+}
+
+/// Returns the command line that creates an object with this name, if its kind has such a command.
+fn create_command(kind: ObjectKind, name: &str) -> Option<String> {
+    let name = if is_valid_name(kind, name) { name } else { "NAME" };
     Some(match kind {
         ObjectKind::Secret => format!("wardroom secret create {name} -"),
         ObjectKind::Config => format!("wardroom config create {name} FILE"),
@@ -143,21 +161,26 @@ fn creation(kind: ObjectKind, name: &str) -> Option<String> {
     })
 }
 
-fn list_versions(kind: ObjectKind, name: &str) -> String {
+fn list_versions_hint(kind: ObjectKind, name: &str) -> String {
     let prefix = if kind == ObjectKind::Config { wardroom_api::CONFIG } else { "" };
     format!("`wardroom secret versions {prefix}{name}` lists the versions")
 }
 
-fn release(kind: ObjectKind, name: &str, users: &[String]) -> String {
-    let command = |user: &String| match kind {
-        ObjectKind::Source => format!("`wardroom secret update --rotate-off {user}`"),
-        // Without a team, an operator could access all secrets.
-        ObjectKind::Team => format!("`wardroom operator update {user} --team TEAM`"),
-        _ => format!("`wardroom service update --{}-rm {name} {user}`", kind.word()),
-    };
-    let commands: Vec<String> = users.iter().take(USERS_MAX).map(command).collect();
+/// Lists the commands after which `users` no longer use the object.
+fn in_use_hint(kind: ObjectKind, name: &str, users: &[String]) -> String {
+    let commands: Vec<String> = users.iter().take(USERS_MAX).map(|user| release_command(kind, name, user)).collect();
     let others = if users.len() > USERS_MAX { ", and the same for the others" } else { "" };
     format!("first run {}{others}", commands.join(" and "))
+}
+
+/// Returns the command that stops `user` from using the object.
+fn release_command(kind: ObjectKind, name: &str, user: &str) -> String {
+    match kind {
+        ObjectKind::Source => format!("`wardroom secret update --rotate-off {user}`"),
+        // A member is moved to another team, because an operator without a team can access all secrets.
+        ObjectKind::Team => format!("`wardroom operator update {user} --team TEAM`"),
+        _ => format!("`wardroom service update --{}-rm {name} {user}`", kind.word()),
+    }
 }
 
 #[cfg(test)]
@@ -166,8 +189,8 @@ mod tests {
     use crate::nouns::grammar::COMMANDS;
     use crate::nouns::grammar::mentioned_tests::check;
 
-    fn step(kind: ObjectKind, name: &str, condition: Condition, known: &Surroundings) -> String {
-        next_step(&Obstacle { kind, name: name.to_owned(), condition }, known)
+    fn step(kind: ObjectKind, name: &str, condition: Condition, context: &Surroundings) -> String {
+        next_step(&Obstacle { kind, name: name.to_owned(), condition }, context)
     }
 
     #[test]
@@ -194,8 +217,8 @@ mod tests {
 
     #[test]
     fn a_missing_name_is_compared_with_the_known_ones() {
-        let known = Surroundings { names: vec!["db_password".into(), "shop_key".into()], ..Surroundings::default() };
-        let missing = |name| step(ObjectKind::Secret, name, Condition::Missing, &known);
+        let context = Surroundings { names: vec!["db_password".into(), "shop_key".into()], ..Surroundings::default() };
+        let missing = |name| step(ObjectKind::Secret, name, Condition::Missing, &context);
         assert!(missing("db_pasword").starts_with("did you mean db_password?"));
         assert!(missing("key").starts_with("did you mean shop_key?"));
         assert!(missing("db_password@1").starts_with("this command does not take a version"));

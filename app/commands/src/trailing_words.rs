@@ -1,19 +1,21 @@
-//! Finds wardroom's options among the words that a command passes on to a program. Users of kubectl put `--plan` or
-//! `--dry-run` last, and the change would be made.
+//! Detects wardroom's options among the arguments that a command passes on to a program. Users of kubectl put `--plan`
+//! or `--dry-run` last, where the program would get the option and wardroom would make the change.
 
 use wardroom_report::{Report, sanitize};
 
-/// The last word, if it asks for a plan.
-pub fn plan_option(words: &[String]) -> Option<&str> {
-    let last = words.last()?;
-    // kubectl has `--dry-run=client`.
-    let name = last.split_once('=').map_or(last.as_str(), |(name, _)| name);
-    ["--plan", "--dry-run"].contains(&name).then_some(last)
+/// Returns the last argument if it is `--plan` or `--dry-run`.
+pub fn plan_option(args: &[String]) -> Option<&str> {
+    let last = args.last()?;
+    // The option may have a value, as in kubectl's `--dry-run=client`.
+    let name = last.split('=').next()?;
+    if ["--plan", "--dry-run"].contains(&name) { Some(last) } else { None }
 }
 
-/// For `service create web --secret db`. It is no error, because a program may have the same option.
-pub fn misplaced_option(words: &[String]) -> Option<String> {
-    let [image, option, ..] = words else { return None };
+/// Returns a warning if one of wardroom's options directly follows the image, as in `service create web --secret db`.
+/// This is not an error, because the program may have an option of the same name.
+// RENAME: misplaced_option_warning
+pub fn misplaced_option(args: &[String]) -> Option<String> {
+    let [image, option, ..] = args else { return None };
     let option = option.split('=').next()?;
     if !["--name", "--secret", "--replicas"].contains(&option) {
         return None;
@@ -25,14 +27,16 @@ pub fn misplaced_option(words: &[String]) -> Option<String> {
     ))
 }
 
-/// Checks words that no `--` precedes. The hint is `instead`.
-pub fn check(words: &[String], instead: &str) -> Result<(), Report> {
-    match plan_option(words) {
-        Some(option) if words.iter().all(|word| word != "--") => Err(Report::usage(format!(
-            "{} at the end would be passed to the program, and would not show a plan; nothing was changed",
-            sanitize(option)
-        ))
-        .hint(instead)),
-        _ => Ok(()),
+/// Fails with `hint` if the program's arguments end in `--plan` or `--dry-run`, unless they also contain `--`. The
+/// parser drops a `--` before the arguments, so the caller must skip this check in that case.
+pub fn check(args: &[String], hint: &str) -> Result<(), Report> {
+    let Some(option) = plan_option(args) else { return Ok(()) };
+    if args.iter().any(|arg| arg == "--") {
+        return Ok(());
     }
+    Err(Report::usage(format!(
+        "{} at the end would be passed to the program, and would not show a plan; nothing was changed",
+        sanitize(option)
+    ))
+    .hint(hint))
 }

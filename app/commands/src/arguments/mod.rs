@@ -25,7 +25,7 @@ use wardroom_api::v1;
 const HOST_HELP: &str =
     "Connect to unix://PATH, wardroom://HOST:PORT[,...], or to a Docker Swarm at docker://, ssh:// or tcp://";
 
-/// Heading of the options that every command has, below the command's own.
+/// The heading in the help above the options that every command has.
 pub const GLOBAL_HEADING: &str = "Global options";
 
 /// The background of the user's terminal, as set in the settings or with `--theme`.
@@ -68,20 +68,22 @@ pub enum Format {
     /// One line for each row or document, rendered by a Go template.
     Template {
         source: String,
+        /// Whether the template starts with `table `, which aligns the lines below a row of headings.
         headings: bool,
     },
 }
 
 impl Format {
+    /// Parses the value of `--format`.
     pub fn parse(text: &str) -> Result<Self, ValueError> {
         match text {
             "table" => Ok(Self::Table),
             "json" => Ok(Self::Json),
             "jsonl" => Ok(Self::Jsonl),
-            text if text.contains("{{") => {
-                let rows = text.strip_prefix("table ");
-                Ok(Self::Template { source: rows.unwrap_or(text).to_owned(), headings: rows.is_some() })
-            }
+            text if text.contains("{{") => match text.strip_prefix("table ") {
+                Some(row_template) => Ok(Self::Template { source: row_template.to_owned(), headings: true }),
+                None => Ok(Self::Template { source: text.to_owned(), headings: false }),
+            },
             _ => Err(ValueError::Format),
         }
     }
@@ -97,27 +99,33 @@ pub struct List {
     pub quiet: bool,
 }
 
-/// One of the words that an option accepts.
+/// One of the fixed values that an option accepts.
 pub struct Choice<T> {
+    /// The value as the user types it.
     pub word: &'static str,
-    /// May be empty.
+    /// The description of the value in the help, or empty for none.
     pub help: &'static str,
     pub value: T,
 }
 
-/// Accepts one of these words, and returns its value.
+impl<T> Choice<T> {
+    fn to_possible_value(&self) -> PossibleValue {
+        let possible_value = PossibleValue::new(self.word);
+        if self.help.is_empty() { possible_value } else { possible_value.help(self.help) }
+    }
+}
+
+/// Returns a clap parser that accepts the name of one of the choices, and yields the value of that choice.
 pub fn choice<T: Copy + Send + Sync + 'static>(choices: &'static [Choice<T>]) -> impl TypedValueParser<Value = T> {
-    let possible = |choice: &Choice<T>| {
-        let help = Some(choice.help).filter(|help| !help.is_empty());
-        PossibleValue::new(choice.word).help(help)
-    };
-    PossibleValuesParser::new(choices.iter().map(possible)).try_map(|text| {
-        let chosen = choices.iter().find(|choice| choice.word == text);
-        chosen.map(|choice| choice.value).ok_or(ValueError::UnknownChoice)
+    PossibleValuesParser::new(choices.iter().map(Choice::to_possible_value)).try_map(|text| {
+        match choices.iter().find(|choice| choice.word == text) {
+            Some(choice) => Ok(choice.value),
+            None => Err(ValueError::UnknownChoice),
+        }
     })
 }
 
-/// Stands for the noun of the command in usage lines, such as SECRET.
+/// A placeholder in usage lines, which the parser replaces with the noun of the command, such as SECRET.
 pub const NOUN: &str = "NOUN";
 
 /// One or more ids, names or unique id prefixes.

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use super::ValueError;
 
-/// HUP, INT, QUIT, USR1, USR2, ALRM, TERM, CONT, WINCH.
+/// The signals that are forwarded to the program: HUP, INT, QUIT, USR1, USR2, ALRM, TERM, CONT and WINCH.
 pub const FORWARDED_SIGNALS: [i32; 9] = [1, 2, 3, 10, 12, 14, 15, 18, 28];
 
 /// The number of a forwarded signal, from a name such as `HUP` or `sighup`.
@@ -12,7 +12,8 @@ fn signal_number(name: &str) -> Option<i32> {
     let name = name.to_ascii_uppercase();
     let short = name.strip_prefix("SIG").unwrap_or(&name);
     let signal: nix::sys::signal::Signal = format!("SIG{short}").parse().ok()?;
-    FORWARDED_SIGNALS.contains(&(signal as i32)).then_some(signal as i32)
+    let number = signal as i32;
+    if FORWARDED_SIGNALS.contains(&number) { Some(number) } else { None }
 }
 
 /// How the program is notified of a new version.
@@ -27,12 +28,13 @@ impl FromStr for OnChange {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        let signal = text.strip_prefix("signal:").or(text.strip_prefix("signal="));
         if text == "restart" {
             return Ok(Self::Restart);
         }
-        let number = signal.and_then(signal_number);
-        number.map(Self::Signal).ok_or(ValueError::OnChange)
+        let Some(("signal", name)) = text.split_once([':', '=']) else {
+            return Err(ValueError::OnChange);
+        };
+        signal_number(name).map(Self::Signal).ok_or(ValueError::OnChange)
     }
 }
 

@@ -92,7 +92,8 @@ pub struct ContainerOptions {
     pub rm: bool,
 }
 
-/// The target of the secret that is an SSH key, if the build has one.
+/// The file name (target) of the secret that a build uses as its SSH key, if it uses one.
+// RENAME: SshKeyTarget
 pub type Ssh = Option<String>;
 
 #[derive(Debug, Args)]
@@ -146,6 +147,6 @@ pub struct Render {
 #[derive(Clone, Debug)]
 pub struct RenderedFile {
     pub template: PathBuf,
-    /// An absolute path.
+    /// The absolute path of the output file.
     pub file: PathBuf,
 }

@@ -5,14 +5,15 @@
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use wardroom_report::Report;
 
-use Instead::{Advice, Docker, Service, ServiceAs};
+use Alternative::{Advice, Docker, Service, ServiceAs};
 
+/// What to tell a user who has passed an option that `wardroom run` does not have.
 #[derive(Clone, Copy, Debug)]
-enum Instead {
+enum Alternative {
     Advice(&'static str),
     /// `service create` has an option of the same name.
     Service,
-    /// `service create` has this option.
+    /// `service create` has an equivalent option with this name.
     ServiceAs(&'static str),
     /// Only `docker run` itself can do it.
     Docker,
@@ -21,9 +22,9 @@ enum Instead {
 const WITH_DOCKER: &str = "start Docker's client with the secret in a variable: `wardroom run --env VAR=NAME -- docker \
      run -e VAR OPTIONS IMAGE`; for files, mount the path of a files service (see `wardroom help machines`)";
 
-/// The spellings of a row are separated by spaces.
+/// The unsupported options with their alternatives. Options that share a row are separated by spaces.
 #[rustfmt::skip] // one row per line is easier to read
-const POINTERS: &[(&str, Instead)] = &[
+const UNSUPPORTED_OPTIONS: &[(&str, Alternative)] = &[
     ("--command", Advice("put the command last: `wardroom run --secret NAME -- sh -c COMMAND`")),
     ("--env-file", Advice("store the file's secrets with `wardroom env import NAME FILE`, then use --env-prefix NAME. \
         (with the dot); set a container's other variables with -e VAR=VALUE")),
@@ -65,34 +66,41 @@ const POINTERS: &[(&str, Instead)] = &[
         --userns --uts", Docker),
 ];
 
-fn pointers() -> impl Iterator<Item = (&'static str, Instead)> {
-    POINTERS.iter().flat_map(|(options, instead)| options.split(' ').map(|option| (option, *instead)))
+/// Returns each option of [`UNSUPPORTED_OPTIONS`] with its alternative.
+fn unsupported_options() -> impl Iterator<Item = (&'static str, Alternative)> {
+    UNSUPPORTED_OPTIONS
+        .iter()
+        .flat_map(|(options, alternative)| options.split(' ').map(|option| (option, *alternative)))
 }
 
-/// One of these options, if the command line has any.
+/// The first option of [`UNSUPPORTED_OPTIONS`] that the command line contains, if any.
 #[derive(Debug, Default)]
-pub struct ForeignOption(Option<(&'static str, Instead)>);
+pub struct ForeignOption(Option<(&'static str, Alternative)>);
 
 impl ForeignOption {
-    /// The error never quotes the option's value, which may be a secret.
+    /// Fails with a hint if the command line contains an unsupported option. The error never quotes the option's
+    /// value, which may be a secret.
     pub fn refuse(&self) -> Result<(), Report> {
-        let Some((option, instead)) = self.0 else { return Ok(()) };
-        let of_service = |option| format!("`wardroom service create` has {option}; or {WITH_DOCKER}");
-        let next = match instead {
-            Advice(next) => next.to_owned(),
-            Service => of_service(option),
-            ServiceAs(other) => of_service(other),
+        let Some((option, alternative)) = self.0 else { return Ok(()) };
+        let hint = match alternative {
+            Advice(hint) => hint.to_owned(),
+            Service => service_option_hint(option),
+            ServiceAs(service_option) => service_option_hint(service_option),
             Docker => WITH_DOCKER.to_owned(),
         };
-        Err(Report::usage(format!("`wardroom run` has no option `{option}`")).hint(next))
+        Err(Report::usage(format!("`wardroom run` has no option `{option}`")).hint(hint))
     }
+}
+
+fn service_option_hint(option: &str) -> String {
+    format!("`wardroom service create` has {option}; or {WITH_DOCKER}")
 }
 
 impl Args for ForeignOption {
     fn augment_args(command: Command) -> Command {
-        command.args(pointers().map(|(option, _)| {
+        command.args(unsupported_options().map(|(option, _)| {
             let hidden = Arg::new(option).hide(true).action(ArgAction::Append);
-            // Whether it takes a value does not matter, because the whole line is refused.
+            // Each option may have a value or not. That need not be exact, because the command is refused anyway.
             let hidden = hidden.num_args(0..=1).allow_negative_numbers(true);
             match option.strip_prefix("--") {
                 Some(long) => hidden.long(long),
@@ -108,7 +116,7 @@ impl Args for ForeignOption {
 
 impl FromArgMatches for ForeignOption {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(Self(pointers().find(|(option, _)| matches.contains_id(option))))
+        Ok(Self(unsupported_options().find(|(option, _)| matches.contains_id(option))))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

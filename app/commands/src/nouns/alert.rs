@@ -54,7 +54,7 @@ pub enum Alert {
     Update(AlertUpdate),
 }
 
-#[rustfmt::skip] // a table reads by its rows
+#[rustfmt::skip] // one row per line is easier to read
 pub const COMMANDS: &[Command] = &[
     command("alert", "add", "Add a receiver: a webhook, Slack, Alertmanager or a hook").key(":alerts n").changing(),
     command("alert", "ls", "List receivers, settings and mutes").key(":alerts").alias("list"),
@@ -67,13 +67,13 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Alert, session: &mut Session) -> Result<(), Report> {
     match command {
-        Alert::Add(it) => add(it, session).await,
+        Alert::Add(args) => add(args, session).await,
         Alert::Ls => list(session).await,
         Alert::Test { names } => test(names, session).await,
         Alert::Rm { names } => remove(names, session).await,
-        Alert::Mute(it) => mute(it, session).await,
+        Alert::Mute(args) => mute(args, session).await,
         Alert::Unmute { name } => unmute(name, session).await,
-        Alert::Update(it) => update(it, session).await,
+        Alert::Update(args) => update(args, session).await,
     }
 }
 
@@ -143,23 +143,39 @@ pub struct AlertUpdate {
     pub forwarders_gone: Vec<String>,
 }
 
+/// The name of this feature in the error for a cluster that does not support it.
 const FEATURE: &str = "alerts";
-/// Longer than every address and key.
+/// The size limit of a file with a URL or a signing key.
 const LINE_BYTES_MAX: usize = 4 * 1024;
 
+/// `alert add`: adds or replaces a receiver. The managers save it only after it has accepted a test message.
 pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
     let receivers = session.monitoring(FEATURE).await?.receivers;
-    let known = receivers.iter().find(|receiver| receiver.name == add.name);
-    if known.is_some() && !add.replace {
+    let existing = receivers.iter().find(|receiver| receiver.name == add.name);
+    if existing.is_some() && !add.replace {
         let text = format!("receiver {} already exists", add.name);
         return Err(Report::new(Exit::Conflict, text).hint("add --replace to change it, or choose another name"));
     }
     if add.key_file.is_some() && add.kind != ReceiverKind::Webhook {
         return Err(Report::usage("only webhook messages can be signed").hint("omit --key-file"));
     }
+
+    let request = add_request(add, existing, session)?;
+    if !session.approve(Ask::Never, Calls::of(&request), async { Ok(add_plan(add, existing)) }).await? {
+        return Ok(());
+    }
+
+    let same_address = if request.address.is_none() { " at the same address" } else { "" };
+    let index = session.call(request).await?.index;
+    let text = format!("{} accepted a test message{same_address} and now receives alerts", add.name);
+    session.output.created(CreatedKind::Receiver, &add.name, &text);
+    session.output.line_or_json(&text, &json!({ "name": add.name, "index": index }))
+}
+
+fn add_plan(add: &AlertAdd, existing: Option<&v1::Receiver>) -> Plan {
     let name = &add.name;
     let kind = add.kind.word();
-    let plan = if known.is_some() {
+    if existing.is_some() {
         Plan::new(format!("Edit receiver {name}"), "test and save it", name).with_step(
             PlanAction::Swap,
             name,
@@ -171,45 +187,54 @@ pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
             name,
             format!("{kind}; saved only if a test message is delivered"),
         )
-    };
+    }
+}
+
+/// Builds the request of `alert add`, for which it reads the files and may prompt for the URL. While only a plan is
+/// made, it skips all input that the user would have to type.
+fn add_request(
+    add: &AlertAdd,
+    existing: Option<&v1::Receiver>,
+    session: &Session,
+) -> Result<v1::AddReceiverRequest, Report> {
     let input = &session.input;
-    let has_address = !keeps_address(add, known);
-    let is_address_typed_later = has_address && address_file(add).is_some_and(|file| session.is_typed_later(file));
-    let is_at_hand = |file: &&Path| !session.is_typed_later(file);
-    let address = match (has_address, is_address_typed_later) {
-        (false, _) => None,
-        (true, false) => Some(address(add, input)?),
-        // A stand-in, to which a plan sends nothing.
-        (true, true) => Some(v1::Confidential::new(b"https://example.invalid".to_vec())),
+    let address = if keeps_address(add, existing) {
+        None
+    } else if address_file(add).is_some_and(|file| session.is_typed_later(file)) {
+        // A placeholder is enough, because a plan sends no test message.
+        Some(v1::Confidential::new(b"https://example.invalid".to_vec()))
+    } else {
+        Some(read_address(add, input)?)
     };
-    let ca_pem = add.ca_file.as_deref().filter(is_at_hand).map(|file| text_file::read(file, input)).transpose()?;
-    let request = v1::AddReceiverRequest {
+    let ca_pem = match &add.ca_file {
+        Some(file) if !session.is_typed_later(file) => text_file::read(file, input)?.to_string(),
+        _ => String::new(),
+    };
+    let key = match &add.key_file {
+        Some(file) if !session.is_typed_later(file) => Some(read_line_from_file(file, input)?),
+        _ => None,
+    };
+    Ok(v1::AddReceiverRequest {
         name: add.name.clone(),
         kind: add.kind.into(),
         address,
-        key: add.key_file.as_deref().filter(is_at_hand).map(|file| line_of(file, input)).transpose()?,
-        ca_pem: ca_pem.map(|pem| pem.to_string()).unwrap_or_default(),
+        key,
+        ca_pem,
         heartbeat_ms: add.heartbeat.map(duration::millis),
         replace: add.replace,
-    };
-    if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan) }).await? {
-        return Ok(());
-    }
-    let kept = if request.address.is_none() { " at the same address" } else { "" };
-    let index = session.call(request).await?.index;
-    let text = format!("{} accepted a test message{kept} and now receives alerts", add.name);
-    session.output.created(CreatedKind::Receiver, name, &text);
-    session.output.line_or_json(&text, &json!({ "name": add.name, "index": index }))
+    })
 }
 
-/// Whether the command only changes other settings of a receiver. Without any, it is meant to give a new address.
-fn keeps_address(add: &AlertAdd, known: Option<&v1::Receiver>) -> bool {
+/// Whether the command changes other settings of an existing receiver, but not its address. If no option is given at
+/// all, the user is prompted for a new address.
+fn keeps_address(add: &AlertAdd, existing: Option<&v1::Receiver>) -> bool {
     let has_address = add.url.is_some() || add.url_file.is_some() || add.program.is_some();
     let has_setting = add.heartbeat.is_some() || add.key_file.is_some() || add.ca_file.is_some();
-    known.is_some_and(|known| known.kind() == add.kind) && has_setting && !has_address
+    existing.is_some_and(|receiver| receiver.kind() == add.kind) && has_setting && !has_address
 }
 
-/// The file with the address, or `-` for the prompt. `None` if the options have the address, or should have it.
+/// Returns the file to read the address from, or `-` for the prompt. Returns `None` if the address is given as an
+/// option, which is required for a hook.
 fn address_file(add: &AlertAdd) -> Option<&Path> {
     if add.url.is_some() || add.program.is_some() || add.kind == ReceiverKind::Hook {
         return None;
@@ -217,28 +242,34 @@ fn address_file(add: &AlertAdd) -> Option<&Path> {
     Some(add.url_file.as_deref().unwrap_or(Path::new("-")))
 }
 
-fn address(add: &AlertAdd, input: &Input) -> Result<v1::Confidential, Report> {
-    let given = |text: &str| Ok(v1::Confidential::new(text.trim().as_bytes().to_vec()));
-    match (add.kind, &add.program, &add.url, &add.url_file) {
-        (ReceiverKind::Hook, Some(program), ..) => given(program),
-        (ReceiverKind::Hook, None, ..) => {
-            Err(Report::usage("a hook receiver requires a program name").hint("add --program NAME"))
-        }
-        (_, Some(_), ..) => {
-            Err(Report::usage("--program applies only to hook receivers").hint("use --url-file FILE instead"))
-        }
-        (_, _, Some(url), _) => given(url),
-        (_, _, _, Some(file)) => line_of(file, input),
-        _ => Ok(bare(&password_prompt::ask("URL (hidden): ", "specify --url-file FILE|- or --url URL", input)?)),
+/// Returns the receiver's address: the program name of a hook, or else a URL from an option, a file or the prompt.
+fn read_address(add: &AlertAdd, input: &Input) -> Result<v1::Confidential, Report> {
+    if add.kind == ReceiverKind::Hook {
+        let Some(program) = &add.program else {
+            return Err(Report::usage("a hook receiver requires a program name").hint("add --program NAME"));
+        };
+        return Ok(v1::Confidential::new(program.trim().as_bytes().to_vec()));
     }
+    if add.program.is_some() {
+        return Err(Report::usage("--program applies only to hook receivers").hint("use --url-file FILE instead"));
+    }
+
+    if let Some(url) = &add.url {
+        return Ok(v1::Confidential::new(url.trim().as_bytes().to_vec()));
+    }
+    if let Some(file) = &add.url_file {
+        return read_line_from_file(file, input);
+    }
+    let url = password_prompt::ask("URL (hidden): ", "specify --url-file FILE|- or --url URL", input)?;
+    Ok(unquote(&url))
 }
 
-fn line_of(file: &Path, input: &Input) -> Result<v1::Confidential, Report> {
-    Ok(bare(&password_prompt::from_file(file, LINE_BYTES_MAX, input)?))
+fn read_line_from_file(file: &Path, input: &Input) -> Result<v1::Confidential, Report> {
+    Ok(unquote(&password_prompt::from_file(file, LINE_BYTES_MAX, input)?))
 }
 
-/// The line without the blanks and quotes around it.
-fn bare(line: &SecretBytes) -> v1::Confidential {
+/// Removes the whitespace and one pair of quotes around a line.
+fn unquote(line: &SecretBytes) -> v1::Confidential {
     let line = match line.expose().trim_ascii() {
         [b'"', inner @ .., b'"'] | [b'\'', inner @ .., b'\''] => inner,
         line => line,
@@ -246,9 +277,11 @@ fn bare(line: &SecretBytes) -> v1::Confidential {
     v1::Confidential::new(line.to_vec())
 }
 
+/// `alert test`: sends a test message to each named receiver, or to all of them if none is named.
 pub async fn test(names: &[String], session: &mut Session) -> Result<(), Report> {
     let receivers = session.monitoring(FEATURE).await?.receivers;
-    let names = if names.is_empty() { receivers.into_iter().map(|it| it.name).collect() } else { names.to_vec() };
+    let names =
+        if names.is_empty() { receivers.into_iter().map(|receiver| receiver.name).collect() } else { names.to_vec() };
     if names.is_empty() {
         return Err(Report::failure("no alert receiver is configured").hint("add one with `wardroom alert add`"));
     }
@@ -273,6 +306,7 @@ pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Repor
     .await
 }
 
+/// Plans the removal of one receiver. `all_removed` has the names of all receivers that the command removes.
 fn removal_plan(name: &str, all_removed: &[String], receivers: &[v1::Receiver]) -> Result<Plan, Report> {
     let Some(receiver) = receivers.iter().find(|receiver| receiver.name == name) else {
         let report = Report::new(Exit::NotFound, format!("receiver {name} not found"));
@@ -287,12 +321,15 @@ fn removal_plan(name: &str, all_removed: &[String], receivers: &[v1::Receiver]) 
     Ok(plan)
 }
 
+/// `alert mute`: hides a finding, or all findings of a check, until a date.
 pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report> {
+    // This fails if the cluster does not support alerts.
     session.monitoring(FEATURE).await?;
     if mute.until == End::Never {
         return Err(Report::usage("a mute must have an expiry date, so that it is not forgotten")
             .hint("specify one, for example --until 90d"));
     }
+
     let name = &mute.name;
     let until_ms = mute.until.at_ms();
     let date = wardroom_view::time::date(until_ms);
@@ -302,9 +339,11 @@ pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report>
     if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan) }).await? {
         return Ok(());
     }
+
     let index = session.call(request).await?.index;
-    let is_covered = |it: &wardroom_view::attention::Attention| it.mute.as_ref().is_some_and(|mute| mute.name == *name);
-    if !status::read(session).await?.findings.iter().any(is_covered) {
+    let findings = status::read(session).await?.findings;
+    let mutes_any_finding = findings.iter().filter_map(|finding| finding.mute.as_ref()).any(|mute| mute.name == *name);
+    if !mutes_any_finding {
         session.output.note(&format!("no current finding is named {name}; `wardroom status --all` lists all findings"));
     }
     let until = time::rfc3339(until_ms);
@@ -333,12 +372,12 @@ pub async fn unmute(name: &str, session: &mut Session) -> Result<(), Report> {
     session.output.line_or_json(&text, &json!({ "name": name, "index": index }))
 }
 
+/// `alert update`: changes the settings that apply to all receivers.
 pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), Report> {
-    let limit = |text: &String| if text == alerts::ANY { String::new() } else { text.clone() };
     let request = v1::UpdateMonitoringRequest {
         delay_ms: update.delay.map(duration::millis),
-        hours: update.hours.as_ref().map(limit),
-        networks: update.networks.as_ref().map(limit),
+        hours: update.hours.as_deref().map(empty_if_any),
+        networks: update.networks.as_deref().map(empty_if_any),
         forwarders_gone: update.forwarders_gone.clone(),
     };
     if request == v1::UpdateMonitoringRequest::default() {
@@ -354,21 +393,28 @@ pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), R
     session.output.line_or_json(text, &json!({ "index": index }))
 }
 
+/// Converts a value of `--hours` or `--networks` for the API, where an empty text means that there is no restriction.
+fn empty_if_any(text: &str) -> String {
+    if text == alerts::ANY { String::new() } else { text.to_owned() }
+}
+
+/// Adds a step for a setting to the plan, unless the setting keeps its value.
+fn plan_setting(plan: &mut Plan, setting: &str, before: &str, after: &str) {
+    if after != before {
+        plan.step(PlanAction::Swap, setting, format!("{} (was {})", alerts::or_any(after), alerts::or_any(before)));
+    }
+}
+
 fn update_plan(before: &v1::Monitoring, request: &v1::UpdateMonitoringRequest) -> Plan {
     let mut plan = Plan::new("Alert settings", "change them", "");
-    let settings = [
-        ("delay", duration::text(before.delay_ms), request.delay_ms.map(duration::text)),
-        ("hours", before.hours.clone(), request.hours.clone()),
-        ("networks", before.networks.join(","), request.networks.clone()),
-    ];
-    for (setting, before, after) in settings {
-        if let Some(after) = after.filter(|after| *after != before) {
-            plan.step(
-                PlanAction::Swap,
-                setting,
-                format!("{} (was {})", alerts::or_any(&after), alerts::or_any(&before)),
-            );
-        }
+    if let Some(delay_ms) = request.delay_ms {
+        plan_setting(&mut plan, "delay", &duration::text(before.delay_ms), &duration::text(delay_ms));
+    }
+    if let Some(hours) = &request.hours {
+        plan_setting(&mut plan, "hours", &before.hours, hours);
+    }
+    if let Some(networks) = &request.networks {
+        plan_setting(&mut plan, "networks", &before.networks.join(","), networks);
     }
     for name in &request.forwarders_gone {
         plan.step(PlanAction::Cut, name, "no alert is sent if this audit forwarder stops reporting");
@@ -382,53 +428,60 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
     monitoring.mutes.retain(|mute| mute.until_ms > now_ms);
     monitoring.receivers.sort_by(|a, b| natural_order(&a.name, &b.name));
     if session.output.is_json() {
-        return session.output.json(&document(&monitoring));
+        return session.output.json(&monitoring_json(&monitoring));
     }
     let table = Table::of(&[NAME, KIND, TO, HEARTBEAT, STATE, LAST_MESSAGE], &monitoring.receivers, &now_ms);
     session.output.table(&table)?;
-    for line in remarks(&session.view(&[Kind::Cluster]).await?, &monitoring) {
+    for line in footer_lines(&session.view(&[Kind::Cluster]).await?, &monitoring) {
         session.output.info(&sanitize(&line));
     }
     Ok(())
 }
 
-/// The errors of receivers, then the settings, forwarders and mutes.
-fn remarks(view: &ClusterView, monitoring: &v1::Monitoring) -> Vec<String> {
-    let failing = monitoring.receivers.iter().filter(|it| !it.error.is_empty());
-    let mut lines: Vec<String> = failing.map(|it| format!("warning: {}: {}", it.name, it.error)).collect();
-    let dropping = monitoring.receivers.iter().filter(|it| it.dropped > 0);
-    lines.extend(dropping.map(|it| {
-        format!(
+/// Returns the lines below the table of `alert ls`: the errors of receivers, then the settings, forwarders and mutes.
+fn footer_lines(view: &ClusterView, monitoring: &v1::Monitoring) -> Vec<String> {
+    let mut lines = Vec::new();
+    for receiver in monitoring.receivers.iter().filter(|receiver| !receiver.error.is_empty()) {
+        lines.push(format!("warning: {}: {}", receiver.name, receiver.error));
+    }
+    for receiver in monitoring.receivers.iter().filter(|receiver| receiver.dropped > 0) {
+        lines.push(format!(
             "warning: {} messages for {} were dropped, because the receiver refused them or the queue was full",
-            it.dropped, it.name
-        )
-    }));
+            receiver.dropped, receiver.name
+        ));
+    }
     lines.push(format!(
         "delay: {}; hours: {}; networks: {}",
         duration::text(monitoring.delay_ms),
         alerts::or_any(&monitoring.hours),
         alerts::or_any(&monitoring.networks.join(","))
     ));
-    lines.extend(
-        monitoring.forwarders.iter().map(|it| format!("audit forwarder: {} {}", it.name, alerts::progress(view, it))),
-    );
-    lines.extend(monitoring.mutes.iter().map(|mute| format!("muted: {} {}", mute.name, alerts::mute(view, mute))));
+    for forwarder in &monitoring.forwarders {
+        lines.push(format!("audit forwarder: {} {}", forwarder.name, alerts::progress(view, forwarder)));
+    }
+    for mute in &monitoring.mutes {
+        lines.push(format!("muted: {} {}", mute.name, alerts::mute(view, mute)));
+    }
     lines
 }
 
-fn document(monitoring: &v1::Monitoring) -> Value {
-    let receiver = |it: &v1::Receiver| {
-        object!(it =>
-            name, kind: it.kind().word(), target, signs, heartbeat_ms, waiting, dropped, delivered, error,
-            delivered_at: time::rfc3339(it.delivered_at_ms),
-            failing_since: time::rfc3339(it.failing_since_ms),
-        )
-    };
-    let forwarder = |it: &v1::Forwarder| object!(it => name, sequence, reported: time::rfc3339(it.at_ms),);
+fn monitoring_json(monitoring: &v1::Monitoring) -> Value {
     object!(monitoring =>
-        receivers: monitoring.receivers.iter().map(receiver).collect::<Value>(),
+        receivers: monitoring.receivers.iter().map(receiver_json).collect::<Value>(),
         delay_ms, hours, networks,
-        forwarders: monitoring.forwarders.iter().map(forwarder).collect::<Value>(),
+        forwarders: monitoring.forwarders.iter().map(forwarder_json).collect::<Value>(),
         mutes: monitoring.mutes.iter().map(status::findings::mute_json).collect::<Value>(),
     )
+}
+
+fn receiver_json(receiver: &v1::Receiver) -> Value {
+    object!(receiver =>
+        name, kind: receiver.kind().word(), target, signs, heartbeat_ms, waiting, dropped, delivered, error,
+        delivered_at: time::rfc3339(receiver.delivered_at_ms),
+        failing_since: time::rfc3339(receiver.failing_since_ms),
+    )
+}
+
+fn forwarder_json(forwarder: &v1::Forwarder) -> Value {
+    object!(forwarder => name, sequence, reported: time::rfc3339(forwarder.at_ms))
 }

@@ -1,4 +1,4 @@
-//! `wardroom demo fault` and `slow`: cause and end faults and slow motion in the nodes of a running demo.
+//! `wardroom demo fault` and `slow`: inject and clear faults, and switch slow motion on and off, in a running demo.
 
 use std::time::Duration;
 
@@ -14,18 +14,18 @@ use crate::nouns::grammar::Arguments;
 use crate::output::{Ask, Plan};
 use crate::session::{Calls, Session};
 
-/// How long the demo may take to elect another leader and to measure that.
+/// The deadline for injecting a fault. The demo may have to elect a new leader, and measure how long that takes.
 const FAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct FaultOption {
     fault: Fault,
-    /// Its name in a command line.
+    /// The name of the fault on the command line.
     pub word: &'static str,
     /// What happens to the node.
     pub effect: &'static str,
 }
 
-/// Each fault is followed by what undoes it.
+/// The faults of `demo fault`. Each one is followed by the action that clears it.
 pub const FAULTS: [FaultOption; 8] = [
     FaultOption { fault: Fault::Stop, word: "stop", effect: "stops" },
     FaultOption { fault: Fault::Start, word: "start", effect: "runs normally again" },
@@ -40,7 +40,7 @@ pub const FAULTS: [FaultOption; 8] = [
 pub async fn fault(command: &DemoFault, session: &Session) -> Result<(), Report> {
     let option = FAULTS.iter().find(|option| option.word == command.fault);
     let option = option.ok_or_else(|| Report::usage(format!("unknown fault {}", command.fault)))?;
-    cause_as_planned(option.fault, &command.node, plan(option, &command.node, session), session).await
+    approve_and_inject(option.fault, &command.node, fault_plan(option, &command.node, session), session).await
 }
 
 pub async fn slow(state: Switch, session: &Session) -> Result<(), Report> {
@@ -49,39 +49,42 @@ pub async fn slow(state: Switch, session: &Session) -> Result<(), Report> {
         Switch::Off => (Fault::SpeedUp, "End slow motion", "work at full speed"),
     };
     let plan = Plan::new(title, "do it", "demo").with_step(PlanAction::Swap, "the managers", effect);
-    cause_as_planned(fault, "", async { Ok(plan) }, session).await
+    approve_and_inject(fault, "", async { Ok(plan) }, session).await
 }
 
-async fn cause_as_planned(
+/// Has the plan approved, injects the fault, and prints the demo's response.
+async fn approve_and_inject(
     fault: Fault,
     node: &str,
     plan: impl Future<Output = Result<Plan, Report>>,
     session: &Session,
 ) -> Result<(), Report> {
     let plan = async {
-        check_may_cause(session).await?;
+        check_faults_allowed(session).await?;
         plan.await
     };
-    // The demo causes faults, not a manager.
+    // There is no call to rehearse, because the demo injects faults itself, without the managers.
     if !session.approve(Ask::Never, Calls::default().partial(), plan).await? {
         return Ok(());
     }
-    let caused = cause(fault, node, session).await.map_err(|error| explained(error, session))?;
-    session.output.done(&caused.text);
-    session.output.line(&caused.text)
+    let response = inject(fault, node, session).await.map_err(|error| fault_error(error, session))?;
+    session.output.done(&response.text);
+    session.output.line(&response.text)
 }
 
-/// Asks for a fault in no node, which a demo refuses only after it has accepted the caller.
-async fn check_may_cause(session: &Session) -> Result<(), Report> {
+/// Checks that the cluster is a demo and that the caller may inject faults. It sends a request without a node, which a
+/// demo refuses only after it has checked the caller's permission.
+async fn check_faults_allowed(session: &Session) -> Result<(), Report> {
     match session.client.call(FaultRequest { node: String::new(), fault: Fault::Start.into() }).await {
         Err(error @ (CallError::UnknownCall(_) | CallError::PermissionDenied(_) | CallError::Socket(_))) => {
-            Err(explained(error, session))
+            Err(fault_error(error, session))
         }
         _ => Ok(()),
     }
 }
 
-fn explained(error: CallError, session: &Session) -> Report {
+/// Converts the error of a fault request. A cluster that does not know the call is not a demo.
+fn fault_error(error: CallError, session: &Session) -> Report {
     if !matches!(error, CallError::UnknownCall(_)) {
         return error.into();
     }
@@ -89,26 +92,31 @@ fn explained(error: CallError, session: &Session) -> Report {
         .hint("start a demo with `wardroom demo`; if several are running, select one with --host")
 }
 
-/// `start` ends every fault, because nobody can see from outside why a node does not answer.
-async fn cause(fault: Fault, node: &str, session: &Session) -> Result<FaultResponse, CallError> {
-    let request = |fault: Fault| FaultRequest { node: node.to_owned(), fault: fault.into() };
-    let first = session.client.call_within(FAULT_TIMEOUT, request(fault)).await;
-    if fault == Fault::Start && matches!(first, Err(CallError::Precondition(_))) {
-        for ending in [Fault::Thaw, Fault::Join, Fault::FreeDisk] {
-            if let Ok(ended) = session.client.call_within(FAULT_TIMEOUT, request(ending)).await {
-                return Ok(ended);
+/// Injects or clears a fault. If `start` finds the node running, it tries to clear the other faults, because the user
+/// cannot tell why a node is unreachable.
+async fn inject(fault: Fault, node: &str, session: &Session) -> Result<FaultResponse, CallError> {
+    let result = request_fault(fault, node, session).await;
+    if fault == Fault::Start && matches!(result, Err(CallError::Precondition(_))) {
+        for recovery in [Fault::Thaw, Fault::Join, Fault::FreeDisk] {
+            if let Ok(response) = request_fault(recovery, node, session).await {
+                return Ok(response);
             }
         }
     }
-    first
+    result
 }
 
-async fn plan(option: &FaultOption, name: &str, session: &Session) -> Result<Plan, Report> {
-    let ends_fault = matches!(option.fault, Fault::Start | Fault::Thaw | Fault::Join | Fault::FreeDisk);
-    let (title, action) = if ends_fault { ("Recover", PlanAction::Swap) } else { ("Break", PlanAction::Cut) };
+async fn request_fault(fault: Fault, node: &str, session: &Session) -> Result<FaultResponse, CallError> {
+    session.client.call_within(FAULT_TIMEOUT, FaultRequest { node: node.to_owned(), fault: fault.into() }).await
+}
+
+/// Plans a fault of the node `name`, with a warning if the cluster will lose its quorum or its leader.
+async fn fault_plan(option: &FaultOption, name: &str, session: &Session) -> Result<Plan, Report> {
+    let clears_fault = matches!(option.fault, Fault::Start | Fault::Thaw | Fault::Join | Fault::FreeDisk);
+    let (title, action) = if clears_fault { ("Recover", PlanAction::Swap) } else { ("Break", PlanAction::Cut) };
     let mut plan = Plan::new(format!("{title} {name}"), "do it", name).with_step(action, name, option.effect);
-    // The end of a fault must be possible while no manager answers.
-    if ends_fault {
+    // Clearing a fault must work even if all managers are unreachable, so this plan does not read the cluster.
+    if clears_fault {
         return Ok(plan);
     }
     let (view, _) = managers_view(&[Kind::Node], session).await?;
@@ -123,7 +131,8 @@ async fn plan(option: &FaultOption, name: &str, session: &Session) -> Result<Pla
     Ok(plan)
 }
 
-/// Returns the selected cluster. Without a selection, that is the only demo in a temporary directory.
+/// Returns the cluster that the user has selected. If none is selected and exactly one temporary demo is running,
+/// returns that demo.
 pub fn target(arguments: &Arguments) -> Result<ClusterEndpoint, Report> {
     let chosen = ClusterEndpoint::choose(&arguments.selection, &endpoint::environment)?;
     let is_selected = arguments.selection.host.is_some() || std::env::var_os("WARDROOM_HOST").is_some();

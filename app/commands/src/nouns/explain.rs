@@ -1,4 +1,4 @@
-//! Adds the next step to the error of any command, if an object or the order of the arguments is its cause.
+//! Adds a hint to the error of any command, if the cause is a missing or conflicting object, or swapped arguments.
 
 use std::path::Path;
 
@@ -18,23 +18,32 @@ use crate::obstacle::{Surroundings, next_step};
 use crate::output::PlanRefusal;
 use crate::session::{self, Pages, Session};
 
+/// Returns the error of a command with a more specific hint, if one can be found.
 pub async fn with_next_step(report: Report, command: &Noun, session: &Session) -> Report {
-    // What is unknown after a timeout matters more than the error for another argument.
+    // The hint of a timeout says that the result is unknown, which matters more than a hint about another argument.
     if report.quiet || report.exit == Exit::Timeout {
         return report;
     }
-    let hint = match report.message.lines().find_map(|line| Obstacle::of(line).or_else(|| in_plan(line, command))) {
-        Some(obstacle) => about_object(&obstacle, report.hint.is_some(), command, session).await,
+    let object_hint = match find_obstacle(&report.message, command) {
+        Some(obstacle) => obstacle_hint(&obstacle, report.hint.is_some(), command, session).await,
         None => None,
     };
-    match swapped(command).or(hint) {
+    match swapped_arguments_hint(command).or(object_hint) {
         Some(hint) => report.hint(sanitize(&hint)),
         None => report,
     }
 }
 
-/// Reads the refusal of a plan, which does not repeat the kind of object that its command is about.
-fn in_plan(line: &str, command: &Noun) -> Option<Obstacle> {
+/// Returns the first obstacle that an error message reports, whether it comes from a manager or from a plan.
+fn find_obstacle(message: &str, command: &Noun) -> Option<Obstacle> {
+    message.lines().find_map(|line| match Obstacle::of(line) {
+        Some(obstacle) => Some(obstacle),
+        None => plan_obstacle(line, command),
+    })
+}
+
+/// Parses a line in which a plan refuses a change. The line does not name the kind of object, so `command` provides it.
+fn plan_obstacle(line: &str, command: &Noun) -> Option<Obstacle> {
     let kind = match command {
         Noun::Secret(_) => ObjectKind::Secret,
         Noun::Config(_) => ObjectKind::Config,
@@ -51,65 +60,83 @@ fn in_plan(line: &str, command: &Noun) -> Option<Obstacle> {
     Some(Obstacle { kind, name: name.to_owned(), condition })
 }
 
-/// `list` has names between commas. A remark after a name, such as "and 3 more", is left out.
+/// Parses a comma-separated list of an object's users. A remark after a name, such as "and 3 more", is ignored.
 fn used_by(list: &str) -> Condition {
     let names = list.split(", ").filter_map(|entry| entry.split(' ').next());
     Condition::UsedBy(names.map(str::to_owned).collect())
 }
 
-/// `None` if the error's own advice is better.
-async fn about_object(obstacle: &Obstacle, has_hint: bool, command: &Noun, session: &Session) -> Option<String> {
-    let Obstacle { kind, name, condition } = obstacle;
-    let mut known = Surroundings::default();
-    match condition {
-        Condition::Missing => {
-            if let Some(hint) = for_one_version(name, command) {
-                return Some(hint);
-            }
-            // It says that a change needs a longer prefix of the id.
-            if has_hint && is_found_for_reading(*kind, name, session).await {
-                return None;
-            }
-            known.names = names(*kind, session).await.unwrap_or_default();
-            known.namesake = namesake(*kind, name, session).await;
-            if let (Noun::Service(Service::Update(update)), ObjectKind::Service) = (command, kind)
-                && known.namesake == Some(ObjectKind::Secret)
-                && update.changes.secret_rm.is_empty()
-            {
-                let line = format!("wardroom service update --secret-add {} SERVICE", quoted(name));
-                return Some(format!("{name} is a secret, and the service comes last, as in `{line}`"));
-            }
-            if let (Noun::Service(verb), ObjectKind::Secret | ObjectKind::Config) = (command, kind)
-                && let Some(other @ (ObjectKind::Secret | ObjectKind::Config)) = known.namesake
-            {
-                let add = if matches!(verb, Service::Update(_)) { "-add" } else { "" };
-                let (right, typed) = (other.word(), kind.word());
-                return Some(format!("{name} is a {right}: write --{right}{add} instead of --{typed}{add}"));
-            }
-        }
-        Condition::Exists if *kind == ObjectKind::Secret => {
-            // A rotation by the name of a version would replace the value of another secret.
-            if let Ok(found) = session.find::<v1::Secret>(name).await
-                && !found.name.eq_ignore_ascii_case(name)
-            {
-                return Some(format!("choose another name; `wardroom secret versions {}` lists this one", found.name));
-            }
-            if let Noun::Secret(Secret::Create(create)) = command
-                && let Some(from) = &create.next.from
-            {
-                let update = format!("wardroom secret update {} --from {}", quoted(name), quoted(from));
-                return Some(format!("choose another name, or sync the existing secret with `{update}`"));
-            }
-            known.value = value_arguments(command, session);
-        }
-        Condition::Exists => known.value = value_arguments(command, session),
-        _ => {}
+/// Returns the hint for an obstacle, or `None` if the error already has a better one.
+async fn obstacle_hint(obstacle: &Obstacle, has_hint: bool, command: &Noun, session: &Session) -> Option<String> {
+    match obstacle.condition {
+        Condition::Missing => missing_object_hint(obstacle, has_hint, command, session).await,
+        Condition::Exists => Some(existing_object_hint(obstacle, command, session).await),
+        _ => Some(next_step(obstacle, &Surroundings::default())),
     }
-    Some(next_step(obstacle, &known))
 }
 
-/// For `NAME@N` after a command that takes a whole secret.
-fn for_one_version(reference: &str, command: &Noun) -> Option<String> {
+/// Returns the hint for an object that was not found, or `None` if the error already has a better one.
+async fn missing_object_hint(obstacle: &Obstacle, has_hint: bool, command: &Noun, session: &Session) -> Option<String> {
+    let Obstacle { kind, name, .. } = obstacle;
+    if let Some(hint) = version_reference_hint(name, command) {
+        return Some(hint);
+    }
+    // If a read finds the object, the existing hint explains that a change requires a longer id prefix.
+    if has_hint && is_found_for_reading(*kind, name, session).await {
+        return None;
+    }
+
+    let names = object_names(*kind, session).await.unwrap_or_default();
+    let namesake = find_namesake(*kind, name, session).await;
+    if let Noun::Service(service_command) = command
+        && let Some(actual_kind) = namesake
+        && let Some(hint) = wrong_kind_hint(obstacle, actual_kind, service_command)
+    {
+        return Some(hint);
+    }
+    Some(next_step(obstacle, &Surroundings { names, namesake, value: None }))
+}
+
+/// Returns the hint for a `service` command that names an object of `actual_kind` where it expects another kind.
+fn wrong_kind_hint(obstacle: &Obstacle, actual_kind: ObjectKind, command: &Service) -> Option<String> {
+    let name = &obstacle.name;
+    match (command, obstacle.kind, actual_kind) {
+        (Service::Update(update), ObjectKind::Service, ObjectKind::Secret) if update.changes.secret_rm.is_empty() => {
+            let line = format!("wardroom service update --secret-add {} SERVICE", quoted(name));
+            Some(format!("{name} is a secret, and the service comes last, as in `{line}`"))
+        }
+        (_, ObjectKind::Secret | ObjectKind::Config, ObjectKind::Secret | ObjectKind::Config) => {
+            let suffix = if matches!(command, Service::Update(_)) { "-add" } else { "" };
+            let (actual, expected) = (actual_kind.word(), obstacle.kind.word());
+            Some(format!("{name} is a {actual}: write --{actual}{suffix} instead of --{expected}{suffix}"))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the hint for an object that cannot be created because its name is taken.
+async fn existing_object_hint(obstacle: &Obstacle, command: &Noun, session: &Session) -> String {
+    let name = &obstacle.name;
+    if obstacle.kind == ObjectKind::Secret {
+        // The name may belong to a version of another secret. The usual hint, to rotate it, would then replace the
+        // value of that other secret.
+        if let Ok(secret) = session.find::<v1::Secret>(name).await
+            && !secret.name.eq_ignore_ascii_case(name)
+        {
+            return format!("choose another name; `wardroom secret versions {}` lists this one", secret.name);
+        }
+        if let Noun::Secret(Secret::Create(create)) = command
+            && let Some(from) = &create.next.from
+        {
+            let update = format!("wardroom secret update {} --from {}", quoted(name), quoted(from));
+            return format!("choose another name, or sync the existing secret with `{update}`");
+        }
+    }
+    next_step(obstacle, &Surroundings { value: value_arguments(command, session), ..Surroundings::default() })
+}
+
+/// Returns the hint for a reference of the form `NAME@N` in a command that accepts only a whole secret or config.
+fn version_reference_hint(reference: &str, command: &Noun) -> Option<String> {
     let (name, number) = reference.split_once('@')?;
     let number: u32 = number.trim_start_matches('v').parse().ok()?;
     let name = quoted(name);
@@ -124,6 +151,7 @@ fn for_one_version(reference: &str, command: &Noun) -> Option<String> {
     })
 }
 
+/// Whether a read-only command would find the object. Such commands accept shorter id prefixes than changes do.
 async fn is_found_for_reading(kind: ObjectKind, reference: &str, session: &Session) -> bool {
     match kind {
         ObjectKind::Secret => session.find::<v1::Secret>(reference).await.is_ok(),
@@ -138,22 +166,19 @@ async fn is_found_for_reading(kind: ObjectKind, reference: &str, session: &Sessi
     }
 }
 
-async fn names(kind: ObjectKind, session: &Session) -> Result<Vec<String>, Report> {
-    let below = async |prefix: &str| {
-        let secrets = session.secrets_below(prefix).await?;
-        Ok(secrets.iter().filter_map(|secret| secret.name.strip_prefix(prefix)).map(str::to_owned).collect())
-    };
+/// Returns the names of all objects of a kind.
+async fn object_names(kind: ObjectKind, session: &Session) -> Result<Vec<String>, Report> {
     match kind {
         ObjectKind::Secret => {
-            let mut names = listed(Kind::Secret, session).await?;
+            let mut names = list_names(Kind::Secret, session).await?;
             names.retain(|name| !name.starts_with(CONFIG) && !name.starts_with(SOURCE));
             Ok(names)
         }
-        ObjectKind::Config => below(CONFIG).await,
-        ObjectKind::Source => below(SOURCE).await,
-        ObjectKind::Service => listed(Kind::Service, session).await,
-        ObjectKind::Node => listed(Kind::Node, session).await,
-        ObjectKind::Operator => listed(Kind::Operator, session).await,
+        ObjectKind::Config => names_after_prefix(CONFIG, session).await,
+        ObjectKind::Source => names_after_prefix(SOURCE, session).await,
+        ObjectKind::Service => list_names(Kind::Service, session).await,
+        ObjectKind::Node => list_names(Kind::Node, session).await,
+        ObjectKind::Operator => list_names(Kind::Operator, session).await,
         ObjectKind::Stack => {
             let services = session.services().await?.into_iter();
             Ok(services.filter_map(|service| service.spec?.labels.remove(NAMESPACE)).collect())
@@ -169,7 +194,13 @@ async fn names(kind: ObjectKind, session: &Session) -> Result<Vec<String>, Repor
     }
 }
 
-async fn listed(kind: Kind, session: &Session) -> Result<Vec<String>, Report> {
+/// Returns the names of the secrets that start with `prefix`, without it. Configs and sources are stored this way.
+async fn names_after_prefix(prefix: &str, session: &Session) -> Result<Vec<String>, Report> {
+    let secrets = session.secrets_below(prefix).await?;
+    Ok(secrets.iter().filter_map(|secret| secret.name.strip_prefix(prefix)).map(str::to_owned).collect())
+}
+
+async fn list_names(kind: Kind, session: &Session) -> Result<Vec<String>, Report> {
     let mut pages = Pages::new(v1::ListRequest { kind: kind.into(), ..Default::default() });
     let mut names = Vec::new();
     while let Some(page) = pages.next(session).await? {
@@ -178,57 +209,79 @@ async fn listed(kind: Kind, session: &Session) -> Result<Vec<String>, Report> {
     Ok(names)
 }
 
-/// Another kind of object that has exactly this name.
-async fn namesake(missing: ObjectKind, name: &str, session: &Session) -> Option<ObjectKind> {
-    let is_secret = async |name: &str| session.find::<v1::Secret>(name).await.is_ok_and(|found| found.name == name);
+/// Returns the kind of an object that has exactly this name, among the kinds other than `missing_kind`.
+async fn find_namesake(missing_kind: ObjectKind, name: &str, session: &Session) -> Option<ObjectKind> {
     for kind in [ObjectKind::Secret, ObjectKind::Config, ObjectKind::Service, ObjectKind::Stack, ObjectKind::Operator] {
-        let exists = match kind {
-            _ if kind == missing => false,
-            ObjectKind::Secret => is_secret(name).await,
-            ObjectKind::Config => is_secret(&format!("{CONFIG}{name}")).await,
-            ObjectKind::Service => session.find::<v1::Service>(name).await.is_ok_and(|it| service_name(&it) == name),
-            _ => names(kind, session).await.is_ok_and(|names| names.iter().any(|known| known == name)),
-        };
-        if exists {
+        if kind != missing_kind && object_exists(kind, name, session).await {
             return Some(kind);
         }
     }
     None
 }
 
-/// The command, its name and its file, if it takes those two.
-fn name_and_file(command: &Noun) -> Option<(&'static str, &str, &Path)> {
-    Some(match command {
-        Noun::Secret(Secret::Create(it)) => ("secret create", &it.name, it.source.file.as_ref()?),
-        Noun::Secret(Secret::Rotate(it)) => ("secret rotate", &it.name, it.source.file.as_ref()?),
-        Noun::Config(Config::Create(it)) => ("config create", &it.name, &it.file),
-        Noun::Config(Config::Rotate(it)) => ("config rotate", &it.name, &it.file),
-        Noun::Env(Env::Import(it)) => ("env import", &it.name, &it.file),
-        _ => return None,
-    })
-}
-
-/// For `secret create FILE NAME`. The second argument is not repeated, because it may be a secret value.
-fn swapped(command: &Noun) -> Option<String> {
-    let (path, name, file) = name_and_file(command)?;
-    let is_file = |path: &Path| path == Path::new("-") || path.is_file();
-    if !is_file(Path::new(name)) || is_file(file) || file.exists() {
-        return None;
+/// Whether an object of this kind has exactly this name. A matching id prefix does not count.
+async fn object_exists(kind: ObjectKind, name: &str, session: &Session) -> bool {
+    match kind {
+        ObjectKind::Secret => secret_exists(name, session).await,
+        ObjectKind::Config => secret_exists(&format!("{CONFIG}{name}"), session).await,
+        ObjectKind::Service => {
+            session.find::<v1::Service>(name).await.is_ok_and(|service| service_name(&service) == name)
+        }
+        _ => object_names(kind, session).await.unwrap_or_default().iter().any(|existing| existing == name),
     }
-    Some(format!("the name comes before the file: `wardroom {path} NAME {}`", quoted(name)))
 }
 
+async fn secret_exists(name: &str, session: &Session) -> bool {
+    session.find::<v1::Secret>(name).await.is_ok_and(|secret| secret.name == name)
+}
+
+/// The arguments of a command of the form `COMMAND NAME FILE`.
+struct NameAndFile<'a> {
+    command_path: &'static str,
+    name: &'a str,
+    file: &'a Path,
+}
+
+fn name_and_file(command: &Noun) -> Option<NameAndFile<'_>> {
+    let (command_path, name, file) = match command {
+        Noun::Secret(Secret::Create(args)) => ("secret create", &args.name, args.source.file.as_ref()?),
+        Noun::Secret(Secret::Rotate(args)) => ("secret rotate", &args.name, args.source.file.as_ref()?),
+        Noun::Config(Config::Create(args)) => ("config create", &args.name, &args.file),
+        Noun::Config(Config::Rotate(args)) => ("config rotate", &args.name, &args.file),
+        Noun::Env(Env::Import(args)) => ("env import", &args.name, &args.file),
+        _ => return None,
+    };
+    Some(NameAndFile { command_path, name, file })
+}
+
+/// Returns a hint if the file was given before the name, as in `secret create FILE NAME`. The hint does not repeat the
+/// second argument, because that may be a secret value.
+fn swapped_arguments_hint(command: &Noun) -> Option<String> {
+    let NameAndFile { command_path, name, file } = name_and_file(command)?;
+    let name_is_file = Path::new(name) == Path::new("-") || Path::new(name).is_file();
+    let file_is_missing = file != Path::new("-") && !file.exists();
+    if name_is_file && file_is_missing {
+        return Some(format!("the name comes before the file: `wardroom {command_path} NAME {}`", quoted(name)));
+    }
+    None
+}
+
+/// Returns the arguments with which a suggested command can supply the same value as the failed one.
 fn value_arguments(command: &Noun, session: &Session) -> Option<String> {
     if let Noun::Secret(Secret::Create(create)) = command
         && let Some(length) = create.source.generate
     {
         return Some(format!("--generate {length}"));
     }
-    let (_, _, file) = name_and_file(command)?;
-    let trim = matches!(command, Noun::Secret(Secret::Create(create)) if create.source.trim);
-    // A pipe has been read, and anything but a file may be a secret value.
+
+    let file = name_and_file(command)?.file;
+    // Only a regular file is repeated. A pipe cannot be read again, and any other argument may be a secret value.
     let file = if file.is_file() { file.to_string_lossy() } else { "-".into() };
-    // With the value on a pipe, nobody can be asked to confirm.
+    let trim = match command {
+        Noun::Secret(Secret::Create(create)) if create.source.trim => " --trim",
+        _ => "",
+    };
+    // If the value is piped in, the suggested command cannot prompt for confirmation.
     let yes = if file == "-" && !session.input.is_terminal() { " --yes" } else { "" };
-    Some(format!("{}{}{yes}", quoted(&file), if trim { " --trim" } else { "" }))
+    Some(format!("{}{trim}{yes}", quoted(&file)))
 }

@@ -24,41 +24,53 @@ pub fn help(about: &[String], output: &Output) -> Result<(), Report> {
     match command {
         Some(command) if words.is_empty() => output.text(&command.render_help().to_string()),
         Some(command) => output.text(&command.render_long_help().to_string()),
-        None => Err(unknown(about)),
+        None => Err(unknown_topic_error(about)),
     }
 }
 
-fn unknown(about: &[String]) -> Report {
-    let words = sanitize(&about.join(" ")).into_owned();
-    let report = Report::new(Exit::NotFound, format!("no page or command is named {words}"));
-    let lines: Vec<String> = meant(about, &words).iter().map(|name| format!("`wardroom help {name}`")).collect();
+fn unknown_topic_error(args: &[String]) -> Report {
+    let topic = sanitize(&args.join(" ")).into_owned();
+    let report = Report::new(Exit::NotFound, format!("no page or command is named {topic}"));
+    let lines: Vec<String> =
+        suggest_topics(args, &topic).iter().map(|name| format!("`wardroom help {name}`")).collect();
     if lines.is_empty() {
         return report.hint("`wardroom help` lists all pages and commands");
     }
     report.hint(format!("did you mean {}?", lines.join(" or ")))
 }
 
-/// The commands or pages that the words may stand for.
-fn meant(about: &[String], words: &str) -> Vec<String> {
+/// Returns the commands or pages that the user may have meant. `topic` is `args` joined into one text.
+fn suggest_topics(args: &[String], topic: &str) -> Vec<String> {
     let paths: Vec<String> = COMMANDS.iter().map(Command::path).collect();
-    // Another spelling of a command, or a command with its arguments.
-    let line = grammar::translate_typed(about).unwrap_or_default().join(" ") + " ";
+    // The topic may be a foreign spelling of a command, or a command followed by its arguments.
+    let line = grammar::translate_typed(args).unwrap_or_default().join(" ") + " ";
     if let Some(path) = paths.iter().find(|path| line.starts_with(&format!("{path} "))) {
         return vec![path.clone()];
     }
-    let with_verb = grammar::with_verb(words);
-    if !with_verb.is_empty() {
-        return with_verb.into_iter().map(Command::path).collect();
+
+    let commands_with_verb = grammar::with_verb(topic);
+    if !commands_with_verb.is_empty() {
+        return commands_with_verb.into_iter().map(Command::path).collect();
     }
+
     let nouns = NOUNS.iter().map(|help| help.noun);
     let names = PAGES.iter().map(|page| page.name).chain(nouns).chain(paths.iter().map(String::as_str));
-    let name = did_you_mean::suggest(words, names).or_else(|| page_about(words));
-    name.map(str::to_owned).into_iter().collect()
+    if let Some(similar_name) = did_you_mean::suggest(topic, names) {
+        return vec![similar_name.to_owned()];
+    }
+    match most_relevant_page(topic) {
+        Some(page) => vec![page.to_owned()],
+        None => Vec::new(),
+    }
 }
 
-/// The page that mentions the topic most often.
-fn page_about(topic: &str) -> Option<&'static str> {
+/// Returns the name of the page that mentions the topic most often.
+fn most_relevant_page(topic: &str) -> Option<&'static str> {
     let topic = topic.to_lowercase();
-    let counted = PAGES.iter().map(|page| (page.lines().join(" ").to_lowercase().matches(&topic).count(), page.name));
-    counted.filter(|(count, _)| *count > 0 && topic.len() > 1).max().map(|(_, name)| name)
+    if topic.len() <= 1 {
+        return None;
+    }
+    let mentions = PAGES.iter().map(|page| (page.lines().join(" ").to_lowercase().matches(&topic).count(), page.name));
+    let (count, name) = mentions.max()?;
+    if count > 0 { Some(name) } else { None }
 }

@@ -76,10 +76,11 @@ pub fn target(command: &Noun, arguments: &Arguments) -> Result<ClusterEndpoint, 
     }
 }
 
-/// The result of a command for which [`ClusterEndpoint::client`] has failed.
+/// Decides the result of a command after [`ClusterEndpoint::client`] has failed with `error`. Only `scan --staged` can
+/// still succeed, so that a stopped local cluster does not block a commit.
 pub fn not_connected(command: &Noun, target: &ClusterEndpoint, error: Report, output: &Output) -> Result<(), Report> {
     match (command, &target.place) {
-        // For other clusters the error is in the user's settings, such as a missing bundle.
+        // For a remote cluster, the error is a mistake in the user's settings, such as a missing bundle.
         (Noun::Scan { staged: true, .. }, EndpointKind::Socket(_) | EndpointKind::Own(_)) => {
             scan::skip(&error.message, output)
         }
@@ -87,6 +88,7 @@ pub fn not_connected(command: &Noun, target: &ClusterEndpoint, error: Report, ou
     }
 }
 
+/// Runs a command on the session's cluster, and adds a hint to its error.
 pub async fn on_cluster(command: &Noun, session: &mut Session) -> Result<(), Report> {
     match dispatch(command, session).await {
         Ok(()) => Ok(()),
@@ -96,16 +98,16 @@ pub async fn on_cluster(command: &Noun, session: &mut Session) -> Result<(), Rep
 
 async fn dispatch(command: &Noun, session: &mut Session) -> Result<(), Report> {
     match command {
-        Noun::Status(it) => status::run(it, session).await,
+        Noun::Status(args) => status::run(args, session).await,
         Noun::Metrics { listen } => status::metrics::run(listen.as_deref(), session).await,
-        Noun::Demo(Demo { command: Some(DemoCommand::Fault(it)), .. }) => demo::fault(it, session).await,
+        Noun::Demo(Demo { command: Some(DemoCommand::Fault(args)), .. }) => demo::fault(args, session).await,
         Noun::Demo(Demo { command: Some(DemoCommand::Slow { state }), .. }) => demo::slow(*state, session).await,
         Noun::Version => status::version::version(session).await,
         Noun::Info => status::version::info(session).await,
         Noun::Why { of, secret } => why::run(of, secret, session).await,
         Noun::Scan { staged: true, .. } => scan::staged(session).await,
         Noun::Scan { places, .. } => scan::run(places, session).await,
-        Noun::Context(Context::Import(it)) => Box::pin(context::import::run(it, session)).await,
+        Noun::Context(Context::Import(args)) => Box::pin(context::import::run(args, session)).await,
         Noun::Raft(Raft::Status) => status::raft(session).await,
         Noun::Swarm(command) => Box::pin(swarm::dispatch(command, session)).await,
         Noun::Secret(command) => Box::pin(secret::dispatch(command, session)).await,

@@ -23,73 +23,83 @@ use crate::object;
 use crate::output::{Outcome, Output, Table};
 use crate::session::Session;
 
-/// How long a commit waits for a sign of life from the cluster.
-const REACH_DEADLINE: Duration = Duration::from_secs(3);
+/// How long `scan --staged` waits for the cluster to respond before it lets the commit pass unchecked.
+const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 const NO_VALUES: &str = "the cluster has no values to search for";
 
-/// A place with a value. Sorts as the table does.
+/// A location at which a secret value was found. The order of the fields is the sort order of the table.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Leak {
     secret: String,
     version: u32,
     state: &'static str,
-    place: String,
+    location: String,
 }
 
-pub async fn run(places: &[String], session: &mut Session) -> Result<(), Report> {
-    let begun = check_passages(Vec::new(), session).await?;
-    if has_no_values(&begun) {
+/// `scan`: searches the given paths and images. Fails if it finds a value or cannot search everything.
+pub async fn run(targets: &[String], session: &mut Session) -> Result<(), Report> {
+    let marks = fetch_marks(session).await?;
+    if has_no_values(&marks) {
         return Err(Report::failure(NO_VALUES));
     }
-    let (rows, seen) = search(&begun, places, None, session).await?;
-    verdict(&rows, &seen).map(|clean| session.output.note(&clean))
+    let (leaks, coverage) = search(&marks, targets, None, session).await?;
+    let summary = verdict(&leaks, &coverage)?;
+    session.output.note(&summary);
+    Ok(())
 }
 
-/// `scan --staged`. It runs before every commit, so what the committer cannot fix is only a warning.
+/// `scan --staged`: searches the files that are staged in git. It runs before every commit, so problems that the
+/// committer cannot fix, such as an unreachable cluster, are only warnings.
 pub async fn staged(session: &mut Session) -> Result<(), Report> {
     let files = wardroom_scan::staged_files().map_err(|error| {
         Report::failure(format!("cannot list the staged files: {error}"))
             .hint("run the command in a git work tree where `git status` works")
     })?;
-    // A call of its own, because a large cluster may need longer for its marks.
+    // A separate call checks whether the cluster is reachable, because a large one may need longer to send its marks.
     let probe = v1::ListRequest { kind: v1::Kind::Cluster.into(), ..Default::default() };
-    match session.client.call_within(REACH_DEADLINE, probe).await {
+    match session.client.call_within(PROBE_DEADLINE, probe).await {
         Ok(_) => {}
         Err(error) if is_unreachable(&error) => return skip(&error.to_string(), &session.output),
         Err(error) => return Err(error.into()),
     }
-    let begun = check_passages(Vec::new(), session).await?;
-    if has_no_values(&begun) {
+
+    let marks = fetch_marks(session).await?;
+    if has_no_values(&marks) {
         return skip(NO_VALUES, &session.output);
     }
-    let (rows, seen) = search(&begun, &[], Some(files), session).await?;
-    match verdict(&rows, &seen) {
-        Ok(clean) => session.output.note(&clean),
-        Err(unsearched) if rows.is_empty() => session.output.warn(&unsearched.message),
-        Err(found) => {
-            return Err(found.hint(format!(
+    let (leaks, coverage) = search(&marks, &[], Some(files), session).await?;
+    match verdict(&leaks, &coverage) {
+        Ok(summary) => session.output.note(&summary),
+        Err(incomplete_search) if leaks.is_empty() => session.output.warn(&incomplete_search.message),
+        Err(leak_error) => {
+            return Err(leak_error.hint(format!(
                 "remove the values from these files and stage them again; if a value was already committed, rotate its \
                  secret; {}",
-                exemption(&rows)
+                exemption_hint(&leaks)
             )));
         }
     }
     Ok(())
 }
 
-/// Secrets that were exempted count as values, so that exempting the last one does not make the scan fail.
-fn has_no_values(begun: &v1::ScanResponse) -> bool {
-    begun.marks.is_empty() && begun.not_sensitive.is_empty()
+/// Whether the cluster has nothing to search for. Exempted secrets count as values, so that exempting the last secret
+/// does not make the scan fail.
+fn has_no_values(marks: &v1::ScanResponse) -> bool {
+    marks.marks.is_empty() && marks.not_sensitive.is_empty()
 }
 
-/// How to stop the search for a secret, with the first one that was found as the example.
-fn exemption(rows: &BTreeSet<Leak>) -> String {
-    let name = rows.first().map_or("NAME", |leak| &leak.secret);
+/// Explains how to exempt a secret from scans, with the first leaked secret as the example.
+fn exemption_hint(leaks: &BTreeSet<Leak>) -> String {
+    let name = match leaks.first() {
+        Some(leak) => &leak.secret,
+        None => "NAME",
+    };
     format!("if a secret is not sensitive, exempt it: `wardroom secret update --label-add {NOT_SENSITIVE} {name}`")
 }
 
-/// A refusal does not count: it would turn the check off until somebody notices.
+/// Whether the error means that the cluster cannot answer at the moment. A denied request does not count, because every
+/// commit would then pass unchecked until somebody notices.
 fn is_unreachable(error: &CallError) -> bool {
     if let CallError::Socket(failure) = error {
         return !failure.is_denied;
@@ -98,7 +108,8 @@ fn is_unreachable(error: &CallError) -> bool {
         || error.cause() == Some(Cause::NotAManager)
 }
 
-/// Lets a commit pass unchecked. The JSON has no `leaks`, because an empty list would mean that there are none.
+/// Lets a commit pass unchecked, with a warning. The JSON has no `leaks` field, because an empty list would claim that
+/// there are none.
 pub fn skip(reason: &str, output: &Output) -> Result<(), Report> {
     output.warn(&format!("the staged files were not scanned: {reason}"));
     if output.is_json() {
@@ -107,159 +118,187 @@ pub fn skip(reason: &str, output: &Output) -> Result<(), Report> {
     Ok(())
 }
 
-/// Searches for the values whose marks are in `begun`, and shows what was found.
+/// Searches `targets` or the staged files for the values that have these marks, and prints the result. Returns the
+/// leaks, and what was and was not searched.
 async fn search(
-    begun: &v1::ScanResponse,
-    places: &[String],
+    marks: &v1::ScanResponse,
+    targets: &[String],
     staged: Option<Vec<StagedFile>>,
     session: &mut Session,
 ) -> Result<(BTreeSet<Leak>, PassagePlaces), Report> {
     let (sender, passages) = mpsc::channel(2);
-    let marks = Marks::new(begun);
-    let progress = Arc::new(AtomicU64::new(0));
-    let counter = Arc::clone(&progress);
-    let places = places.to_vec();
-    let typed = match &session.input {
-        Input::Standard => None,
-        Input::Form(typed) => Some(Zeroizing::new(typed.as_ref().map(|typed| typed.bytes.clone()).unwrap_or_default())),
-    };
-    let searching = tokio::task::spawn_blocking(move || {
-        // Nobody receives the passages after an error of the cluster, so the search ends.
-        let mut send = |some| sender.blocking_send(some).map_err(|_| io::ErrorKind::Interrupted.into());
-        let find = |input: &mut dyn io::Read| {
-            wardroom_scan::find_passages(marks, &places, staged.as_deref(), input, &counter, &mut send)
-        };
-        match typed {
-            Some(typed) => find(&mut typed.as_slice()),
-            None => find(&mut io::stdin().lock()),
-        }
-    });
-    let leaks = tokio::select! {
-        leaks = confirmed_leaks(passages, session) => leaks,
-        never = show_progress(&progress, &session.output) => match never {},
+    let bytes_searched = Arc::new(AtomicU64::new(0));
+    let search = spawn_search(Marks::new(marks), targets.to_vec(), staged, &session.input, &bytes_searched, sender);
+    let confirmed = tokio::select! {
+        confirmed = confirmed_leaks(passages, session) => confirmed,
+        never = show_progress(&bytes_searched, &session.output) => match never {},
     };
     session.output.end_progress();
-    let leaks = leaks?;
-    let seen = searching.await.map_err(|error| Report::failure(error.to_string()))?;
-    let seen = seen.map_err(|error| Report::failure(format!("the search failed: {error}")))?;
-    let rows = rows(&leaks, &seen.places);
-    session
-        .output
-        .frontend
-        .report(Outcome::Leaks(rows.iter().map(|leak| (leak.secret.clone(), leak.version)).collect()));
-    show(&rows, &seen, begun, session)?;
-    Ok((rows, seen))
+    let confirmed = confirmed?;
+    let search_result = search.await.map_err(|error| Report::failure(error.to_string()))?;
+    let coverage = search_result.map_err(|error| Report::failure(format!("the search failed: {error}")))?;
+
+    let leaks = locate_leaks(&confirmed, &coverage.places);
+    let leaked_versions = leaks.iter().map(|leak| (leak.secret.clone(), leak.version)).collect();
+    session.output.frontend.report(Outcome::Leaks(leaked_versions));
+    print_result(&leaks, &coverage, marks, &session.output)?;
+    Ok((leaks, coverage))
 }
 
-/// Has the managers check all passages. Returns each leak with the number of its passage.
+/// Starts a thread that searches for passages that match a mark, and sends them to `sender` in batches.
+fn spawn_search(
+    marks: Marks,
+    targets: Vec<String>,
+    staged: Option<Vec<StagedFile>>,
+    input: &Input,
+    bytes_searched: &Arc<AtomicU64>,
+    sender: mpsc::Sender<Vec<Vec<u8>>>,
+) -> tokio::task::JoinHandle<io::Result<PassagePlaces>> {
+    let counter = Arc::clone(bytes_searched);
+    let form_input = match input {
+        Input::Standard => None,
+        Input::Form(Some(typed)) => Some(Zeroizing::new(typed.bytes.clone())),
+        Input::Form(None) => Some(Zeroizing::new(Vec::new())),
+    };
+    tokio::task::spawn_blocking(move || {
+        // After an error from the cluster the receiver is dropped, and the failed send ends the search.
+        let mut send = |batch| sender.blocking_send(batch).map_err(|_| io::ErrorKind::Interrupted.into());
+        let reader: &mut dyn io::Read = match &form_input {
+            Some(bytes) => &mut bytes.as_slice(),
+            None => &mut io::stdin().lock(),
+        };
+        wardroom_scan::find_passages(marks, &targets, staged.as_deref(), reader, &counter, &mut send)
+    })
+}
+
+/// Has the managers check each batch of passages. Returns each leak with the index of its passage among all batches.
 async fn confirmed_leaks(
     mut passages: mpsc::Receiver<Vec<Vec<u8>>>,
     session: &Session,
 ) -> Result<Vec<(usize, v1::Leak)>, Report> {
     let mut leaks = Vec::new();
-    let mut sent = 0;
-    while let Some(some) = passages.recv().await {
-        let count = some.len();
-        let answer = check_passages(some, session).await?;
-        leaks.extend(answer.leaks.into_iter().map(|leak| (sent + leak.passage as usize, leak)));
-        sent += count;
+    let mut batch_start = 0;
+    while let Some(batch) = passages.recv().await {
+        let batch_len = batch.len();
+        let response = check_passages(batch, session).await?;
+        leaks.extend(response.leaks.into_iter().map(|leak| (batch_start + leak.passage as usize, leak)));
+        batch_start += batch_len;
     }
     Ok(leaks)
 }
 
-async fn show_progress(searched: &AtomicU64, output: &Output) -> Infallible {
+/// Updates the progress line periodically, until the future is dropped.
+async fn show_progress(bytes_searched: &AtomicU64, output: &Output) -> Infallible {
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;
-        let megabytes = searched.load(Ordering::Relaxed) / 1_000_000;
-        // Before the first megabyte, somebody may be typing the input.
+        let megabytes = bytes_searched.load(Ordering::Relaxed) / 1_000_000;
+        // Nothing is shown before the first megabyte, because the user may be typing the input.
         if megabytes > 0 && output.is_live() {
             output.progress(&format!("searched {megabytes} MB"));
         }
     }
 }
 
-/// Decoding the text around a value finds it again, so only the forms with the fewest encodings count in each place.
-fn rows(leaks: &[(usize, v1::Leak)], places: &[Vec<Place>]) -> BTreeSet<Leak> {
-    let mut found: BTreeMap<_, Vec<(&v1::Leak, &Place)>> = BTreeMap::new();
-    for (number, leak) in leaks {
-        for place in places.get(*number).into_iter().flatten() {
-            found.entry((&leak.secret, leak.version, &place.name)).or_default().push((leak, place));
+/// Combines the confirmed leaks with the places of their passages. `places` is indexed by passage.
+///
+/// Decoding the text around a value finds the value again, so in each place only the matches that needed the fewest
+/// decoding steps are reported.
+fn locate_leaks(confirmed: &[(usize, v1::Leak)], places: &[Vec<Place>]) -> BTreeSet<Leak> {
+    let mut matches_by_value_and_place: BTreeMap<_, Vec<(&v1::Leak, &Place)>> = BTreeMap::new();
+    for (passage_index, leak) in confirmed {
+        let Some(passage_places) = places.get(*passage_index) else { continue };
+        for place in passage_places {
+            let key = (&leak.secret, leak.version, &place.name);
+            matches_by_value_and_place.entry(key).or_default().push((leak, place));
         }
     }
-    let mut rows = BTreeSet::new();
-    let mut known = HashMap::new();
-    for forms in found.values() {
-        let fewest = forms.iter().map(|(_, place)| place.encodings.len()).min();
-        for (leak, Place { name, encodings }) in forms.iter().filter(|(_, it)| Some(it.encodings.len()) == fewest) {
-            // Cached, because searching a long history takes time.
-            let name = known.entry(name).or_insert_with(|| wardroom_scan::in_history(name)).as_ref().unwrap_or(name);
-            let place =
+
+    let mut leaks = BTreeSet::new();
+    // The names in git's history are cached, because searching a long history is slow.
+    let mut history_names = HashMap::new();
+    for matches in matches_by_value_and_place.values() {
+        let fewest_encodings = matches.iter().map(|(_, place)| place.encodings.len()).min().unwrap_or(0);
+        for (leak, Place { name, encodings }) in matches {
+            if encodings.len() > fewest_encodings {
+                continue;
+            }
+            let history_name = history_names.entry(name).or_insert_with(|| wardroom_scan::in_history(name));
+            let name = history_name.as_ref().unwrap_or(name);
+            let location =
                 if encodings.is_empty() { name.clone() } else { format!("{name} ({})", encodings.join(", then ")) };
-            rows.insert(Leak { secret: leak.secret.clone(), version: leak.version, state: leak.state().word(), place });
+            let state = leak.state().word();
+            leaks.insert(Leak { secret: leak.secret.clone(), version: leak.version, state, location });
         }
     }
-    rows
+    leaks
+}
+
+/// Requests the marks of all values, which the managers return for a request without passages.
+async fn fetch_marks(session: &Session) -> Result<v1::ScanResponse, Report> {
+    check_passages(Vec::new(), session).await
 }
 
 async fn check_passages(passages: Vec<Vec<u8>>, session: &Session) -> Result<v1::ScanResponse, Report> {
     Ok(session.call(v1::ScanRequest { passages }).await?)
 }
 
-fn show(
-    rows: &BTreeSet<Leak>,
-    seen: &PassagePlaces,
-    begun: &v1::ScanResponse,
-    session: &mut Session,
+/// Prints the leaks, the locations that were not searched, and the secrets that were not searched for.
+fn print_result(
+    leaks: &BTreeSet<Leak>,
+    coverage: &PassagePlaces,
+    marks: &v1::ScanResponse,
+    output: &Output,
 ) -> Result<(), Report> {
-    let v1::ScanResponse { too_plain, not_sensitive, .. } = begun;
-    if session.output.is_json() {
-        let leak = |leak: &Leak| object!(leak => secret, version, state, place);
-        session.output.json(&json!({
-            "leaks": rows.iter().map(leak).collect::<Value>(),
-            "bytes": seen.bytes,
-            "not_opened": seen.missed,
-            "left_out": seen.left_out,
+    let v1::ScanResponse { too_plain, not_sensitive, .. } = marks;
+    if output.is_json() {
+        let leaks = leaks.iter().map(|leak| object!(leak => secret, version, state, place: leak.location));
+        return output.json(&json!({
+            "leaks": leaks.collect::<Value>(),
+            "bytes": coverage.bytes,
+            "not_opened": coverage.missed,
+            "left_out": coverage.left_out,
             "not_looked_for": too_plain,
             "not_sensitive": not_sensitive,
-        }))?;
-    } else {
-        if !rows.is_empty() {
-            let mut table = Table::new(&["SECRET", "VERSION", "STATE", "PLACE"]);
-            for Leak { secret, version, state, place } in rows {
-                table.row([secret, &format!("v{version}"), *state, place]);
-            }
-            session.output.table(&table)?;
+        }));
+    }
+
+    if !leaks.is_empty() {
+        let mut table = Table::new(&["SECRET", "VERSION", "STATE", "PLACE"]);
+        for Leak { secret, version, state, location } in leaks {
+            table.row([secret, &format!("v{version}"), *state, location]);
         }
-        for missed in seen.missed.iter().chain(&seen.left_out) {
-            session.output.note(&format!("not searched: {missed}"));
-        }
-        if !too_plain.is_empty() {
-            let names = too_plain.join(", ");
-            session.output.note(&format!("skipped because the value is public, too short or too simple: {names}"));
-        }
-        if !not_sensitive.is_empty() {
-            let count = format::count(not_sensitive.len(), "secret");
-            let names = copies::list(not_sensitive);
-            session.output.note(&format!("skipped {count} with the label {NOT_SENSITIVE}: {names}"));
-        }
+        output.table(&table)?;
+    }
+    for missed in coverage.missed.iter().chain(&coverage.left_out) {
+        output.note(&format!("not searched: {missed}"));
+    }
+    if !too_plain.is_empty() {
+        let names = too_plain.join(", ");
+        output.note(&format!("skipped because the value is public, too short or too simple: {names}"));
+    }
+    if !not_sensitive.is_empty() {
+        let count = format::count(not_sensitive.len(), "secret");
+        let names = copies::list(not_sensitive);
+        output.note(&format!("skipped {count} with the label {NOT_SENSITIVE}: {names}"));
     }
     Ok(())
 }
 
-/// The result in words: an error if a value was found, or if a place was not searched completely.
-fn verdict(rows: &BTreeSet<Leak>, seen: &PassagePlaces) -> Result<String, Report> {
-    let secrets: BTreeSet<&str> = rows.iter().map(|leak| leak.secret.as_str()).collect();
+/// Returns the summary of a clean scan, or an error if a value was found or a location was not searched completely.
+fn verdict(leaks: &BTreeSet<Leak>, coverage: &PassagePlaces) -> Result<String, Report> {
+    let secrets: BTreeSet<&str> = leaks.iter().map(|leak| leak.secret.as_str()).collect();
     if !secrets.is_empty() {
         let names: Vec<&str> = secrets.into_iter().collect();
         return Err(Report::failure(format!("found values of {}", names.join(", "))).hint(format!(
             "rotate each secret with `wardroom secret rotate`, then remove the old value from these places; {}",
-            exemption(rows)
+            exemption_hint(leaks)
         )));
     }
-    let size = seen.bytes.div_ceil(1_000_000);
-    match seen.missed.as_slice() {
-        [] => Ok(format!("no secret value found in {size} MB: {}", seen.named.join(", "))),
-        [missed] if seen.has_unknown_name => Err(Report::failure(format!("cannot search {missed}"))
+
+    let megabytes = coverage.bytes.div_ceil(1_000_000);
+    match coverage.missed.as_slice() {
+        [] => Ok(format!("no secret value found in {megabytes} MB: {}", coverage.named.join(", "))),
+        [missed] if coverage.has_unknown_name => Err(Report::failure(format!("cannot search {missed}"))
             .hint("check the name; to search a remote repository, clone it first")),
         [missed] => Err(Report::failure(format!("cannot search {missed}"))
             .hint("unpack the file or make it readable, then search again; no secret value was found elsewhere")),

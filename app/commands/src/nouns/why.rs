@@ -13,40 +13,47 @@ use crate::inspect::why::{document, page};
 use crate::session::{ServiceOrTask, Session};
 use crate::time;
 
-const READ: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Rotation, Kind::FileRecord];
+const NEEDED_KINDS: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Rotation, Kind::FileRecord];
 
-pub async fn run(of: &str, reference: &str, session: &mut Session) -> Result<(), Report> {
-    let secret = match session.look_up::<v1::Secret>(reference).await {
+/// `why`: traces the delivery of a secret to a service or a task. Both are given by name or id.
+pub async fn run(service_ref: &str, secret_ref: &str, session: &mut Session) -> Result<(), Report> {
+    let secret = match session.look_up::<v1::Secret>(secret_ref).await {
         Ok(secret) => secret,
-        Err(missing) if missing.exit == Exit::NotFound && are_swapped(of, reference, session).await => {
-            return Err(Report::new(Exit::NotFound, format!("{of} is a secret, and {reference} is a service"))
-                .hint(format!("the service comes first: `wardroom why {reference} {of}`")));
+        Err(error) if error.exit == Exit::NotFound && are_swapped(service_ref, secret_ref, session).await => {
+            let message = format!("{service_ref} is a secret, and {secret_ref} is a service");
+            return Err(Report::new(Exit::NotFound, message)
+                .hint(format!("the service comes first: `wardroom why {secret_ref} {service_ref}`")));
         }
-        Err(report) => return Err(report),
+        Err(error) => return Err(error),
     };
-    let subject = ServiceOrTask::of(of, session).await;
-    let view = wait::until(&session.client, READ, 0, |view| Some(view.clone())).await;
+    let subject = ServiceOrTask::of(service_ref, session).await;
+    let view = wait::until(&session.client, NEEDED_KINDS, 0, |view| Some(view.clone())).await;
     let view = view.map_err(|_| Report::new(Exit::Timeout, "the manager did not send its state").hint("try again"))?;
+
     let why = match subject {
         Ok(subject) => why(&view, &subject.service_id, &secret.id, subject.task_id.as_deref()),
-        Err(missing) => why_in_swarm(&view, of, &secret.id).ok_or_else(|| unknown_service(missing, of, &view))?,
+        // The name may belong to a service of a synced Docker Swarm instead.
+        Err(error) => why_in_swarm(&view, service_ref, &secret.id)
+            .ok_or_else(|| unknown_service_error(error, service_ref, &view))?,
     };
-    answer(&why, session)
+    print_result(&why, session)
 }
 
+/// Whether the first argument names a secret and the second one a service or a task, which is the wrong order.
 async fn are_swapped(first: &str, second: &str, session: &Session) -> bool {
     session.find::<v1::Secret>(first).await.is_ok() && ServiceOrTask::of(second, session).await.is_ok()
 }
 
-/// A synced Docker Swarm reports only its services that have a synced secret, so the service may exist there.
-fn unknown_service(missing: Report, name: &str, view: &ClusterView) -> Report {
-    if missing.exit != Exit::NotFound || !view.services.values().any(swarm::syncs) {
-        return missing;
+/// Rewords the error for a missing service if the cluster syncs a Docker Swarm. A Swarm reports only the services that
+/// use a synced secret, so the service may exist there nevertheless.
+fn unknown_service_error(error: Report, name: &str, view: &ClusterView) -> Report {
+    if error.exit != Exit::NotFound || !view.services.values().any(swarm::syncs) {
+        return error;
     }
-    let own = view.services.values().map(service_name);
-    let in_swarms = swarm::users(view.unconfirmed_copies.values()).map(|user| user.service.name.as_str());
-    let hint = match did_you_mean::suggest(name, own.chain(in_swarms)) {
-        Some(near) => format!("did you mean {near}? "),
+    let cluster_services = view.services.values().map(service_name);
+    let swarm_services = swarm::users(view.unconfirmed_copies.values()).map(|user| user.service.name.as_str());
+    let hint = match did_you_mean::suggest(name, cluster_services.chain(swarm_services)) {
+        Some(similar_name) => format!("did you mean {similar_name}? "),
         None => String::new(),
     };
     let name = sanitize(name);
@@ -57,7 +64,8 @@ fn unknown_service(missing: Report, name: &str, view: &ClusterView) -> Report {
         ))
 }
 
-fn answer(why: &Why, session: &mut Session) -> Result<(), Report> {
+/// Prints the steps of the delivery, and fails if one of them has a problem.
+fn print_result(why: &Why, session: &mut Session) -> Result<(), Report> {
     if session.output.is_json() {
         session.output.json(&document(why, &session.output.advice))?;
     } else {
@@ -65,7 +73,7 @@ fn answer(why: &Why, session: &mut Session) -> Result<(), Report> {
     }
     match why.first_problem() {
         None => Ok(()),
-        // The page contains the reason already.
+        // The error is quiet, because the output has already shown the reason.
         Some(_) => Err(Report { quiet: true, ..Report::failure("the service cannot read the secret") }),
     }
 }

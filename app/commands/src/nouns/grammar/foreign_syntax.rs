@@ -1,50 +1,55 @@
-//! Lists what people type out of habit from Docker, kubectl and other secret managers, and what it means in wardroom.
+//! Lists foreign syntax, that is, commands and options of Docker, kubectl and other secret managers that users may type
+//! in wardroom, and what each one means here.
 //!
-//! A habit works only if it has exactly the same meaning here. Any other habit gets advice. wardroom's own commands and
-//! options always take precedence, and the parser does not know this table, so help and completion do not show it.
+//! Foreign syntax is accepted only if it has exactly the same meaning in wardroom; otherwise it is refused with a hint.
+//! wardroom's own commands and options always take precedence. The parser does not know this table, so help and
+//! completion do not show it.
 
 use Meaning::{Advice, Because, Format, Json, Like, Plan, Same, See, Yes};
-use Place::{AnyNoun, Anywhere, In, Start, Verb};
+use Scope::{AnyNoun, Anywhere, In, Start, Verb};
 
+/// One rule of [`FOREIGN_SYNTAX`].
 pub(super) struct ForeignSyntax {
-    pub(super) place: Place,
+    pub(super) scope: Scope,
     /// The spellings, separated by `|`. An option starts with a dash, and a command may have two words.
     pub(super) typed: &'static str,
     pub(super) meaning: Meaning,
 }
 
-/// The part of a command line that comes before the habit.
+/// Where a rule applies, in terms of the nouns and verbs that come before the foreign syntax on the command line.
 #[derive(Clone, Copy)]
-pub(super) enum Place {
-    /// Only `wardroom`.
+pub(super) enum Scope {
+    /// Directly after the program's name.
     Start,
+    /// Directly after any noun.
     AnyNoun,
-    /// One of these nouns or commands. An empty text is the same as `Start`.
+    /// After one of these nouns or commands. An empty text is the same as `Start`.
     In(&'static [&'static str]),
-    /// A command of any noun that has one of these verbs.
+    /// After any noun that is followed by one of these verbs.
     Verb(&'static [&'static str]),
     Anywhere,
 }
 
+/// How wardroom treats a piece of foreign syntax.
 #[derive(Clone, Copy)]
 pub(super) enum Meaning {
-    /// Works as this command or option. The row is skipped for a noun that does not have the command.
+    /// Accept it as this command or option. The rule is skipped for a noun that does not have the command.
     Same(&'static str),
-    /// Is refused, with the advice that the rest of the line gets after this noun.
+    /// Refuse it, but first read the rest of the line as if this noun had been typed, to find the right hint.
     Like(&'static str),
-    /// Works as `--format json`.
+    /// Accept it as `--format json`.
     Json,
-    /// Works as `--format`, if the value is the name of one of wardroom's formats.
+    /// Accept it as `--format`, if its value is the name of one of wardroom's formats.
     Format,
-    /// Works as `--plan`, and is refused if the command has no plan.
+    /// Accept it as `--plan`, or refuse it if the command has no plan.
     Plan,
-    /// Works as `--yes`, and is ignored if the command never asks.
+    /// Accept it as `--yes`, or ignore it if the command never asks for confirmation.
     Yes,
-    /// Points to these verbs of the same noun, or to these commands. The row is skipped if none of them exists.
+    /// Refuse it, and suggest these verbs of the same noun or these commands. The rule is skipped if none exists.
     See(&'static [&'static str]),
-    /// Is refused with this next step.
+    /// Refuse it with this hint.
     Advice(&'static str),
-    /// Is refused with this reason and this next step.
+    /// Refuse it with this reason and this hint.
     Because(&'static str, &'static str),
 }
 
@@ -82,20 +87,21 @@ const WATCH: Meaning = Advice("run `wardroom` to open the console, which shows c
 const TASKS: Meaning = See(&["service ls", "service ps", "node ps"]);
 const CONTEXTS: Meaning = See(&["context ls", "context use", "context create"]);
 /// The commands to which people try to pass a secret value as an argument.
-pub(super) const WITH_VALUE: Place = In(&["secret create", "secret rotate", "secret update"]);
-const WITH_FILE: Place = In(&["secret create", "secret rotate", "config create", "config rotate", "env import"]);
+pub(super) const WITH_VALUE: Scope = In(&["secret create", "secret rotate", "secret update"]);
+/// The commands that take a file as their last argument.
+const WITH_FILE: Scope = In(&["secret create", "secret rotate", "config create", "config rotate", "env import"]);
 
-/// The verbs of secrets, which people also type without a noun.
-const OF_SECRETS: Place = In(&["", "secret", "env"]);
-const SERVICE_OPTIONS: Place = In(&["service create", "service update"]);
-/// Stands for an argument more than the command takes.
+/// The scope of the verbs for secrets, which users also type without a noun.
+const OF_SECRETS: Scope = In(&["", "secret", "env"]);
+const SERVICE_OPTIONS: Scope = In(&["service create", "service update"]);
+/// The spelling of the rules that apply when a command gets more arguments than it accepts.
 pub(super) const ANOTHER_ARGUMENT: &str = "ARGUMENT";
 
-const fn rule(place: Place, typed: &'static str, meaning: Meaning) -> ForeignSyntax {
-    ForeignSyntax { place, typed, meaning }
+const fn rule(scope: Scope, typed: &'static str, meaning: Meaning) -> ForeignSyntax {
+    ForeignSyntax { scope, typed, meaning }
 }
 
-/// The first row that applies is used.
+/// All rules, in the order of their priority: the first one that applies is used.
 #[rustfmt::skip] // one row per line is easier to read
 pub(super) const FOREIGN_SYNTAX: &[ForeignSyntax] = &[
     // Commands of Docker and Compose.
@@ -342,10 +348,14 @@ impl ForeignSyntax {
     pub(super) fn spellings(&self) -> impl Iterator<Item = &'static str> + use<> {
         self.typed.split('|')
     }
+
+    pub(super) fn has_spelling(&self, text: &str) -> bool {
+        self.spellings().any(|spelling| spelling == text)
+    }
 }
 
-impl Place {
-    /// `path` has the words of the command so far, such as `secret` or `secret rm`.
+impl Scope {
+    /// Whether a rule with this scope applies after `path`, the command so far, such as `secret` or `secret rm`.
     pub(super) fn includes(self, path: &str) -> bool {
         match self {
             Start => path.is_empty(),

@@ -1,4 +1,4 @@
-//! Checks the table of habits against every noun, command and option of the parser.
+//! Checks the table of foreign syntax against every noun, command and option of the parser.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::ffi::OsString;
@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use wardroom_report::{Exit, Report};
 
-use super::foreign_syntax::{ANOTHER_ARGUMENT, FOREIGN_SYNTAX, Meaning, Place};
+use super::foreign_syntax::{ANOTHER_ARGUMENT, FOREIGN_SYNTAX, Meaning, Scope};
 use super::mentioned_tests::check;
 use super::{COMMANDS, NOUNS, parser, translate};
 use crate::command::Review;
@@ -198,12 +198,12 @@ fn every_noun_answers_every_common_verb_in_both_orders() {
 fn every_row_of_the_table_leads_to_commands_that_exist() {
     let exists = |target: &str| COMMANDS.iter().any(|command| command.path() == target || command.verb == target);
     for rule in FOREIGN_SYNTAX {
-        let paths: &[&str] = match rule.place {
-            Place::Start => &[""],
-            Place::AnyNoun => &["team"],
-            Place::In(paths) => paths,
-            Place::Verb(_) => &["secret ls"],
-            Place::Anywhere => &["swarm"],
+        let paths: &[&str] = match rule.scope {
+            Scope::Start => &[""],
+            Scope::AnyNoun => &["team"],
+            Scope::In(paths) => paths,
+            Scope::Verb(_) => &["secret ls"],
+            Scope::Anywhere => &["swarm"],
         };
         if let Meaning::See(targets) = rule.meaning {
             assert!(targets.iter().all(|target| exists(target)), "{}", rule.typed);

@@ -167,8 +167,8 @@ pub enum Noun {
     Alert(Alert),
 }
 
-/// `--read-only` after a noun or a verb. Unlike the other common options it is not global, because for a service,
-/// Docker's `--read-only` makes the container's root file system read-only.
+/// Defines `--read-only` for use after a noun or a verb. Unlike the other common options it is not global, because for
+/// a service, Docker's `--read-only` makes the container's root file system read-only.
 fn read_only_flag() -> clap::Arg {
     clap::Arg::new(READ_ONLY)
         .long("read-only")
@@ -179,28 +179,33 @@ fn read_only_flag() -> clap::Arg {
 
 const READ_ONLY: &str = "read_only";
 
-/// `--stale`, for the commands that print cluster objects.
+/// Defines `--stale`, for the commands that print cluster objects.
 fn stale_flag() -> clap::Arg {
     let help = "Allow possibly outdated data if the cluster has no leader";
     clap::Arg::new("stale").long("stale").action(ArgAction::SetTrue).help(help)
 }
 
+/// Defines `--plan` and `--yes`, as far as a command with this kind of review has them.
 fn review_flags(review: Review) -> Vec<clap::Arg> {
-    let flag = |name| clap::Arg::new(name).long(name).action(ArgAction::SetTrue);
-    let plan = flag("plan").help("Show the plan without changing anything");
+    let plan = long_flag("plan").help("Show the plan without changing anything");
     match review {
         Review::None => Vec::new(),
         Review::Plan => vec![plan],
-        Review::PlanAndPrompt => vec![plan, flag("yes").short('y').help("Skip the confirmation prompt")],
+        Review::PlanAndPrompt => vec![plan, long_flag("yes").short('y').help("Skip the confirmation prompt")],
     }
 }
 
+fn long_flag(name: &'static str) -> clap::Arg {
+    clap::Arg::new(name).long(name).action(ArgAction::SetTrue)
+}
+
+/// Whether the command prints objects of the cluster, and therefore accepts `--stale`.
 fn prints_objects(command: &Command) -> bool {
     let verbs = ["ls", "inspect", "ps", "services", "versions", "holders"];
     (verbs.contains(&command.verb) && command.noun != "context") || command.path() == "audit verify"
 }
 
-/// `-f`, for the `inspect` commands.
+/// Defines `-f` as a short form of `--format`, for the `inspect` commands.
 fn format_flag() -> clap::Arg {
     let help = "Set the output format (short for --format)";
     clap::Arg::new("as_format").short('f').value_name("FORMAT").value_parser(Format::parse).help(help)
@@ -214,30 +219,37 @@ fn with_optional_bool(option: clap::Arg) -> clap::Arg {
 /// Returns the parsed arguments, including the options that may come before or after any word of the command.
 pub fn from_matches(matches: &ArgMatches) -> Result<Arguments, clap::Error> {
     let mut arguments = Arguments::from_arg_matches(matches)?;
-    let levels = || std::iter::successors(Some(matches), |&level| Some(level.subcommand()?.1));
-    let is_set = |option| levels().any(|level| matches!(level.try_get_one::<bool>(option), Ok(Some(true))));
-    arguments.read_only = is_set(READ_ONLY);
-    arguments.stale = is_set("stale");
-    arguments.plan = is_set("plan");
-    arguments.yes = is_set("yes");
-    if let Some(format) = levels().find_map(|level| level.try_get_one::<Format>("as_format").ok()?) {
+    let levels: Vec<&ArgMatches> =
+        std::iter::successors(Some(matches), |&level| level.subcommand().map(|(_, below)| below)).collect();
+    arguments.read_only = levels.iter().any(|level| has_flag(level, READ_ONLY));
+    arguments.stale = levels.iter().any(|level| has_flag(level, "stale"));
+    arguments.plan = levels.iter().any(|level| has_flag(level, "plan"));
+    arguments.yes = levels.iter().any(|level| has_flag(level, "yes"));
+    if let Some(format) = levels.iter().find_map(|level| level.try_get_one::<Format>("as_format").ok()?) {
         arguments.format = format.clone();
     }
     Ok(arguments)
 }
 
-/// Refuses `--version` together with other arguments, because a script would mistake the exit code for success.
-pub fn check_version_alone(words: &[String]) -> Result<(), Report> {
+/// Whether the flag with this id is set. Returns false if the command does not have the flag.
+fn has_flag(matches: &ArgMatches, id: &str) -> bool {
+    matches!(matches.try_get_one::<bool>(id), Ok(Some(true)))
+}
+
+/// Refuses `--version` together with anything but a command's name. The parser would print the version and exit
+/// successfully, and a script would conclude that its command has run.
+pub fn check_version_alone(args: &[String]) -> Result<(), Report> {
     let parser = parser();
-    let mut others = words.iter().filter(|word| !["--version", "-V"].contains(&word.as_str()));
-    if others.try_fold(&parser, |node, word| node.find_subcommand(word)).is_some() {
+    let mut other_args = args.iter().filter(|arg| !["--version", "-V"].contains(&arg.as_str()));
+    let only_names_command = other_args.try_fold(&parser, |node, arg| node.find_subcommand(arg)).is_some();
+    if only_names_command {
         return Ok(());
     }
     Err(Report::usage("--version prints the version of wardroom and accepts no other arguments; nothing was done")
         .hint("to specify a version of a secret, use NAME@N or `rollback --to N`"))
 }
 
-/// The parser, with the help texts and aliases of [`COMMANDS`].
+/// Builds the parser, with the help texts and aliases of [`COMMANDS`].
 pub fn parser() -> clap::Command {
     let pages = format!("Manual (wardroom help PAGE):\n{}", manual::contents());
     let mut parser = Arguments::command()
@@ -252,61 +264,79 @@ pub fn parser() -> clap::Command {
         });
     }
     for command in COMMANDS.iter() {
-        let describe = |node: clap::Command| {
-            let node = node.about(command.help).args(review_flags(command.review));
-            let has_own_option = node.get_arguments().any(|option| option.get_long() == Some("read-only"));
-            let node = if has_own_option { node } else { node.arg(read_only_flag()) };
-            let node = if prints_objects(command) { node.arg(stale_flag()) } else { node };
-            let node = if command.verb == "inspect" { node.arg(format_flag()) } else { node };
-            let node = node.mut_args(|argument| match argument.get_value_names() {
-                Some([name]) if name == NOUN => argument.value_name(match command.noun {
-                    "rotation" => "SECRET|ID".to_owned(),
-                    noun => noun.to_uppercase(),
-                }),
-                Some([name]) if name == "true|false" => with_optional_bool(argument),
-                // Docker also accepts `--detach=false`.
-                _ if argument.get_id() == "detach" && matches!(argument.get_action(), ArgAction::SetTrue) => {
-                    let detach = argument.action(ArgAction::Set).value_name("BOOL");
-                    with_optional_bool(detach).default_value("false").hide_default_value(true)
-                }
-                _ => argument,
-            });
-            let node = match command.key {
-                "" => node,
-                key => node.after_help(format!("Console keys: {}", key.replace('.', ". (period)"))),
-            };
-            if command.alias.is_empty() { node } else { node.visible_alias(command.alias) }
-        };
         parser = if command.noun.is_empty() {
-            parser.mut_subcommand(command.verb, describe)
+            parser.mut_subcommand(command.verb, |node| configure_command(node, command))
         } else {
-            parser.mut_subcommand(command.noun, |noun| noun.mut_subcommand(command.verb, describe))
+            parser.mut_subcommand(command.noun, |noun| {
+                noun.mut_subcommand(command.verb, |node| configure_command(node, command))
+            })
         };
     }
-    overview::grouped(parser)
+    overview::with_grouped_commands(parser)
 }
 
-/// The command of a parsed line, and whether the line would change the cluster.
+/// Adds what the row of a command specifies to its node in the parser: the help, the common options and the alias.
+fn configure_command(mut node: clap::Command, command: &Command) -> clap::Command {
+    node = node.about(command.help).args(review_flags(command.review));
+    let has_own_read_only = node.get_arguments().any(|option| option.get_long() == Some("read-only"));
+    if !has_own_read_only {
+        node = node.arg(read_only_flag());
+    }
+    if prints_objects(command) {
+        node = node.arg(stale_flag());
+    }
+    if command.verb == "inspect" {
+        node = node.arg(format_flag());
+    }
+    node = node.mut_args(|argument| configure_argument(argument, command.noun));
+
+    if !command.key.is_empty() {
+        node = node.after_help(format!("Console keys: {}", command.key.replace('.', ". (period)")));
+    }
+    if !command.alias.is_empty() {
+        node = node.visible_alias(command.alias);
+    }
+    node
+}
+
+/// Replaces the placeholder [`NOUN`] in an argument's usage, and makes the values of boolean options optional.
+fn configure_argument(argument: clap::Arg, noun: &str) -> clap::Arg {
+    let is_detach_flag = argument.get_id() == "detach" && matches!(argument.get_action(), ArgAction::SetTrue);
+    match argument.get_value_names() {
+        Some([name]) if name == NOUN => {
+            let value_name = if noun == "rotation" { "SECRET|ID".to_owned() } else { noun.to_uppercase() };
+            argument.value_name(value_name)
+        }
+        Some([name]) if name == "true|false" => with_optional_bool(argument),
+        // Docker also accepts `--detach=false`.
+        _ if is_detach_flag => {
+            let detach = argument.action(ArgAction::Set).value_name("BOOL");
+            with_optional_bool(detach).default_value("false").hide_default_value(true)
+        }
+        _ => argument,
+    }
+}
+
+/// Returns the command of a parsed line, and whether the line would change the cluster.
 pub fn command(matches: &ArgMatches) -> Option<(&'static Command, bool)> {
-    let (first, below) = matches.subcommand()?;
-    let noun = if below.subcommand().is_some() { first } else { "" };
-    let (verb, options) = below.subcommand().unwrap_or((first, below));
+    let (first_word, first_matches) = matches.subcommand()?;
+    let (noun, verb, options) = match first_matches.subcommand() {
+        Some((verb, options)) => (first_word, verb, options),
+        None => ("", first_word, first_matches),
+    };
     let command = COMMANDS.iter().find(|command| command.noun == noun && command.verb == verb)?;
-    let is_set = |option: &str| matches!(options.try_get_one::<bool>(option), Ok(Some(true)));
-    let changes = match command.changes {
+    let changes_cluster = match command.changes {
         Changes::Never => false,
         Changes::Always => true,
-        Changes::With(option) => is_set(option),
+        Changes::With(option) => has_flag(options, option),
     };
-    Some((command, changes && !is_set("plan")))
+    Some((command, changes_cluster && !has_flag(options, "plan")))
 }
 
 /// The command of a parsed line, if that line would change the cluster.
 pub fn change(matches: &ArgMatches) -> Option<&'static Command> {
-    match command(matches) {
-        Some((command, true)) => Some(command),
-        _ => None,
-    }
+    let (command, changes_cluster) = command(matches)?;
+    if changes_cluster { Some(command) } else { None }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-/// A test checks that each command is in exactly one group.
+/// The title and the commands of each group. A test checks that each command is in exactly one group.
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Getting started", &["demo", "learn", "help"]),
     ("Secrets", &["secret", "rotation", "config", "env", "source", "scan"]),
@@ -13,7 +13,8 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Other", &["settings", "version"]),
 ];
 
-pub(super) fn grouped(parser: clap::Command) -> clap::Command {
+/// Gives the parser a help template that lists the commands under the titles of [`GROUPS`].
+pub(super) fn with_grouped_commands(parser: clap::Command) -> clap::Command {
     let heading = parser.get_styles().get_header();
     let literal = parser.get_styles().get_literal();
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();

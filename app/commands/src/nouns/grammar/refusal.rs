@@ -1,4 +1,4 @@
-//! Finds the next step for a command line that the parser refuses.
+//! Finds the hint for a command line that the parser has refused.
 //!
 //! The parser's own tips are dropped, because it suggests whatever looks similar, even `--secret-rm` for `--secret`.
 //! Arguments are not repeated, because any of them may be a secret value.
@@ -13,58 +13,68 @@ use wardroom_report::{Report, sanitize};
 use wardroom_spec::did_you_mean;
 
 use super::foreign_syntax::{ANOTHER_ARGUMENT, FOREIGN_SYNTAX};
-use super::suggest::{self, find_command};
+use super::suggest::{self, find_command, find_node};
 use super::table::COMMANDS;
 use super::translate::{Shape, shape};
+use crate::command::Command;
 
-/// Options of other tools for what is an argument here.
+/// The options with which other tools name an object. In wardroom, the name is a positional argument.
 const NAMING_OPTIONS: [&str; 7] = ["name", "id", "key", "secret-id", "secret-name", "service-name", "stack-name"];
 
-/// The error with its next step. `None` if the parser's message says enough. `arguments` are the translated ones.
+/// Converts an error of the parser into a report with a hint, or returns `None` if the parser's own message is clear
+/// enough. `arguments` is the result of [`super::translate()`].
 pub fn with_next_step(error: &clap::Error, arguments: &[OsString]) -> Option<Report> {
     let parser = super::parser();
     let shape = shape(&parser, arguments)?;
     let node = find_node(&parser, &shape.path)?;
-    let context = |kind| error.get(kind).map(ToString::to_string);
+    let invalid_arg = error_context(error, ContextKind::InvalidArg);
     match error.kind() {
         ErrorKind::InvalidSubcommand if shape.path.is_empty() => {
-            Some(suggest::unknown_command(&parser, &context(ContextKind::InvalidSubcommand)?))
+            Some(suggest::unknown_command(&parser, &error_context(error, ContextKind::InvalidSubcommand)?))
         }
         ErrorKind::UnknownArgument => {
-            let word = context(ContextKind::InvalidArg)?;
-            if shape.positionals.contains(&word) {
-                Some(surplus_argument(node, &shape, &word))
+            let argument = invalid_arg?;
+            if shape.positionals.contains(&argument) {
+                Some(surplus_argument_error(node, &shape, &argument))
             } else {
-                Some(unknown_option(&shape.path, &word))
+                Some(unknown_option(&shape.path, &argument))
             }
         }
-        ErrorKind::InvalidValue if context(ContextKind::InvalidValue)?.is_empty() => {
-            let option = context(ContextKind::InvalidArg)?;
-            Some(statement(error).hint(format!("add a value{}", purpose(node, &option))))
+        ErrorKind::InvalidValue if error_context(error, ContextKind::InvalidValue)?.is_empty() => {
+            Some(parser_message(error).hint(format!("add a value{}", help_lines(node, &invalid_arg?))))
         }
-        ErrorKind::InvalidValue => swapped_choice(node, &shape),
+        ErrorKind::InvalidValue => swapped_kind_error(node, &shape),
         ErrorKind::ArgumentConflict => {
-            Some(statement(error).hint(format!("omit one of the two; the command is {}", usage(node, &shape.path))))
+            let hint = format!("omit one of the two; the command is {}", usage(node, &shape.path));
+            Some(parser_message(error).hint(hint))
         }
-        ErrorKind::ValueValidation => not_a_number(error, &context(ContextKind::InvalidArg)?),
+        ErrorKind::ValueValidation => not_a_number_error(error, &invalid_arg?),
         ErrorKind::MissingRequiredArgument => {
-            let missing = context(ContextKind::InvalidArg)?;
-            let hint = format!("use {}{}", usage(node, &shape.path), purpose(node, &missing));
-            missing_name(&shape, &missing).or_else(|| Some(statement(error).hint(hint)))
+            let missing = invalid_arg?;
+            if let Some(report) = missing_name_error(&shape, &missing) {
+                return Some(report);
+            }
+            let hint = format!("use {}{}", usage(node, &shape.path), help_lines(node, &missing));
+            Some(parser_message(error).hint(hint))
         }
         _ => None,
     }
 }
 
-/// What the parser says, on one line and without its usage.
-fn statement(error: &clap::Error) -> Report {
+fn error_context(error: &clap::Error, kind: ContextKind) -> Option<String> {
+    error.get(kind).map(ToString::to_string)
+}
+
+/// Returns the parser's own message as a report, on one line and without the usage text that follows it.
+fn parser_message(error: &clap::Error) -> Report {
     let text = error.to_string();
     let first_paragraph = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
     Report::usage(first_paragraph.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
-/// The help of each argument that the parser names in `text`, as further lines of a hint.
-fn purpose(node: &clap::Command, text: &str) -> String {
+/// Returns the help of each argument in `argument_list`, a comma-separated list from the parser's error. Each help text
+/// starts a new line, so that the result can be appended to a hint.
+fn help_lines(node: &clap::Command, argument_list: &str) -> String {
     let mut lines = Vec::new();
     for argument in node.get_arguments() {
         let spelling = match argument.get_long() {
@@ -72,7 +82,7 @@ fn purpose(node: &clap::Command, text: &str) -> String {
             None => format!("<{}>", value_name(argument)),
         };
         if let Some(help) = argument.get_help()
-            && text.split(", ").any(|named| named.starts_with(&spelling))
+            && argument_list.split(", ").any(|entry| entry.starts_with(&spelling))
         {
             lines.push(format!("\n      {spelling}: {help}"));
         }
@@ -80,7 +90,8 @@ fn purpose(node: &clap::Command, text: &str) -> String {
     lines.concat()
 }
 
-/// Keeps only the tip for a mistyped value, if the rule for suggestions allows it.
+/// Removes the parser's suggestions from its error. Only a suggested value is kept, and only if [`did_you_mean`] also
+/// considers it similar to what was typed.
 pub fn without_wrong_tips(mut error: clap::Error) -> clap::Error {
     for kind in [ContextKind::Suggested, ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand] {
         error.remove(kind);
@@ -94,89 +105,135 @@ pub fn without_wrong_tips(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// The error for an option that the command, the noun or the program does not have.
-pub fn unknown_option(path: &str, word: &str) -> Report {
-    let option = word.split('=').next().unwrap_or(word);
+/// Returns the error for an option that does not exist after `path`, which is a command, a noun or empty.
+// RENAME: unknown_option_error
+pub fn unknown_option(path: &str, argument: &str) -> Report {
+    let option = argument.split('=').next().unwrap_or(argument);
     let report = Report::usage(format!("unexpected argument '{}' found", sanitize(option)));
     let parser = super::parser();
-    let hint = find_node(&parser, path).and_then(|node| meant_option(&parser, node, path, option));
-    report.hint(hint.unwrap_or_else(|| format!("{} lists the options", help_of(path))))
+    if let Some(node) = find_node(&parser, path)
+        && let Some(hint) = unknown_option_hint(&parser, node, path, option)
+    {
+        return report.hint(hint);
+    }
+    report.hint(format!("{} lists the options", help_command(path)))
 }
 
-fn meant_option(parser: &clap::Command, node: &clap::Command, path: &str, option: &str) -> Option<String> {
-    let name = option.trim_start_matches('-');
-    let is_option = |it: &Arg| match option.strip_prefix("--") {
-        Some(long) => it.get_long() == Some(long),
-        None => it.get_short().is_some_and(|short| name == short.to_string()),
-    };
-    let with_option = |prefix: &str| {
-        let commands = COMMANDS.iter().filter(|command| command.path().starts_with(prefix));
-        let has_it = |node: &clap::Command| node.get_arguments().any(is_option);
-        commands.filter(|command| find_node(parser, &command.path()).is_some_and(has_it)).collect::<Vec<_>>()
-    };
-    if node.has_subcommands() && !with_option(path).is_empty() {
+/// Guesses what the user meant by an option that `node`, the parser's node for `path`, does not have. The option may be
+/// misplaced, stand for a positional argument, be mistyped, or belong to another command of the same noun.
+fn unknown_option_hint(parser: &clap::Command, node: &clap::Command, path: &str, option: &str) -> Option<String> {
+    if node.has_subcommands() && !commands_with_option(parser, path, option).is_empty() {
         return Some(format!("put {option} after the command"));
     }
-    if parser.get_arguments().any(is_option) {
+    if has_option(parser, option) {
         return Some(format!("put {option} before the command"));
     }
-    let is_argument = |it: &Arg| value_name(it).split('|').any(|value| value.eq_ignore_ascii_case(name));
+
+    let name = option.trim_start_matches('-');
     let (noun, _) = path.split_once(' ').unwrap_or_default();
-    let names_object = NAMING_OPTIONS.contains(&name) || name == noun;
-    if node.get_positionals().any(|it| is_argument(it) || (names_object && !takes_program(it))) {
+    if stands_for_positional(node, noun, name) {
         return Some(format!("pass it as an argument, without {option}: {}", usage(node, path)));
     }
-    let global = parser.get_arguments().filter(|it| it.is_global_set());
-    let longs = node.get_arguments().chain(global).filter(|it| !it.is_hide_set()).filter_map(Arg::get_long);
-    match did_you_mean::commands(name, longs.chain(["help"])).as_slice() {
-        [] => {}
-        [only] => return Some(format!("a similar argument exists: --{only}")),
-        several => return Some(format!("similar arguments exist: --{}", several.join(", --"))),
+    if let Some(hint) = similar_options_hint(parser, node, name) {
+        return Some(hint);
     }
+
     if !option.starts_with("--") || noun.is_empty() {
         return None;
     }
-    let mut siblings = with_option(&format!("{noun} "));
+    let mut siblings = commands_with_option(parser, &format!("{noun} "), option);
     siblings.retain(|command| !command.destroys);
-    let sibling = siblings.iter().find(|command| command.verb == "update").or(siblings.first())?;
-    Some(format!("{option} is an option of `wardroom {}`; {} lists those of this one", sibling.path(), help_of(path)))
+    let update = siblings.iter().find(|command| command.verb == "update");
+    let sibling = update.or(siblings.first())?;
+    Some(format!(
+        "{option} is an option of `wardroom {}`; {} lists those of this one",
+        sibling.path(),
+        help_command(path)
+    ))
 }
 
+/// Whether the node has this option, which is written with its dashes: `--name` or `-n`.
+fn has_option(node: &clap::Command, option: &str) -> bool {
+    node.get_arguments().any(|argument| match option.strip_prefix("--") {
+        Some(long) => argument.get_long() == Some(long),
+        None => argument.get_short().is_some_and(|short| option.trim_start_matches('-') == short.to_string()),
+    })
+}
+
+/// Returns the commands whose path starts with `path_prefix` and that have this option.
+fn commands_with_option(parser: &clap::Command, path_prefix: &str, option: &str) -> Vec<&'static Command> {
+    COMMANDS
+        .iter()
+        .filter(|command| command.path().starts_with(path_prefix))
+        .filter(|command| find_node(parser, &command.path()).is_some_and(|node| has_option(node, option)))
+        .collect()
+}
+
+/// Whether an unknown option, such as `--name` or `--file`, means something that the command takes as a positional
+/// argument. `option_name` has no dashes.
+fn stands_for_positional(node: &clap::Command, noun: &str, option_name: &str) -> bool {
+    let names_object = NAMING_OPTIONS.contains(&option_name) || option_name == noun;
+    node.get_positionals().any(|positional| {
+        let has_same_name = value_name(positional).split('|').any(|name| name.eq_ignore_ascii_case(option_name));
+        has_same_name || (names_object && !takes_program(positional))
+    })
+}
+
+fn similar_options_hint(parser: &clap::Command, node: &clap::Command, option_name: &str) -> Option<String> {
+    let global_options = parser.get_arguments().filter(|option| option.is_global_set());
+    let visible_options = node.get_arguments().chain(global_options).filter(|option| !option.is_hide_set());
+    let long_names = visible_options.filter_map(Arg::get_long).chain(["help"]);
+    match did_you_mean::commands(option_name, long_names).as_slice() {
+        [] => None,
+        [only] => Some(format!("a similar argument exists: --{only}")),
+        several => Some(format!("similar arguments exist: --{}", several.join(", --"))),
+    }
+}
+
+/// Whether a positional argument takes the command line of another program.
 fn takes_program(argument: &Arg) -> bool {
     argument.is_trailing_var_arg_set() || argument.is_allow_hyphen_values_set() || argument.is_last_set()
 }
 
-fn surplus_argument(node: &clap::Command, shape: &Shape, word: &str) -> Report {
+/// Returns the error for a positional argument beyond those that the command accepts.
+fn surplus_argument_error(node: &clap::Command, shape: &Shape, argument: &str) -> Report {
     let path = &shape.path;
     let report = Report::usage(format!("too many arguments for `wardroom {path}`"));
-    // As in `operator add ada viewer`.
-    let accepts = |it: &&Arg| it.get_action().takes_values() && choices(it).any(|choice| choice == word);
-    if let Some(long) = node.get_opts().find(accepts).and_then(Arg::get_long) {
-        return report.hint(format!("use --{long} {word}"));
+    // The argument may be the value of an option, like the role in `operator add ada viewer`.
+    if let Some(option) =
+        node.get_opts().find(|option| option.get_action().takes_values() && has_choice(option, argument))
+        && let Some(long) = option.get_long()
+    {
+        return report.hint(format!("use --{long} {argument}"));
     }
-    let mut rows = FOREIGN_SYNTAX.iter().filter(|habit| habit.typed == ANOTHER_ARGUMENT && habit.place.includes(path));
-    if let Some(hint) = rows.find_map(|habit| suggest::hint(path, habit.meaning)) {
+
+    let mut rules = FOREIGN_SYNTAX.iter().filter(|rule| rule.typed == ANOTHER_ARGUMENT && rule.scope.includes(path));
+    if let Some(hint) = rules.find_map(|rule| suggest::hint(path, rule.meaning)) {
         return report.hint(hint);
     }
-    if node.get_positionals().next().is_none() && node.get_opts().any(|it| it.get_long() == Some("filter")) {
+
+    let has_positionals = node.get_positionals().next().is_some();
+    let has_filter = node.get_opts().any(|option| option.get_long() == Some("filter"));
+    if has_filter && !has_positionals {
         return report.hint(format!("to list only some, use `wardroom {path} --filter name=NAME`"));
     }
-    report.hint(format!("use {}; {} lists the options", usage(node, path), help_of(path)))
+    report.hint(format!("use {}; {} lists the options", usage(node, path), help_command(path)))
 }
 
-/// For `source add vault NAME`: the name is one of the words that the second argument accepts.
-fn swapped_choice(node: &clap::Command, shape: &Shape) -> Option<Report> {
+/// Returns an error if the kind was given before the name, as in `source add vault NAME`.
+fn swapped_kind_error(node: &clap::Command, shape: &Shape) -> Option<Report> {
     let [first, second] = shape.positionals.as_slice() else { return None };
-    let is_choice = |word: &String| node.get_positionals().skip(1).flat_map(choices).any(|choice| choice == *word);
-    if !is_choice(first) || is_choice(second) {
+    let first_is_kind = node.get_positionals().skip(1).any(|positional| has_choice(positional, first));
+    let second_is_kind = node.get_positionals().skip(1).any(|positional| has_choice(positional, second));
+    if !first_is_kind || second_is_kind {
         return None;
     }
     let path = &shape.path;
     Some(Report::usage("the name comes before the kind").hint(format!("use `wardroom {path} NAME {first}`")))
 }
 
-/// For `--generate 32bytes`, of which the parser says "invalid digit found in string".
-fn not_a_number(error: &clap::Error, argument: &str) -> Option<Report> {
+/// Replaces the parser's "invalid digit found in string" with a clearer error, for input such as `--generate 32bytes`.
+fn not_a_number_error(error: &clap::Error, argument: &str) -> Option<Report> {
     let cause = error.source()?.downcast_ref::<ParseIntError>()?;
     if *cause.kind() != IntErrorKind::InvalidDigit {
         return None;
@@ -185,23 +242,26 @@ fn not_a_number(error: &clap::Error, argument: &str) -> Option<Report> {
     Some(report.hint("write only digits, without a unit or a sign"))
 }
 
-/// For `service logs`: the parser names the argument, but not where to find its value.
-fn missing_name(shape: &Shape, missing: &str) -> Option<Report> {
+/// If only the name of the object is missing, as in a bare `service logs`, returns an error that says how to list the
+/// names. `missing` is the parser's list of the missing arguments.
+fn missing_name_error(shape: &Shape, missing: &str) -> Option<Report> {
     let (noun, _) = shape.path.split_once(' ')?;
     let list = find_command(&format!("{noun} ls"))?;
-    let is_only_name = (missing.starts_with(&format!("<{}", noun.to_uppercase())) || noun == "rotation")
-        && !missing.contains([',', '=']);
-    if !is_only_name {
+    let is_object_name = missing.starts_with(&format!("<{}", noun.to_uppercase())) || noun == "rotation";
+    let is_single_name = !missing.contains([',', '=']);
+    if !is_object_name || !is_single_name {
         return None;
     }
     let report = Report::usage(format!("`wardroom {}` needs the argument {missing}", shape.path));
     Some(report.hint(format!("add a name; `wardroom {}` lists them", list.path())))
 }
 
-fn choices(argument: &Arg) -> impl Iterator<Item = String> + use<> {
-    argument.get_possible_values().into_iter().map(|value| value.get_name().to_owned())
+/// Whether `value` is one of the fixed values that the argument accepts.
+fn has_choice(argument: &Arg, value: &str) -> bool {
+    argument.get_possible_values().iter().any(|choice| choice.get_name() == value)
 }
 
+/// Returns the name of an argument's value as the help shows it, such as `FILE|-`.
 fn value_name(argument: &Arg) -> String {
     match argument.get_value_names() {
         Some([name, ..]) => name.to_string(),
@@ -209,29 +269,30 @@ fn value_name(argument: &Arg) -> String {
     }
 }
 
-/// The command with its required options and its arguments, such as `wardroom secret create NAME FILE`.
+/// Formats the command with its required options and its arguments, such as `wardroom secret create NAME FILE`.
 fn usage(node: &clap::Command, path: &str) -> String {
     let mut words = vec!["wardroom".to_owned(), path.to_owned()];
-    for option in node.get_opts().filter(|it| it.is_required_set()) {
-        words.extend(option.get_long().map(|long| format!("--{long} {}", placeholder(option))));
+    for option in node.get_opts().filter(|option| option.is_required_set()) {
+        if let Some(long) = option.get_long() {
+            words.push(format!("--{long} {}", placeholder(option)));
+        }
     }
     for argument in node.get_positionals() {
-        words.extend(argument.is_last_set().then(|| "--".to_owned()));
+        if argument.is_last_set() {
+            words.push("--".to_owned());
+        }
         words.push(placeholder(argument));
     }
     format!("`{}`", words.join(" "))
 }
 
-/// One word, because a shell takes the bar between alternatives for a pipe.
+/// Returns one alternative of an argument's value name, such as `FILE` for `FILE|-`, because a shell would read the bar
+/// as a pipe.
 fn placeholder(argument: &Arg) -> String {
     let name = value_name(argument);
     name.split('|').find(|word| word.starts_with(char::is_uppercase)).unwrap_or(&name).to_owned()
 }
 
-fn help_of(path: &str) -> String {
+fn help_command(path: &str) -> String {
     if path.is_empty() { "`wardroom --help`".to_owned() } else { format!("`wardroom {path} --help`") }
-}
-
-fn find_node<'a>(parser: &'a clap::Command, path: &str) -> Option<&'a clap::Command> {
-    path.split_whitespace().try_fold(parser, |node, word| node.find_subcommand(word))
 }

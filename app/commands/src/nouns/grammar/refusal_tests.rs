@@ -97,14 +97,14 @@ fn the_rule_for_suggestions_knows_every_command_that_destroys() {
 
 #[test]
 fn only_a_habit_that_destroys_points_to_a_command_that_does() {
-    for habit in FOREIGN_SYNTAX {
-        let Meaning::See(targets) = habit.meaning else { continue };
+    for rule in FOREIGN_SYNTAX {
+        let Meaning::See(targets) = rule.meaning else { continue };
         let destroys = |target: &&str| match find_command(target) {
             Some(command) => command.destroys,
             None => COMMANDS.iter().any(|command| command.verb == *target && command.destroys),
         };
         // Vault's word for a lock.
-        for typed in habit.spellings().filter(|typed| *typed != "seal" && targets.iter().any(destroys)) {
+        for typed in rule.spellings().filter(|typed| *typed != "seal" && targets.iter().any(destroys)) {
             assert!(!is_asked_for(typed, "list"), "{typed} points to {targets:?}");
         }
     }

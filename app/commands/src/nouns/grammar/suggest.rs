@@ -1,9 +1,9 @@
-//! Finds the commands that an unknown word may mean, and words the advice.
+//! Finds the commands that the user may have meant by an unknown word, and builds the errors that suggest them.
 
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::did_you_mean;
 
-use super::foreign_syntax::{FOREIGN_SYNTAX, ForeignSyntax, Meaning, Place};
+use super::foreign_syntax::{FOREIGN_SYNTAX, ForeignSyntax, Meaning, Scope};
 use super::table::{COMMANDS, NOUNS};
 use crate::command::Command;
 
@@ -12,63 +12,87 @@ pub(super) const NEXT_LINE: &str = "\n      ";
 /// How many commands are suggested for a verb without a noun.
 const EXAMPLES_MAX: usize = 3;
 
+/// Returns the command with this path, such as `secret rm` or `status`.
 pub(super) fn find_command(path: &str) -> Option<&'static Command> {
     let (noun, verb) = path.split_once(' ').unwrap_or(("", path));
     COMMANDS.iter().find(|command| command.noun == noun && command.verb == verb)
 }
 
-/// The noun, for its singular or plural.
+/// Returns the parser's node for a path such as `secret` or `secret rm`.
+pub(super) fn find_node<'a>(parser: &'a clap::Command, path: &str) -> Option<&'a clap::Command> {
+    path.split_whitespace().try_fold(parser, |node, word| node.find_subcommand(word))
+}
+
+/// Returns the noun of which `word` is the singular or the plural.
 pub(super) fn noun_of(word: &str) -> Option<&'static str> {
     let singular = word.strip_suffix('s').unwrap_or(word);
     NOUNS.iter().map(|help| help.noun).find(|noun| *noun == singular)
 }
 
-/// Whether the word is a verb of any noun, or a habit of every noun.
+/// Whether the word is a verb of any noun, or a foreign verb that has a rule for all nouns.
 pub(super) fn is_verb(word: &str) -> bool {
-    let is_listed =
-        |habit: &ForeignSyntax| matches!(habit.place, Place::AnyNoun) && habit.spellings().any(|it| it == word);
-    !word.is_empty() && (!with_verb(word).is_empty() || FOREIGN_SYNTAX.iter().any(is_listed))
+    let is_foreign_verb =
+        FOREIGN_SYNTAX.iter().any(|rule| matches!(rule.scope, Scope::AnyNoun) && rule.has_spelling(word));
+    is_foreign_verb || !with_verb(word).is_empty()
 }
 
-/// The commands with this verb, or with the one that it stands for. Those of secrets and services come first.
+/// Returns a few commands that have this verb, or the verb that it stands for in foreign syntax. The commands for
+/// secrets and services come first.
+// RENAME: commands_with_verb
 pub fn with_verb(verb: &str) -> Vec<&'static Command> {
+    if verb.is_empty() {
+        return Vec::new();
+    }
     let mut verbs = vec![verb];
-    for habit in FOREIGN_SYNTAX.iter().filter(|habit| habit.spellings().any(|typed| typed == verb)) {
-        if let (Place::AnyNoun, Meaning::Same(own)) = (habit.place, habit.meaning) {
-            verbs.push(own);
+    for rule in FOREIGN_SYNTAX.iter().filter(|rule| rule.has_spelling(verb)) {
+        if let (Scope::AnyNoun, Meaning::Same(native_verb)) = (rule.scope, rule.meaning) {
+            verbs.push(native_verb);
         }
     }
-    let has_verb = |it: &&Command| !it.noun.is_empty() && (verbs.contains(&it.verb) || it.alias == verb);
-    let mut commands: Vec<&Command> = COMMANDS.iter().filter(|_| !verb.is_empty()).filter(has_verb).collect();
+
+    let mut commands: Vec<&Command> =
+        commands_with_noun().filter(|command| verbs.contains(&command.verb) || command.alias == verb).collect();
     commands.sort_by_key(|command| (command.noun != "secret", command.noun != "service"));
     commands.truncate(EXAMPLES_MAX);
     commands
 }
 
-/// Advice such as "use `wardroom secret ls` to list secrets", from the help of the commands.
-pub(super) fn uses(commands: &[&Command]) -> String {
-    let mut uses = Vec::new();
-    for command in commands {
-        let (verb, object) = command.help.split_once(' ').unwrap_or((command.help, ""));
-        uses.push(format!("use `wardroom {}` to {} {object}", command.path(), verb.to_lowercase()));
-    }
-    uses.join(NEXT_LINE)
+fn commands_with_noun() -> impl Iterator<Item = &'static Command> + Clone {
+    COMMANDS.iter().filter(|command| !command.noun.is_empty())
 }
 
-/// The next step of a habit that does not work after `path`. `None` if the row has no advice there.
+/// Builds a hint with one line for each command from its help, such as "use `wardroom secret ls` to list secrets".
+pub(super) fn commands_hint(commands: &[&Command]) -> String {
+    let mut lines = Vec::new();
+    for command in commands {
+        let (verb, object) = command.help.split_once(' ').unwrap_or((command.help, ""));
+        lines.push(format!("use `wardroom {}` to {} {object}", command.path(), verb.to_lowercase()));
+    }
+    lines.join(NEXT_LINE)
+}
+
+/// Returns the hint of a rule that refuses foreign syntax after `path`, or `None` if the rule has no hint there.
 pub(super) fn hint(path: &str, meaning: Meaning) -> Option<String> {
     match meaning {
-        Meaning::Advice(next) | Meaning::Because(_, next) => Some(next.to_owned()),
+        Meaning::Advice(hint) | Meaning::Because(_, hint) => Some(hint.to_owned()),
         Meaning::See(targets) => {
-            let find = |target: &&str| find_command(&format!("{path} {target}")).or_else(|| find_command(target));
-            let commands: Vec<&Command> = targets.iter().filter_map(find).collect();
-            if commands.is_empty() { None } else { Some(uses(&commands)) }
+            let commands: Vec<&Command> = targets.iter().filter_map(|target| resolve_target(path, target)).collect();
+            if commands.is_empty() { None } else { Some(commands_hint(&commands)) }
         }
         Meaning::Same(_) | Meaning::Like(_) | Meaning::Json | Meaning::Format | Meaning::Plan | Meaning::Yes => None,
     }
 }
 
-pub(super) fn does_not_have(path: &str, typed: &str) -> String {
+/// Resolves a target of [`Meaning::See`] as a verb of the noun `path`, or else as a whole command.
+fn resolve_target(path: &str, target: &str) -> Option<&'static Command> {
+    match find_command(&format!("{path} {target}")) {
+        Some(command) => Some(command),
+        None => find_command(target),
+    }
+}
+
+/// Returns the message that the option or command `typed` does not exist after `path`.
+pub(super) fn not_found_message(path: &str, typed: &str) -> String {
     let kind = if typed.starts_with('-') { "option" } else { "command" };
     match path {
         "" => format!("there is no {kind} `{typed}`"),
@@ -76,80 +100,109 @@ pub(super) fn does_not_have(path: &str, typed: &str) -> String {
     }
 }
 
+/// Returns the error for a verb that was typed without a noun.
 pub(super) fn missing_noun(verb: &str) -> Report {
     let commands = with_verb(verb);
     let report = Report::usage(format!("`{verb}` needs a noun before it"));
-    if commands.is_empty() { report.hint("`wardroom --help` lists the nouns") } else { report.hint(uses(&commands)) }
-}
-
-/// The error for a first word that is no command, noun, verb or habit.
-pub(super) fn unknown_command(parser: &clap::Command, word: &str) -> Report {
-    let report = Report::usage(does_not_have("", &sanitize(word)));
-    let verbs = COMMANDS.iter().filter(|command| !command.noun.is_empty()).map(|command| command.verb);
-    let joined: Vec<String> = COMMANDS.iter().filter(|it| !it.noun.is_empty()).map(Command::path).collect();
-    // As in `secret-create` and `create_secret`.
-    let as_two_words = did_you_mean::commands(word, joined.iter().map(String::as_str));
-    let hint = if let Some(path) = as_two_words.first().filter(|_| word.contains(['-', '_', ':', '.'])) {
-        format!("did you mean `wardroom {path}`?")
-    } else if let Some(verb) = did_you_mean::typo(word, verbs.clone())
-        && did_you_mean::typo(word, parser.get_subcommands().map(clap::Command::get_name)).is_none()
-    {
-        uses(&with_verb(verb))
-    } else if let Some(hint) = mistyped(parser, "", word) {
-        hint
-    } else if let Some(verb) = did_you_mean::commands(word, verbs).first() {
-        uses(&with_verb(verb))
+    if commands.is_empty() {
+        report.hint("`wardroom --help` lists the nouns")
     } else {
-        "`wardroom --help` lists the commands, and `wardroom help start` shows the first steps".to_owned()
-    };
-    report.hint(hint)
+        report.hint(commands_hint(&commands))
+    }
 }
 
-/// The error for a word after a noun that is none of its verbs or habits. `next` is the word after it.
-pub(super) fn unknown_verb(node: &clap::Command, noun: &str, word: &str, next: &str) -> Report {
-    let verbs: Vec<&str> = node.get_subcommands().map(clap::Command::get_name).collect();
-    let all = format!("use one of these commands: {}", verbs.join(", "));
-    if is_verb(word) || find_command(word).is_some() {
-        // The command of another noun would destroy something else than the user has named.
-        let mut others: Vec<&Command> = find_command(word).into_iter().chain(with_verb(word)).collect();
-        others.retain(|command| !command.destroys);
-        let hint = match others.first() {
-            Some(other) => format!("{all}{NEXT_LINE}or {}", uses(&[other])),
-            None => all,
-        };
-        return Report::usage(does_not_have(noun, word)).hint(hint);
+/// Returns the error for a first argument that is not a command, a noun, a verb or foreign syntax.
+pub(super) fn unknown_command(parser: &clap::Command, word: &str) -> Report {
+    Report::usage(not_found_message("", &sanitize(word))).hint(unknown_command_hint(parser, word))
+}
+
+fn unknown_command_hint(parser: &clap::Command, word: &str) -> String {
+    // The word may be a noun and a verb joined together, as in `secret-create` or `create_secret`.
+    if word.contains(['-', '_', ':', '.']) {
+        let paths: Vec<String> = commands_with_noun().map(Command::path).collect();
+        if let Some(path) = did_you_mean::commands(word, paths.iter().map(String::as_str)).first() {
+            return format!("did you mean `wardroom {path}`?");
+        }
     }
-    let hint = match (mistyped(node, noun, word), node.find_subcommand(next)) {
-        (Some(hint), _) => hint,
-        (None, Some(verb)) => format!("put the name after the command `wardroom {noun} {}`", verb.get_name()),
-        (None, None) => all,
+
+    let verbs = commands_with_noun().map(|command| command.verb);
+    let top_level_names = parser.get_subcommands().map(clap::Command::get_name);
+    if let Some(verb) = did_you_mean::typo(word, verbs.clone())
+        && did_you_mean::typo(word, top_level_names).is_none()
+    {
+        return commands_hint(&with_verb(verb));
+    }
+    if let Some(hint) = typo_hint(parser, "", word) {
+        return hint;
+    }
+    match did_you_mean::commands(word, verbs).first() {
+        Some(verb) => commands_hint(&with_verb(verb)),
+        None => "`wardroom --help` lists the commands, and `wardroom help start` shows the first steps".to_owned(),
+    }
+}
+
+/// Returns the error for a `word` that follows a noun but is not one of its verbs. `next_word` is the word after it.
+pub(super) fn unknown_verb(node: &clap::Command, noun: &str, word: &str, next_word: &str) -> Report {
+    let verbs: Vec<&str> = node.get_subcommands().map(clap::Command::get_name).collect();
+    let verbs_hint = format!("use one of these commands: {}", verbs.join(", "));
+
+    let top_level_command = find_command(word);
+    if is_verb(word) || top_level_command.is_some() {
+        let mut alternatives = with_verb(word);
+        if let Some(command) = top_level_command {
+            alternatives.insert(0, command);
+        }
+        // Never suggest a destructive command of another noun, because it would destroy a different object.
+        let hint = match alternatives.into_iter().find(|command| !command.destroys) {
+            Some(alternative) => format!("{verbs_hint}{NEXT_LINE}or {}", commands_hint(&[alternative])),
+            None => verbs_hint,
+        };
+        return Report::usage(not_found_message(noun, word)).hint(hint);
+    }
+
+    let hint = if let Some(hint) = typo_hint(node, noun, word) {
+        hint
+    } else if let Some(verb) = node.find_subcommand(next_word) {
+        format!("put the name after the command `wardroom {noun} {}`", verb.get_name())
+    } else {
+        verbs_hint
     };
     Report::usage(format!("`wardroom {noun}` has no such command")).hint(hint)
 }
 
-/// The advice for a mistyped command or habit after `path`.
-fn mistyped(node: &clap::Command, path: &str, word: &str) -> Option<String> {
-    let question = |names: &[&str]| {
-        let lines: Vec<String> =
-            names.iter().map(|name| format!("`wardroom {path} {name}`").replace("  ", " ")).collect();
-        Some(format!("did you mean {}?", lines.join(" or ")))
-    };
-    let own = node.get_subcommands().flat_map(|it| std::iter::once(it.get_name()).chain(it.get_all_aliases()));
-    // The plural of a noun works, too.
-    let mut similar = did_you_mean::commands(word, own.collect::<Vec<_>>());
-    if similar.is_empty() && path.is_empty() {
+/// Returns a hint if `word` resembles a command or foreign syntax that is valid after `path`.
+fn typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
+    let mut names = Vec::new();
+    for subcommand in node.get_subcommands() {
+        names.push(subcommand.get_name());
+        names.extend(subcommand.get_all_aliases());
+    }
+    let mut similar_names = did_you_mean::commands(word, names);
+    // The word may also be the mistyped plural of a noun.
+    if similar_names.is_empty() && path.is_empty() {
         let nouns = NOUNS.iter().map(|help| help.noun);
-        similar = did_you_mean::commands(word.strip_suffix('s').unwrap_or(word), nouns);
+        similar_names = did_you_mean::commands(word.strip_suffix('s').unwrap_or(word), nouns);
     }
-    if !similar.is_empty() {
-        return question(&similar);
+    if similar_names.is_empty() {
+        foreign_typo_hint(node, path, word)
+    } else {
+        Some(did_you_mean_hint(path, &similar_names))
     }
-    let foreign_syntax = || FOREIGN_SYNTAX.iter().filter(|habit| habit.place.includes(path));
-    let spellings =
-        foreign_syntax().flat_map(ForeignSyntax::spellings).filter(|typed| typed.starts_with(char::is_lowercase));
-    let typed = did_you_mean::typo(word, spellings)?;
-    foreign_syntax().filter(|habit| habit.spellings().any(|it| it == typed)).find_map(|habit| match habit.meaning {
-        Meaning::Same(own) => node.find_subcommand(own).and_then(|_| question(&[own])),
+}
+
+/// If `word` is a mistyped foreign command, returns the hint for that command.
+fn foreign_typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
+    let rules = FOREIGN_SYNTAX.iter().filter(|rule| rule.scope.includes(path));
+    let spellings = rules.clone().flat_map(ForeignSyntax::spellings);
+    let foreign_command = did_you_mean::typo(word, spellings.filter(|text| text.starts_with(char::is_lowercase)))?;
+    rules.filter(|rule| rule.has_spelling(foreign_command)).find_map(|rule| match rule.meaning {
+        Meaning::Same(native) if node.find_subcommand(native).is_some() => Some(did_you_mean_hint(path, &[native])),
         meaning => hint(path, meaning),
     })
+}
+
+fn did_you_mean_hint(path: &str, names: &[&str]) -> String {
+    // An empty path leaves two spaces in a row.
+    let lines: Vec<String> = names.iter().map(|name| format!("`wardroom {path} {name}`").replace("  ", " ")).collect();
+    format!("did you mean {}?", lines.join(" or "))
 }

@@ -1,4 +1,4 @@
-//! Applies the table of habits to a command line before the parser sees it.
+//! Translates the foreign syntax in a command line before the parser sees it.
 //!
 //! The line is read from left to right as the parser reads it, so that option values and the arguments of the user's
 //! own program stay unchanged. Errors quote only the table and the parser, because any argument may be a secret value.
@@ -9,39 +9,42 @@ use std::ffi::OsString;
 use clap::{Arg, ArgAction};
 use wardroom_report::Report;
 
-use super::foreign_syntax::{FOREIGN_SYNTAX, ForeignSyntax, Meaning, Place, VALUE_FROM_INPUT, WITH_VALUE};
-use super::suggest::{self, NEXT_LINE, does_not_have, find_command, is_verb, missing_noun, noun_of, uses};
+use super::foreign_syntax::{FOREIGN_SYNTAX, ForeignSyntax, Meaning, Scope, VALUE_FROM_INPUT, WITH_VALUE};
+use super::suggest::{
+    self, NEXT_LINE, commands_hint, find_command, find_node, is_verb, missing_noun, not_found_message, noun_of,
+};
 use crate::command::{Changes, Command, Review};
 
-/// The values of `--dry-run=` that mean a dry run. With the others, kubectl makes the change.
+/// The values of `--dry-run=` that request a dry run. With any other value, kubectl makes the change.
 const DRY_RUNS: [&str; 3] = ["true", "client", "server"];
 const FORMATS: [&str; 3] = ["json", "jsonl", "table"];
 
-/// Returns the arguments in wardroom's own spelling, or advice for a habit that has no equivalent. The arguments do not
-/// include the name of the program. All other mistakes are left to the parser.
+/// Returns the arguments in wardroom's own spelling, or an error for foreign syntax that has no equivalent. The
+/// arguments do not include the name of the program. All other mistakes are left to the parser.
 pub fn translate(parser: &clap::Command, arguments: &[OsString]) -> Result<Vec<OsString>, Report> {
     let line = Line::read_all(parser, arguments)?;
-    if let Some(typed) = line.foreign {
-        let verbs = Meaning::See(&["ls", "create", "rotate", "help"]);
-        return Err(Report { hint: suggest::hint(&line.path, verbs), ..Report::usage(does_not_have("", typed)) });
+    if let Some(foreign_noun) = line.foreign_noun {
+        let hint = suggest::hint(&line.path, Meaning::See(&["ls", "create", "rotate", "help"]));
+        return Err(Report { hint, ..Report::usage(not_found_message("", foreign_noun)) });
     }
     match find_command(&line.path) {
         Some(command) => line.finish(command),
-        // No command can take these options. They must not get lost, so the parser gets to refuse them.
+        // Without a command, these options cannot be translated. They must not be dropped, so the parser gets the
+        // original line and refuses it.
         None if line.dry_run.is_some() || line.yes => Ok(arguments.to_vec()),
         None => Ok(line.translated.into_iter().chain(line.unread).collect()),
     }
 }
 
-/// Does the same as [`translate`] for a line that was typed in the console, where advice must fit on one line.
-pub fn translate_typed(words: &[String]) -> Result<Vec<String>, Report> {
-    let arguments: Vec<OsString> = words.iter().map(OsString::from).collect();
+/// Does the same as [`translate`] for a line that was typed in the console, where a hint must fit on one line.
+pub fn translate_typed(args: &[String]) -> Result<Vec<String>, Report> {
+    let arguments: Vec<OsString> = args.iter().map(OsString::from).collect();
     let translated = translate(&super::parser(), &arguments)
         .map_err(|report| Report { hint: report.hint.map(|hint| hint.replace(NEXT_LINE, "; ")), ..report })?;
-    Ok(translated.iter().map(|word| word.to_string_lossy().into_owned()).collect())
+    Ok(translated.iter().map(|argument| argument.to_string_lossy().into_owned()).collect())
 }
 
-/// The command of a line and its arguments, up to the first word that the parser does not know.
+/// The command of a line and its positional arguments, up to the first argument that the parser does not know.
 pub(super) struct Shape {
     pub(super) path: String,
     pub(super) positionals: Vec<String>,
@@ -52,6 +55,7 @@ pub(super) fn shape(parser: &clap::Command, arguments: &[OsString]) -> Option<Sh
     Some(Shape { path, positionals })
 }
 
+/// Whether to read the next argument.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Flow {
     Continue,
@@ -62,8 +66,9 @@ enum Flow {
 /// A command line that is being translated.
 struct Line<'a> {
     root: &'a clap::Command,
-    /// The noun or command that has been read so far, and its words.
+    /// The parser's node for the noun or command that has been read so far.
     node: &'a clap::Command,
+    /// The noun or command that has been read so far, such as `secret` or `secret rm`.
     path: String,
     unread: VecDeque<OsString>,
     translated: Vec<OsString>,
@@ -72,13 +77,15 @@ struct Line<'a> {
     positionals: Vec<String>,
     /// The ids of wardroom's own flags on the line.
     flags: Vec<&'a str>,
-    /// These two options may come before the command, so they are added at the end.
+    /// The foreign option that stands for `--plan`, if the line has one. It may come before the command, so `--plan` is
+    /// inserted only after the whole line has been read.
     dry_run: Option<&'static str>,
+    /// Whether the line has a foreign option that stands for `--yes`, which is also inserted at the end.
     yes: bool,
     /// Whether the line has kubectl's order, as in `get secrets`.
     is_verb_first: bool,
-    /// A word of another tool that is read as a noun, but only to find the command for the advice.
-    foreign: Option<&'static str>,
+    /// The first word that matched a [`Meaning::Like`] rule. The line is refused, and is read on only to find a hint.
+    foreign_noun: Option<&'static str>,
 }
 
 impl<'a> Line<'a> {
@@ -95,7 +102,7 @@ impl<'a> Line<'a> {
             dry_run: None,
             yes: false,
             is_verb_first: false,
-            foreign: None,
+            foreign_noun: None,
         };
         while let Some(argument) = line.unread.pop_front() {
             if line.read(argument)? == Flow::Stop {
@@ -105,6 +112,7 @@ impl<'a> Line<'a> {
         Ok(line)
     }
 
+    /// Translates one argument, and consumes the following one too if it belongs to the same option or command.
     fn read(&mut self, argument: OsString) -> Result<Flow, Report> {
         let word = argument.to_string_lossy().into_owned();
         if word == "--" {
@@ -114,8 +122,7 @@ impl<'a> Line<'a> {
             self.read_option(&word, argument)
         } else if self.node.has_subcommands() {
             self.read_command(&word, argument)
-        } else if self.node.get_positionals().any(|it| it.is_trailing_var_arg_set() || it.is_allow_hyphen_values_set())
-        {
+        } else if takes_program(self.node) {
             Ok(self.stop_at(argument))
         } else {
             self.positionals.push(word);
@@ -124,6 +131,7 @@ impl<'a> Line<'a> {
         }
     }
 
+    /// Copies this argument unchanged, and ends the translation.
     fn stop_at(&mut self, argument: OsString) -> Flow {
         self.translated.push(argument);
         Flow::Stop
@@ -137,56 +145,36 @@ impl<'a> Line<'a> {
         Flow::Continue
     }
 
+    /// Returns the next argument without consuming it, or an empty text if there is none.
     fn next_word(&self) -> &str {
-        self.unread.front().and_then(|word| word.to_str()).unwrap_or_default()
+        match self.unread.front() {
+            Some(argument) => argument.to_str().unwrap_or_default(),
+            None => "",
+        }
     }
 
+    /// Reads a word where a noun, a verb or a command is expected.
     fn read_command(&mut self, word: &str, argument: OsString) -> Result<Flow, Report> {
         if let Some(node) = self.node.find_subcommand(word) {
-            self.node = node;
-            if !self.path.is_empty() {
-                self.path.push(' ');
-            }
-            self.path.push_str(node.get_name());
-            self.translated.push(argument);
-            self.path_end = self.translated.len();
-            if let (Some(typed), Some(command)) = (self.foreign, find_command(&self.path)) {
-                return Err(Report::usage(does_not_have("", typed)).hint(uses(&[command])));
-            }
-            return Ok(Flow::Continue);
+            return self.enter_subcommand(node, argument);
         }
-        let next = self.next_word().to_owned();
+
+        let next_word = self.next_word().to_owned();
         if self.path.is_empty() {
             if let Some(noun) = noun_of(word) {
                 return Ok(self.replace_with(noun));
             }
-            // In `logs backup`, the second word is the name of a service.
-            if is_verb(word) && !starts_a_habit(word) && !self.is_verb_first && is_object(&next) {
-                return Ok(self.swap(word, &next));
+            // A foreign command is never swapped: in `logs backup`, the second word is the name of a service.
+            if is_verb(word) && !is_foreign_command(word) && !self.is_verb_first && is_object(&next_word) {
+                return Ok(self.swap_verb_and_noun(word, &next_word));
             }
         }
-        let two_words = format!("{word} {next}");
-        for habit in self.foreign_syntax() {
-            let Some(typed) = habit.spellings().find(|typed| *typed == word || *typed == two_words) else { continue };
-            if let Meaning::Like(noun) = habit.meaning {
-                self.foreign.get_or_insert(typed);
-                return Ok(self.replace_with(noun));
-            }
-            if let Meaning::Same(own) = habit.meaning {
-                if own.split(' ').try_fold(self.node, |node, word| node.find_subcommand(word)).is_none() {
-                    continue;
-                }
-                if typed == two_words {
-                    self.unread.pop_front();
-                }
-                return Ok(self.replace_with(own));
-            }
-            if let Some(report) = self.advice(typed, habit.meaning) {
-                return Err(report);
-            }
+        if let Some(flow) = self.read_foreign_command(word, &next_word)? {
+            return Ok(flow);
         }
+
         if !self.path.is_empty() {
-            return Err(suggest::unknown_verb(self.node, &self.path, word, &next));
+            return Err(suggest::unknown_verb(self.node, &self.path, word, &next_word));
         }
         if is_verb(word) {
             return Err(missing_noun(word));
@@ -194,8 +182,52 @@ impl<'a> Line<'a> {
         Ok(self.stop_at(argument))
     }
 
-    /// Puts the noun before the verb.
-    fn swap(&mut self, verb: &str, noun: &str) -> Flow {
+    /// Appends one of wardroom's own nouns or verbs to the path.
+    fn enter_subcommand(&mut self, node: &'a clap::Command, argument: OsString) -> Result<Flow, Report> {
+        self.node = node;
+        if !self.path.is_empty() {
+            self.path.push(' ');
+        }
+        self.path.push_str(node.get_name());
+        self.translated.push(argument);
+        self.path_end = self.translated.len();
+
+        if let Some(foreign_noun) = self.foreign_noun
+            && let Some(command) = find_command(&self.path)
+        {
+            return Err(Report::usage(not_found_message("", foreign_noun)).hint(commands_hint(&[command])));
+        }
+        Ok(Flow::Continue)
+    }
+
+    /// Applies the first rule that matches `word`, alone or with `next_word`. Returns `None` if no rule applies.
+    fn read_foreign_command(&mut self, word: &str, next_word: &str) -> Result<Option<Flow>, Report> {
+        let two_words = format!("{word} {next_word}");
+        for rule in self.rules_in_scope() {
+            let Some(typed) = rule.spellings().find(|typed| *typed == word || *typed == two_words) else { continue };
+            match rule.meaning {
+                Meaning::Like(noun) => {
+                    self.foreign_noun.get_or_insert(typed);
+                    return Ok(Some(self.replace_with(noun)));
+                }
+                Meaning::Same(native) if find_node(self.node, native).is_some() => {
+                    if typed == two_words {
+                        self.unread.pop_front();
+                    }
+                    return Ok(Some(self.replace_with(native)));
+                }
+                meaning => {
+                    if let Some(report) = self.refusal(typed, meaning) {
+                        return Err(report);
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Converts kubectl's order, as in `get secrets`, to wardroom's. `noun` is the next unread argument.
+    fn swap_verb_and_noun(&mut self, verb: &str, noun: &str) -> Flow {
         self.is_verb_first = true;
         self.unread.pop_front();
         let has_name = !self.next_word().is_empty() && !self.next_word().starts_with('-');
@@ -204,90 +236,105 @@ impl<'a> Line<'a> {
         self.replace_with(&format!("{noun} {verb}"))
     }
 
+    /// Reads an argument that starts with a dash. `word` is the same argument as text.
     fn read_option(&mut self, word: &str, argument: OsString) -> Result<Flow, Report> {
         let (name, value) = match word.split_once('=') {
             Some((name, value)) => (name, Some(value)),
             None => (word, None),
         };
+        let rule = self.find_option_rule(name);
+        // Vault's long options have one dash. The parser would read `-format=json` as `-f ormat=json`.
+        let is_foreign_long_option = name.len() > 2 && rule.is_some();
+
         if let Some(long) = name.strip_prefix("--") {
-            let has_name =
-                |it: &Arg| it.get_long() == Some(long) || it.get_all_aliases().is_some_and(|all| all.contains(&long));
-            if let Some(option) = self.own_option(has_name) {
-                return Ok(self.keep(option, argument, value.is_some()));
+            if let Some(option) = self.find_native_option(|option| has_long_name(option, long)) {
+                return Ok(self.copy_option(option, argument, value.is_some()));
             }
-        } else if name.len() <= 2 || self.option_habit(name).is_none() {
-            // The parser would read `-name` as `-n ame`.
-            if name.len() > 3 && self.own_option(|it| it.get_long() == Some(&name[1..])).is_some() {
-                return Err(Report::usage(does_not_have(&self.path, name)).hint(format!("use -{name}")));
+        } else if !is_foreign_long_option {
+            // Catch a long option with a missing dash, because the parser would read `-name` as `-n ame`.
+            if name.len() > 3 && self.find_native_option(|option| option.get_long() == Some(&name[1..])).is_some() {
+                return Err(Report::usage(not_found_message(&self.path, name)).hint(format!("use -{name}")));
             }
             return self.read_short_options(word, argument);
         }
-        // Vault's long options have one dash. The parser would read `-format=json` as `-f ormat=json`.
-        match self.option_habit(name) {
-            Some((typed, meaning)) => self.apply(typed, meaning, value, argument),
-            None if self.takes_secret_value() && (name.starts_with("---") || name.contains(char::is_whitespace)) => {
-                Err(value_as_argument())
-            }
-            None => Ok(self.stop_at(argument)),
-        }
-    }
 
-    /// Reads `-q`, `-dq` or `-ojson`.
-    fn read_short_options(&mut self, word: &str, argument: OsString) -> Result<Flow, Report> {
-        for (at, letter) in word.char_indices().skip(1) {
-            let after = &word[at + letter.len_utf8()..];
-            if let Some(option) = self.own_option(|it| it.get_short() == Some(letter)) {
-                if after.is_empty() || after.starts_with('=') || needs_value(option) {
-                    return Ok(self.keep(option, argument, !after.is_empty()));
-                }
-                self.flags.push(option.get_id().as_str());
-                continue;
-            }
-            let Some((typed, meaning)) = self.option_habit(&format!("-{letter}")) else { break };
-            if at > 1 {
-                self.translated.push(word[..at].into());
-            }
-            let remainder = OsString::from(format!("-{}", &word[at..]));
-            if after.is_empty() {
-                return self.apply(typed, meaning, None, remainder);
-            }
-            if matches!(meaning, Meaning::Yes) && after.starts_with(char::is_alphabetic) {
-                self.unread.push_front(format!("-{after}").into());
-                return self.apply(typed, meaning, None, remainder);
-            }
-            return self.apply(typed, meaning, Some(after.strip_prefix('=').unwrap_or(after)), remainder);
+        if let Some((typed, meaning)) = rule {
+            return self.apply_option_rule(typed, meaning, value, argument);
+        }
+        // The parser's error would quote the argument, which may be a key in PEM format or a passphrase.
+        let looks_like_value = name.starts_with("---") || name.contains(char::is_whitespace);
+        if looks_like_value && self.takes_secret_value() {
+            return Err(value_as_argument_error());
         }
         Ok(self.stop_at(argument))
     }
 
-    fn own_option(&self, is_wanted: impl Fn(&Arg) -> bool) -> Option<&'a Arg> {
-        let global = self.root.get_arguments().filter(|option| option.is_global_set());
-        self.node.get_arguments().chain(global).find(|option| is_wanted(option))
+    /// Reads one or more short options in one argument, such as `-q`, `-dq` or `-ojson`.
+    fn read_short_options(&mut self, word: &str, argument: OsString) -> Result<Flow, Report> {
+        for (position, letter) in word.char_indices().skip(1) {
+            let after = &word[position + letter.len_utf8()..];
+            if let Some(option) = self.find_native_option(|option| option.get_short() == Some(letter)) {
+                let is_last_option = after.is_empty() || after.starts_with('=') || needs_value(option);
+                if is_last_option {
+                    return Ok(self.copy_option(option, argument, !after.is_empty()));
+                }
+                self.flags.push(option.get_id().as_str());
+                continue;
+            }
+
+            let Some((typed, meaning)) = self.find_option_rule(&format!("-{letter}")) else { break };
+            // Any letters before the foreign option are wardroom's own flags, and become a separate argument.
+            if position > 1 {
+                self.translated.push(word[..position].into());
+            }
+            let value = if after.is_empty() {
+                None
+            } else if matches!(meaning, Meaning::Yes) && after.starts_with(char::is_alphabetic) {
+                // `-y` takes no value, so the letters after it are further options.
+                self.unread.push_front(format!("-{after}").into());
+                None
+            } else {
+                Some(after.strip_prefix('=').unwrap_or(after))
+            };
+            let remainder = OsString::from(format!("-{}", &word[position..]));
+            return self.apply_option_rule(typed, meaning, value, remainder);
+        }
+        Ok(self.stop_at(argument))
     }
 
-    /// Copies one of wardroom's own options with its value.
-    fn keep(&mut self, option: &'a Arg, argument: OsString, includes_value: bool) -> Flow {
+    /// Searches wardroom's own options: those of the current command, and the global ones.
+    fn find_native_option(&self, matches: impl Fn(&Arg) -> bool) -> Option<&'a Arg> {
+        let global_options = self.root.get_arguments().filter(|option| option.is_global_set());
+        self.node.get_arguments().chain(global_options).find(|option| matches(option))
+    }
+
+    /// Copies one of wardroom's own options unchanged, and also the next argument if that is the option's value.
+    fn copy_option(&mut self, option: &'a Arg, argument: OsString, includes_value: bool) -> Flow {
         self.translated.push(argument);
         if !needs_value(option) {
             self.flags.push(option.get_id().as_str());
-        } else if !includes_value {
-            self.translated.extend(self.unread.pop_front());
+        } else if !includes_value && let Some(value) = self.unread.pop_front() {
+            self.translated.push(value);
         }
         Flow::Continue
     }
 
-    fn foreign_syntax(&self) -> Vec<&'static ForeignSyntax> {
-        FOREIGN_SYNTAX.iter().filter(|habit| habit.place.includes(&self.path)).collect()
+    fn rules_in_scope(&self) -> Vec<&'static ForeignSyntax> {
+        FOREIGN_SYNTAX.iter().filter(|rule| rule.scope.includes(&self.path)).collect()
     }
 
-    fn option_habit(&self, name: &str) -> Option<(&'static str, Meaning)> {
-        self.foreign_syntax()
-            .iter()
-            .find_map(|habit| Some((habit.spellings().find(|typed| *typed == name)?, habit.meaning)))
+    /// Returns the spelling and the meaning from the first rule for this option.
+    fn find_option_rule(&self, name: &str) -> Option<(&'static str, Meaning)> {
+        for rule in self.rules_in_scope() {
+            if let Some(typed) = rule.spellings().find(|typed| *typed == name) {
+                return Some((typed, rule.meaning));
+            }
+        }
+        None
     }
 
-    /// Applies the habit of an option. `value` is the value that was attached to the option.
-    fn apply(
+    /// Translates or refuses the foreign option `typed`. `value` is the value that was attached to it, if any.
+    fn apply_option_rule(
         &mut self,
         typed: &'static str,
         meaning: Meaning,
@@ -295,8 +342,8 @@ impl<'a> Line<'a> {
         argument: OsString,
     ) -> Result<Flow, Report> {
         match (meaning, value) {
-            (Meaning::Same(own), None) => self.unread.push_front(own.into()),
-            (Meaning::Same(own), Some(value)) => self.unread.push_front(format!("{own}={value}").into()),
+            (Meaning::Same(native), None) => self.unread.push_front(native.into()),
+            (Meaning::Same(native), Some(value)) => self.unread.push_front(format!("{native}={value}").into()),
             (Meaning::Json, None) => self.translated.push("--format=json".into()),
             (Meaning::Format, _) => {
                 let format = value.unwrap_or(self.next_word()).to_owned();
@@ -318,7 +365,7 @@ impl<'a> Line<'a> {
             (Meaning::Plan, _) => self.dry_run = Some(typed),
             (Meaning::Yes, None) => self.yes = true,
             _ => {
-                return match self.advice(typed, meaning) {
+                return match self.refusal(typed, meaning) {
                     Some(report) => Err(report),
                     None => Ok(self.stop_at(argument)),
                 };
@@ -327,31 +374,35 @@ impl<'a> Line<'a> {
         Ok(Flow::Continue)
     }
 
-    /// The error for a habit that does not work. `None` if the row has no advice for this noun.
-    fn advice(&self, typed: &str, meaning: Meaning) -> Option<Report> {
-        let mut problem = does_not_have(&self.path, typed);
+    /// Returns the error with which a rule refuses `typed`, or `None` if the rule has no hint for the current path.
+    fn refusal(&self, typed: &str, meaning: Meaning) -> Option<Report> {
+        let hint = suggest::hint(&self.path, meaning)?;
+        let mut message = not_found_message(&self.path, typed);
         if let Meaning::Because(reason, _) = meaning {
-            problem = format!("{problem}, because {reason}");
+            message = format!("{message}, because {reason}");
         }
-        Some(Report::usage(problem).hint(suggest::hint(&self.path, meaning)?))
+        Some(Report::usage(message).hint(hint))
     }
 
     fn takes_secret_value(&self) -> bool {
         WITH_VALUE.includes(&self.path)
     }
 
+    /// Checks the complete line, inserts `--plan` and `--yes` if foreign options stood for them, and returns the line.
     fn finish(mut self, command: &Command) -> Result<Vec<OsString>, Report> {
-        // `create secret generic db` must not create a secret with the name generic.
+        // Only reads may use kubectl's order. Otherwise `create secret generic db` would create a secret `generic`.
         if self.is_verb_first && !only_reads(command) {
-            return Err(Report::usage("the noun must come before the verb; nothing was changed").hint(uses(&[command])));
+            let report = Report::usage("the noun must come before the verb; nothing was changed");
+            return Err(report.hint(commands_hint(&[command])));
         }
-        // The parser would print the surplus argument.
+        // The parser's error would quote the surplus argument, which may be a secret value.
         if self.takes_secret_value() && self.positionals.len() > positionals_max(self.node) {
-            return Err(value_as_argument());
+            return Err(value_as_argument_error());
         }
+
         if let Some(typed) = self.dry_run {
             if command.review == Review::None {
-                return Err(no_dry_run(command, typed));
+                return Err(no_dry_run_error(command, typed));
             }
             self.add_flag("plan");
         }
@@ -361,6 +412,7 @@ impl<'a> Line<'a> {
         Ok(self.translated.into_iter().chain(self.unread).collect())
     }
 
+    /// Inserts a flag directly after the command's name, unless the line has it already.
     fn add_flag(&mut self, name: &str) {
         if !self.flags.contains(&name) {
             self.translated.insert(self.path_end, format!("--{name}").into());
@@ -373,33 +425,44 @@ fn needs_value(option: &Arg) -> bool {
     option.get_action().takes_values() && !option.is_require_equals_set()
 }
 
+/// Whether `name` is the long name of the option or one of its aliases.
+fn has_long_name(option: &Arg, name: &str) -> bool {
+    option.get_long() == Some(name) || option.get_all_aliases().unwrap_or_default().contains(&name)
+}
+
+/// Whether the positional arguments of a command are the command line of another program.
+fn takes_program(node: &clap::Command) -> bool {
+    node.get_positionals().any(|argument| argument.is_trailing_var_arg_set() || argument.is_allow_hyphen_values_set())
+}
+
+/// Returns how many positional arguments a command accepts.
 fn positionals_max(node: &clap::Command) -> usize {
-    let has_list = node.get_positionals().any(|it| matches!(it.get_action(), ArgAction::Append));
+    let has_list = node.get_positionals().any(|argument| matches!(argument.get_action(), ArgAction::Append));
     if has_list { usize::MAX } else { node.get_positionals().count() }
 }
 
-/// Whether the word can follow a verb in kubectl's order: a noun of wardroom, or one of the table such as `pods`.
+/// Whether the word can follow a verb in kubectl's order: a noun of wardroom, or a foreign one such as `pods`.
 fn is_object(word: &str) -> bool {
-    noun_of(word).is_some() || (!word.starts_with('-') && !is_verb(word) && starts_a_habit(word))
+    noun_of(word).is_some() || (!word.starts_with('-') && !is_verb(word) && is_foreign_command(word))
 }
 
-fn starts_a_habit(word: &str) -> bool {
-    FOREIGN_SYNTAX
-        .iter()
-        .any(|habit| matches!(habit.place, Place::Start) && habit.spellings().any(|typed| typed == word))
+/// Whether the word has a rule that applies directly after the program's name.
+fn is_foreign_command(word: &str) -> bool {
+    FOREIGN_SYNTAX.iter().any(|rule| matches!(rule.scope, Scope::Start) && rule.has_spelling(word))
 }
 
 fn only_reads(command: &Command) -> bool {
-    // These change the contexts of this user, although they do not change the cluster.
+    // All `context` commands except `ls` change the user's saved contexts, although they do not change the cluster.
     let changes_contexts = command.noun == "context" && command.verb != "ls";
     command.changes == Changes::Never && command.review == Review::None && !changes_contexts
 }
 
-fn value_as_argument() -> Report {
+fn value_as_argument_error() -> Report {
     Report::usage("unexpected argument (not shown, because it may be a secret value)").hint(VALUE_FROM_INPUT)
 }
 
-fn no_dry_run(command: &Command, typed: &str) -> Report {
+/// Returns the error for the dry-run option `typed` on a command that has no `--plan`.
+fn no_dry_run_error(command: &Command, typed: &str) -> Report {
     let path = command.path();
     let report = Report::usage(format!("`wardroom {path}` has no dry run; nothing was done"));
     if command.verb == "ls" || command.verb == "inspect" {
