@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use wardroom_report::Report;
 use wardroom_spec::did_you_mean;
 
-/// The keys for configs and operators.
+/// The filter keys for objects that have only an id, a name and labels, such as configs and operators.
 pub const NAMED: &[&str] = &["id", "name", "label"];
 
 #[derive(Debug, Default)]
@@ -14,62 +14,71 @@ pub struct Filters(Vec<Filter>);
 
 #[derive(Debug)]
 struct Filter {
-    /// In lower case.
+    /// The key in lower case.
     key: String,
     value: String,
 }
 
-impl Filters {
-    /// Parses the options. Other keys than `keys` are refused.
-    pub fn parse(texts: &[String], keys: &[&'static str]) -> Result<Self, Report> {
-        let filter = |text: &String| {
-            let invalid = |message: String| {
-                Report::usage(message).hint(format!("use -f KEY=VALUE with one of these keys: {}", keys.join(", ")))
-            };
-            let (key, value) = text
-                .split_once('=')
-                .ok_or_else(|| invalid(format!("invalid filter '{text}': the value after = is missing")))?;
-            let key = key.trim().to_lowercase();
-            if keys.contains(&key.as_str()) {
-                return Ok(Filter { key, value: value.trim().to_owned() });
-            }
-            let report = invalid(format!("invalid filter '{key}'"));
-            Err(match did_you_mean::suggest(&key, keys.iter().copied()) {
-                Some(near) => report.hint(format!("did you mean {near}?")),
-                None => report,
-            })
+impl Filter {
+    /// Parses `KEY=VALUE`, where the key must be one of `keys`.
+    fn parse(text: &str, keys: &[&'static str]) -> Result<Self, Report> {
+        let Some((key, value)) = text.split_once('=') else {
+            let report = Report::usage(format!("invalid filter '{text}': the value after = is missing"));
+            return Err(report.hint(usage_hint(keys)));
         };
-        texts.iter().map(filter).collect::<Result<_, _>>().map(Self)
+        let key = key.trim().to_lowercase();
+        if !keys.contains(&key.as_str()) {
+            let hint = match did_you_mean::suggest(&key, keys.iter().copied()) {
+                Some(similar_key) => format!("did you mean {similar_key}?"),
+                None => usage_hint(keys),
+            };
+            return Err(Report::usage(format!("invalid filter '{key}'")).hint(hint));
+        }
+        Ok(Self { key, value: value.trim().to_owned() })
+    }
+}
+
+fn usage_hint(keys: &[&str]) -> String {
+    format!("use -f KEY=VALUE with one of these keys: {}", keys.join(", "))
+}
+
+impl Filters {
+    /// Parses the values of `--filter`. A key that is not in `keys` is an error.
+    pub fn parse(texts: &[String], keys: &[&'static str]) -> Result<Self, Report> {
+        let filters = texts.iter().map(|text| Filter::parse(text, keys)).collect::<Result<_, _>>()?;
+        Ok(Self(filters))
     }
 
+    /// Returns the values of all filters with this key.
     pub fn values<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
-        let of_key = self.0.iter().filter(move |filter| filter.key == key);
-        of_key.map(|filter| filter.value.as_str())
+        self.0.iter().filter(move |filter| filter.key == key).map(|filter| filter.value.as_str())
     }
 
     pub fn has(&self, key: &str) -> bool {
         self.values(key).next().is_some()
     }
 
-    /// Whether the row has one of the wanted values. Without wanted values, every row matches.
-    pub fn any(&self, key: &str, has: impl Fn(&str) -> bool) -> bool {
-        let mut values = self.values(key).peekable();
-        values.peek().is_none() || values.any(has)
+    /// Whether `matches` accepts the value of any filter with this key. Also true if no filter has the key.
+    // RENAME: matches_any
+    pub fn any(&self, key: &str, matches: impl Fn(&str) -> bool) -> bool {
+        !self.has(key) || self.values(key).any(matches)
     }
 
-    /// Whether an object matches the filters of [`NAMED`].
+    /// Whether an object matches the `id`, `name` and `label` filters.
+    // RENAME: matches_object
     pub fn named(&self, id: &str, name: &str, labels: &BTreeMap<String, String>) -> bool {
-        self.any("id", |wanted| id.starts_with(wanted))
-            && self.any("name", |wanted| name.to_lowercase().contains(&wanted.to_lowercase()))
+        self.any("id", |prefix| id.starts_with(prefix))
+            && self.any("name", |part| name.to_lowercase().contains(&part.to_lowercase()))
             && self.labels("label", labels)
     }
 
-    /// Whether the row has all wanted labels, each given as `k` or `k=v`.
+    /// Whether `labels` satisfy all filters with this key. Each filter's value is either `NAME` or `NAME=VALUE`.
+    // RENAME: matches_labels
     pub fn labels(&self, key: &str, labels: &BTreeMap<String, String>) -> bool {
-        self.values(key).all(|wanted| match wanted.split_once('=') {
-            Some((name, value)) if !value.is_empty() => labels.get(name).is_some_and(|found| found == value),
-            Some((name, _)) => labels.contains_key(name),
-            None => labels.contains_key(wanted),
+        self.values(key).all(|label| match label.split_once('=') {
+            Some((name, "")) => labels.contains_key(name),
+            Some((name, value)) => labels.get(name).is_some_and(|actual_value| actual_value == value),
+            None => labels.contains_key(label),
         })
     }
 }

@@ -8,88 +8,111 @@ use serde_json::Value as Json;
 use wardroom_report::Report;
 use wardroom_template::{Budget, LimitedTemplate, VALUE_BYTES, binary};
 
-/// Renders a template for each row or document. They share the limits, which grow with each row.
+/// Renders the template once for each document. All documents share one resource budget, which grows with each of them.
 pub fn render<D: Borrow<Json>>(source: &str, documents: impl IntoIterator<Item = D>) -> Result<Vec<String>, Report> {
     let mut documents = documents.into_iter().peekable();
     let Some(first) = documents.peek() else { return Ok(Vec::new()) };
-    // Replaces the escapes, because shells pass them on unchanged.
+    // A shell passes `\t` and `\n` on as two characters each.
     let source = source.replace("\\t", "\t").replace("\\n", "\n");
     let budget = Budget::default();
     let template = LimitedTemplate::parse(prepared(&budget), source.as_bytes(), &budget);
-    let template = template.map_err(|error| invalid(&error, first.borrow()))?;
-    let expand = |document: &Json| {
-        let row = gotmpl::to_value(document)?;
-        budget.add_for_row(&row);
-        let mut text = String::new();
-        template.execute(&row, &mut text)?;
-        Ok(String::from_utf8_lossy(&binary::decode(&text)).into_owned())
-    };
-    documents.map(|document| expand(document.borrow()).map_err(|error| invalid(&error, document.borrow()))).collect()
+    let template = template.map_err(|error| template_error(&error, first.borrow()))?;
+
+    let mut texts = Vec::new();
+    for document in documents {
+        let document: &Json = document.borrow();
+        texts.push(expand(&template, document, &budget).map_err(|error| template_error(&error, document))?);
+    }
+    Ok(texts)
 }
 
-fn invalid(error: &TemplateError, document: &Json) -> Report {
-    let fields = document.as_object().into_iter().flat_map(|fields| fields.keys());
-    let fields: Vec<String> = fields.map(|field| format!(".{field}")).collect();
+fn expand(template: &LimitedTemplate, document: &Json, budget: &Budget) -> Result<String, TemplateError> {
+    let row = gotmpl::to_value(document)?;
+    budget.add_for_row(&row);
+    let mut text = String::new();
+    template.execute(&row, &mut text)?;
+    Ok(String::from_utf8_lossy(&binary::decode(&text)).into_owned())
+}
+
+/// Returns the error for an invalid template, with a hint that lists the fields of the document.
+fn template_error(error: &TemplateError, document: &Json) -> Report {
+    let fields: Vec<String> = match document.as_object() {
+        Some(object) => object.keys().map(|field| format!(".{field}")).collect(),
+        None => Vec::new(),
+    };
     Report::usage(format!("invalid template in --format: {error}"))
         .hint(format!("available fields: {}", fields.join(" ")))
 }
 
-/// The parts of a text as a list.
+/// Splits a text into a template list, after checking that the budget allows a list of that size.
 pub fn split(text: &str, separator: &str, budget: &Budget) -> Result<Value, TemplateError> {
     budget.check_room(text.matches(separator).count(), VALUE_BYTES)?;
     Ok(Value::List(text.split(separator).map(ToValue::to_value).collect()))
 }
 
-/// An argument as text. One without a value is refused, because its text would be `<nil>`.
-fn text(args: &[Value], at: usize) -> Result<String, TemplateError> {
-    match args.get(at) {
+/// Returns the argument at `index` as text, or an empty text if there is none. A nil argument is an error, because it
+/// would be printed as `<nil>`.
+fn text_arg(args: &[Value], index: usize) -> Result<String, TemplateError> {
+    match args.get(index) {
         Some(Value::Nil) => Err(TemplateError::Exec("a field has no value".to_owned())),
-        value => Ok(value.map(ToString::to_string).unwrap_or_default()),
+        Some(value) => Ok(value.to_string()),
+        None => Ok(String::new()),
     }
 }
 
-/// A template engine with the functions of Docker's command line.
+/// Returns a template engine with the functions of Docker's command line.
+// RENAME: engine_with_docker_functions
 pub fn prepared(budget: &Budget) -> Template {
-    let for_split = budget.clone();
-    let for_join = budget.clone();
+    let split_budget = budget.clone();
+    let join_budget = budget.clone();
     Template::new("")
         .missing_key(gotmpl::MissingKey::Error)
         .func("json", |args| {
-            let value = args.first().map_or(Json::Null, json);
+            let value = args.first().map(json).unwrap_or_default();
             Ok(value.to_string().to_value())
         })
-        .func("lower", |args| Ok(text(args, 0)?.to_lowercase().to_value()))
-        .func("upper", |args| Ok(text(args, 0)?.to_uppercase().to_value()))
-        .func("title", |args| {
-            let text = text(args, 0)?;
-            let mut letters = text.chars();
-            let first = letters.next().into_iter().flat_map(char::to_uppercase);
-            Ok(first.chain(letters).collect::<String>().to_value())
-        })
-        .func("split", move |args| split(&text(args, 0)?, &text(args, 1)?, &for_split))
-        .func("join", move |args| match args {
-            // A pipe passes the list last.
-            [Value::List(parts), separator] | [separator, Value::List(parts)] => {
-                let separator = separator.to_string();
-                for_join.check_room(parts.len(), separator.len())?;
-                let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
-                Ok(parts.join(&separator).to_value())
-            }
-            _ => Err(TemplateError::Exec("join expects a list and a separator".to_owned())),
-        })
+        .func("lower", |args| Ok(text_arg(args, 0)?.to_lowercase().to_value()))
+        .func("upper", |args| Ok(text_arg(args, 0)?.to_uppercase().to_value()))
+        .func("title", |args| Ok(capitalize(&text_arg(args, 0)?).to_value()))
+        .func("split", move |args| split(&text_arg(args, 0)?, &text_arg(args, 1)?, &split_budget))
+        .func("join", move |args| join(args, &join_budget))
         .func("truncate", |args| {
-            let most = text(args, 1)?.parse().unwrap_or(usize::MAX);
-            Ok(text(args, 0)?.chars().take(most).collect::<String>().to_value())
+            let max_chars = text_arg(args, 1)?.parse().unwrap_or(usize::MAX);
+            Ok(text_arg(args, 0)?.chars().take(max_chars).collect::<String>().to_value())
         })
-        .func("pad", |args| {
-            let spaces = |at| text(args, at).map(|count| " ".repeat(count.parse().unwrap_or(0).min(1_000)));
-            Ok([spaces(1)?, text(args, 0)?, spaces(2)?].concat().to_value())
-        })
+        .func("pad", |args| Ok([padding(args, 1)?, text_arg(args, 0)?, padding(args, 2)?].concat().to_value()))
 }
 
+fn capitalize(text: &str) -> String {
+    let mut letters = text.chars();
+    match letters.next() {
+        Some(first) => first.to_uppercase().chain(letters).collect(),
+        None => String::new(),
+    }
+}
+
+/// Implements the template function `join`. The list may also come after the separator, as it does in a pipeline.
+fn join(args: &[Value], budget: &Budget) -> Result<Value, TemplateError> {
+    let ([Value::List(elements), separator] | [separator, Value::List(elements)]) = args else {
+        return Err(TemplateError::Exec("join expects a list and a separator".to_owned()));
+    };
+    let separator = separator.to_string();
+    budget.check_room(elements.len(), separator.len())?;
+    let texts: Vec<String> = elements.iter().map(ToString::to_string).collect();
+    Ok(texts.join(&separator).to_value())
+}
+
+/// Returns as many spaces as the argument at `index` specifies, but at most 1,000.
+fn padding(args: &[Value], index: usize) -> Result<String, TemplateError> {
+    let count: usize = text_arg(args, index)?.parse().unwrap_or(0);
+    Ok(" ".repeat(count.min(1_000)))
+}
+
+/// Converts a template value to JSON.
+// RENAME: to_json
 pub fn json(value: &Value) -> Json {
     match value {
-        Value::Bool(is) => Json::Bool(*is),
+        Value::Bool(boolean) => Json::Bool(*boolean),
         Value::Int(number) => (*number).into(),
         Value::Uint(number) => (*number).into(),
         Value::Float(number) => (*number).into(),

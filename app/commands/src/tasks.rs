@@ -18,11 +18,14 @@ use crate::{object, time};
 /// The length of an id in Docker's tables.
 const SHORT_ID: usize = 12;
 
+/// Shortens an id to the length that Docker's tables show.
+// RENAME: short_id
 pub fn short(id: &str) -> &str {
     id.get(..SHORT_ID).unwrap_or(id)
 }
 
-/// Prints the tasks of several objects. `request` finds an object, and asks for its tasks.
+/// Prints the tasks of several services or nodes. `request` resolves one reference to the request for its tasks.
+// RENAME: print_for_each
 pub async fn of_each(
     references: &[String],
     listing: &TaskListing,
@@ -31,7 +34,8 @@ pub async fn of_each(
 ) -> Result<(), Report> {
     let mut tasks = Vec::new();
     let outcome = batch::each(references, session, async |session, reference| {
-        tasks.extend(listed(session, request(session, reference).await?).await?);
+        let request = request(session, reference).await?;
+        tasks.extend(listed(session, request).await?);
         Ok(())
     })
     .await;
@@ -39,7 +43,8 @@ pub async fn of_each(
     outcome
 }
 
-/// The tasks that match the request, sorted for output.
+/// Returns the tasks that match the request, sorted by name and then with the newest first.
+// RENAME: list_sorted
 pub async fn listed(session: &Session, request: v1::ListRequest) -> Result<Vec<v1::Task>, Report> {
     let (_, mut tasks): (_, Vec<v1::Task>) = session.list(request).await?;
     tasks.sort_by(|a, b| {
@@ -52,32 +57,33 @@ const FILTERS: [&str; 4] = ["id", "name", "node", "desired-state"];
 /// The length of an error in Docker's tables.
 const SHORT_ERROR: usize = 30;
 
-/// The facts that a row needs in addition to its task.
+/// The information that a row needs in addition to its task.
 struct TaskContext {
     /// The nodes and services.
     view: ClusterView,
-    /// The id of the connected node.
-    myself: String,
+    /// The id of the connected node, which the filter `node=self` selects.
+    connected_node_id: String,
 }
 
 impl TaskContext {
-    async fn of(session: &Session) -> Result<Self, Report> {
+    async fn load(session: &Session) -> Result<Self, Report> {
         let view = session.view(&[Kind::Node, Kind::Service]).await?;
-        Ok(Self { view, myself: session.status().await?.answered_by })
+        Ok(Self { view, connected_node_id: session.status().await?.answered_by })
     }
 
-    /// What the task runs. Its generation tells whether that is the current or the previous spec of the service.
-    fn run(&self, task: &v1::Task) -> Option<&v1::RunSpec> {
+    /// Returns the run spec of a task. For a task of an earlier generation, that is the service's previous spec.
+    fn run_spec(&self, task: &v1::Task) -> Option<&v1::RunSpec> {
         let service = self.view.services.get(&task.service_id)?;
-        let spec = match (&service.spec, &service.previous_spec) {
-            (_, Some(before)) if task.generation != service.generation => Some(before),
-            (now, _) => now.as_ref(),
+        let spec = match &service.previous_spec {
+            Some(previous) if task.generation != service.generation => previous,
+            _ => service.spec.as_ref()?,
         };
-        spec?.run.as_ref()
+        spec.run.as_ref()
     }
 }
 
-/// Prints the tasks. An empty table is printed only if it is the whole answer.
+/// Prints the tasks that match the filters. `complete` is false if the tasks of some object could not be listed; an
+/// empty table is then omitted.
 pub async fn print(
     mut tasks: Vec<v1::Task>,
     listing: &TaskListing,
@@ -85,13 +91,18 @@ pub async fn print(
     session: &mut Session,
 ) -> Result<(), Report> {
     let filters = Filters::parse(&listing.filters, &FILTERS)?;
-    let context = TaskContext::of(session).await?;
+    let context = TaskContext::load(session).await?;
     tasks.retain(|task| is_selected(task, &filters, &context));
     if tasks.is_empty() && !complete && !session.output.is_json() {
         return Ok(());
     }
-    let table = || table(&tasks, &context, listing, time::now_ms());
-    session.output.list(&tasks, listing.quiet, |task| &task.id, |task| document(task, &context), table)
+    session.output.list(
+        &tasks,
+        listing.quiet,
+        |task| &task.id,
+        |task| task_json(task, &context),
+        || table(&tasks, &context, listing, time::now_ms()),
+    )
 }
 
 fn is_selected(task: &v1::Task, filters: &Filters, context: &TaskContext) -> bool {
@@ -99,78 +110,86 @@ fn is_selected(task: &v1::Task, filters: &Filters, context: &TaskContext) -> boo
     filters.any("id", |id| task.id.starts_with(id))
         && filters.any("name", |name| task.name.to_lowercase().starts_with(&name.to_lowercase()))
         && filters.any("node", |node| {
-            let named = if node == "self" { &context.myself } else { node };
-            task.node_id == named || context.view.hostname(&task.node_id) == named
+            let node = if node == "self" { &context.connected_node_id } else { node };
+            task.node_id == node || context.view.hostname(&task.node_id) == node
         })
         && filters.any("desired-state", |state| desired == state.to_lowercase())
 }
 
 fn table(tasks: &[v1::Task], context: &TaskContext, listing: &TaskListing, now_ms: i64) -> Table {
     let mut table = Table::new(&["ID", "NAME", "IMAGE", "NODE", "DESIRED STATE", "CURRENT STATE", "ERROR", "PORTS"]);
-    let mut previous = "";
+    let mut previous_name = "";
     for task in tasks {
-        let shown = if task.name == previous { format!(" \\_ {}", task.name) } else { task.name.clone() };
-        previous = &task.name;
-        let run = context.run(task);
+        // An earlier task of the same slot is indented below the newest one.
+        let name = if task.name == previous_name { format!(" \\_ {}", task.name) } else { task.name.clone() };
+        previous_name = &task.name;
+
+        let id = if listing.no_trunc { &task.id } else { short(&task.id) };
+        let run = context.run_spec(task);
         let node = if listing.no_resolve { &task.node_id } else { context.view.hostname(&task.node_id) };
+        let age = time::ago(task.state_since_ms, now_ms).to_lowercase();
         let is_unreachable = wardroom_view::members::is_unreachable(&context.view, task);
         let problem = if is_unreachable { Some("its node is down") } else { wardroom_view::format::task_problem(task) };
         table.row([
-            if listing.no_trunc { &task.id } else { short(&task.id) },
-            &shown,
+            id,
+            &name,
             image(task, run),
             node,
             enum_names::task_state(task.desired),
-            &format!(
-                "{} {}",
-                enum_names::task_state(task.state),
-                time::ago(task.state_since_ms, now_ms).to_lowercase()
-            ),
-            &quoted(problem.unwrap_or_default(), listing.no_trunc),
-            &ports(task, run),
+            &format!("{} {age}", enum_names::task_state(task.state)),
+            &error_cell(problem.unwrap_or_default(), listing.no_trunc),
+            &ports_cell(task, run),
         ]);
     }
     table
 }
 
-/// The image of a task. Earlier versions of managers do not report it, so it may come from the spec.
+/// Returns the image of a task. Managers of earlier releases do not report it, so it may be taken from the spec.
 fn image<'a>(task: &'a v1::Task, run: Option<&'a v1::RunSpec>) -> &'a str {
-    image_name(match task.image.as_str() {
-        "" => run.map_or("", |run| &run.image),
-        image => image,
-    })
-}
-
-fn quoted(error: &str, whole: bool) -> String {
-    match error {
-        "" => String::new(),
-        error if whole || error.chars().count() <= SHORT_ERROR => format!("\"{error}\""),
-        error => format!("\"{}…\"", error.chars().take(SHORT_ERROR - 1).collect::<String>()),
+    match run {
+        Some(run) if task.image.is_empty() => image_name(&run.image),
+        _ => image_name(&task.image),
     }
 }
 
-/// The ports on the node while the task runs.
-fn ports(task: &v1::Task, run: Option<&v1::RunSpec>) -> String {
-    let published = run.iter().flat_map(|run| &run.ports).filter(|port| port.published > 0);
-    let shown: Vec<String> = published
-        .filter(|_| task.state() == TaskState::Running)
-        .map(|port| format!("*:{}->{}/{}", port.published, port.target, enum_names::protocol(port.protocol)))
-        .collect();
-    shown.join(",")
+/// Puts an error in quotes, and truncates it to Docker's length unless `no_trunc` is set.
+fn error_cell(error: &str, no_trunc: bool) -> String {
+    if error.is_empty() {
+        String::new()
+    } else if no_trunc || error.chars().count() <= SHORT_ERROR {
+        format!("\"{error}\"")
+    } else {
+        format!("\"{}…\"", error.chars().take(SHORT_ERROR - 1).collect::<String>())
+    }
 }
 
-fn document(task: &v1::Task, context: &TaskContext) -> Value {
-    let file = |file: &v1::SecretFile| object!(file => secret: file.secret_name, version, target, mode);
+/// Lists the ports that a task publishes on its node. Empty unless the task is running.
+fn ports_cell(task: &v1::Task, run: Option<&v1::RunSpec>) -> String {
+    let Some(run) = run else { return String::new() };
+    if task.state() != TaskState::Running {
+        return String::new();
+    }
+    let ports: Vec<String> = run
+        .ports
+        .iter()
+        .filter(|port| port.published > 0)
+        .map(|port| format!("*:{}->{}/{}", port.published, port.target, enum_names::protocol(port.protocol)))
+        .collect();
+    ports.join(",")
+}
+
+fn task_json(task: &v1::Task, context: &TaskContext) -> Value {
+    let files = task.files.iter().map(|file| object!(file => secret: file.secret_name, version, target, mode));
     object!(task =>
         id, name, slot, generation,
-        image: image(task, context.run(task)),
+        image: image(task, context.run_spec(task)),
         node: context.view.hostname(&task.node_id),
         node_id,
         desired_state: enum_names::task_state(task.desired).to_lowercase(),
         state: enum_names::task_state(task.state).to_lowercase(),
         since: time::rfc3339(task.state_since_ms),
         health, error, message, exit_code, pid, secrets_dir,
-        secrets: task.files.iter().map(file).collect::<Value>(),
+        secrets: files.collect::<Value>(),
     )
 }
 
@@ -208,7 +227,7 @@ mod tests {
         );
         let mut view = nodes(&[("n1", "worker-1")]);
         view.services.insert("s".to_owned(), service);
-        let context = TaskContext { view, myself: String::new() };
+        let context = TaskContext { view, connected_node_id: String::new() };
         assert_eq!(
             table(&tasks, &context, &TaskListing::default(), 361_000).render(),
             "ID             NAME        IMAGE     NODE       DESIRED STATE   CURRENT STATE           \
@@ -232,7 +251,7 @@ mod tests {
             desired: TaskState::Shutdown.into(),
             ..v1::Task::default()
         };
-        let context = TaskContext { view: nodes(&[("n1", "worker-1")]), myself: "n1".to_owned() };
+        let context = TaskContext { view: nodes(&[("n1", "worker-1")]), connected_node_id: "n1".to_owned() };
         let meant = |text: &str| {
             let filters = Filters::parse(&[text.to_owned()], &FILTERS).unwrap_or_default();
             is_selected(&task, &filters, &context)

@@ -1,4 +1,4 @@
-//! Formats times and ages in Docker's words, and as RFC 3339 for programs. Reads the end of something.
+//! Formats times and ages in Docker's wording, and as RFC 3339 for programs. Parses expiry dates.
 
 use std::time::Duration;
 
@@ -7,8 +7,9 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use wardroom_spec::duration::DurationError;
 
-/// When something ends, as a user has written it.
+/// An expiry date as the user has specified it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: Expiry
 pub enum End {
     At(Timestamp),
     After(Duration),
@@ -16,6 +17,7 @@ pub enum End {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
+// RENAME: ExpiryError
 pub enum EndError {
     #[error(
         "expected a date such as 2027-03-01, a time such as 2027-03-01T09:00:00Z, a duration such as 90d, or never"
@@ -26,18 +28,26 @@ pub enum EndError {
 }
 
 impl End {
-    /// A date or time without a zone is in UTC. Also reads the form that `openssl x509` prints.
+    /// Parses a date, a time, a duration or `never`. A date or time without a zone is in UTC. The form that
+    /// `openssl x509` prints is accepted too.
     pub fn parse(text: &str) -> Result<Self, EndError> {
-        let bare = text.trim_start_matches("notAfter=").trim_end_matches(" UTC").trim_end_matches(" GMT");
-        let civil = bare.parse::<DateTime>().or_else(|_| DateTime::strptime("%b %e %H:%M:%S %Y", bare)).ok();
-        // Certificates and databases write that year for no end.
+        let civil = parse_without_zone(text);
+        // Certificates and databases use the year 9999 to mean "never expires".
         if text == "never" || civil.is_some_and(|civil| civil.year() == 9999) {
             return Ok(Self::Never);
         }
-        let at = text.parse().ok().or_else(|| TimeZone::UTC.to_timestamp(civil?).ok());
-        if let Some(at) = at.filter(|at| *at > Timestamp::UNIX_EPOCH) {
-            return Ok(Self::At(at));
+
+        let timestamp = match (text.parse::<Timestamp>(), civil) {
+            (Ok(timestamp), _) => Some(timestamp),
+            (Err(_), Some(civil)) => TimeZone::UTC.to_timestamp(civil).ok(),
+            (Err(_), None) => None,
+        };
+        if let Some(timestamp) = timestamp
+            && timestamp > Timestamp::UNIX_EPOCH
+        {
+            return Ok(Self::At(timestamp));
         }
+
         match wardroom_spec::duration::parse_positive(text) {
             Ok(span) => Ok(Self::After(span)),
             Err(error @ DurationError::Months(_)) => Err(EndError::Duration(error)),
@@ -45,7 +55,7 @@ impl End {
         }
     }
 
-    /// In Unix milliseconds; 0 for never.
+    /// Returns the expiry date in Unix milliseconds, or 0 for never. A duration counts from now.
     pub fn at_ms(self) -> i64 {
         match self {
             Self::At(at) => at.as_millisecond(),
@@ -55,56 +65,79 @@ impl End {
     }
 }
 
+/// Parses a date and time in ISO 8601 or in OpenSSL's format, ignoring a trailing `UTC` or `GMT`.
+fn parse_without_zone(text: &str) -> Option<DateTime> {
+    let text = text.trim_start_matches("notAfter=").trim_end_matches(" UTC").trim_end_matches(" GMT");
+    match text.parse() {
+        Ok(date_time) => Some(date_time),
+        Err(_) => DateTime::strptime("%b %e %H:%M:%S %Y", text).ok(),
+    }
+}
+
 /// Milliseconds since 1970 on this machine's clock. Use them only to display ages, never for decisions.
 pub fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
 }
 
-/// RFC 3339 in UTC with milliseconds; empty for 0, which means "not yet".
+/// Formats a time as RFC 3339 in UTC with milliseconds. Returns an empty text for 0, which means "not yet".
 pub fn rfc3339(at_ms: i64) -> String {
     if at_ms == 0 {
         return String::new();
     }
-    Timestamp::from_millisecond(at_ms).map_or_else(|_| String::new(), |at| format!("{at:.3}"))
+    match Timestamp::from_millisecond(at_ms) {
+        Ok(timestamp) => format!("{timestamp:.3}"),
+        Err(_) => String::new(),
+    }
 }
 
-/// `6 minutes ago`; empty for 0.
+/// Formats the age of a time, such as `6 minutes ago`. Returns an empty text for 0.
 pub fn ago(at_ms: i64, now_ms: i64) -> String {
     if at_ms == 0 { String::new() } else { format!("{} ago", duration(now_ms.saturating_sub(at_ms))) }
 }
 
-/// `valid for 3 months (2026-04-02T03:04:05Z)`, or how long ago the certificate expired; empty for 0.
+/// Describes how long a certificate is still valid, as in `valid for 3 months (2026-04-02T03:04:05Z)`, or how long ago
+/// it expired. Returns an empty text for 0.
 pub fn validity(not_after_ms: i64, now_ms: i64) -> String {
-    let left = not_after_ms.saturating_sub(now_ms);
-    let at = match Timestamp::from_millisecond(not_after_ms) {
-        Ok(at) if not_after_ms != 0 => format!("{at:.0}"),
+    let expiry = match Timestamp::from_millisecond(not_after_ms) {
+        Ok(timestamp) if not_after_ms != 0 => format!("{timestamp:.0}"),
         _ => return String::new(),
     };
-    if left < 0 {
-        format!("expired {} ago ({at})", duration(left.saturating_neg()).to_lowercase())
+    let remaining_ms = not_after_ms.saturating_sub(now_ms);
+    if remaining_ms < 0 {
+        format!("expired {} ago ({expiry})", duration(remaining_ms.saturating_neg()).to_lowercase())
     } else {
-        format!("valid for {} ({at})", duration(left).to_lowercase())
+        format!("valid for {} ({expiry})", duration(remaining_ms).to_lowercase())
     }
 }
 
-/// Formats a duration in Docker's words: one unit, rounded down. Negative durations, from clocks that differ, count as
-/// 0.
+/// Formats a duration with a single unit, in Docker's wording. A negative duration, which clocks that differ can cause,
+/// counts as 0.
 pub fn duration(span_ms: i64) -> String {
     let seconds = span_ms.max(0) / 1000;
-    let minutes = seconds / 60;
-    let hours = (seconds + 1800) / 3600;
     match seconds {
-        0 => "Less than a second".to_owned(),
-        1 => "1 second".to_owned(),
-        2..60 => format!("{seconds} seconds"),
-        _ if minutes == 1 => "About a minute".to_owned(),
-        _ if minutes < 60 => format!("{minutes} minutes"),
-        _ if hours == 1 => "About an hour".to_owned(),
-        _ if hours < 48 => format!("{hours} hours"),
-        _ if hours < 24 * 7 * 2 => format!("{} days", hours / 24),
-        _ if hours < 24 * 30 * 2 => format!("{} weeks", hours / 24 / 7),
-        _ if hours < 24 * 365 * 2 => format!("{} months", hours / 24 / 30),
-        _ => format!("{} years", hours / 24 / 365),
+        0 => return "Less than a second".to_owned(),
+        1 => return "1 second".to_owned(),
+        2..60 => return format!("{seconds} seconds"),
+        60..120 => return "About a minute".to_owned(),
+        120..3600 => return format!("{} minutes", seconds / 60),
+        _ => {}
+    }
+
+    // Like Docker, round to the nearest hour, and round all larger units down.
+    let hours = (seconds + 1800) / 3600;
+    let days = hours / 24;
+    if hours == 1 {
+        "About an hour".to_owned()
+    } else if days < 2 {
+        format!("{hours} hours")
+    } else if days < 2 * 7 {
+        format!("{days} days")
+    } else if days < 2 * 30 {
+        format!("{} weeks", days / 7)
+    } else if days < 2 * 365 {
+        format!("{} months", days / 30)
+    } else {
+        format!("{} years", days / 365)
     }
 }
 

@@ -12,13 +12,17 @@ use wardroom_spec::enum_names;
 
 use crate::time;
 
-/// The document as YAML, or as JSON if it is larger than a compose file may be.
+/// Formats a document as YAML, or as JSON if it exceeds the size limit of the YAML parser.
+// RENAME: to_readable_text
 pub fn readable(document: &Value) -> String {
-    // JSON is also YAML.
-    let tree = compose::read("", document.to_string().as_bytes(), &mut Problems::default());
-    tree.as_ref().map_or_else(|| format!("{document:#}\n"), compose::emit_as_it_is)
+    // JSON is a subset of YAML, so the parser of compose files can read it.
+    match compose::read("", document.to_string().as_bytes(), &mut Problems::default()) {
+        Some(tree) => compose::emit_as_it_is(&tree),
+        None => format!("{document:#}\n"),
+    }
 }
 
+/// Builds the JSON of `secret inspect`. It never contains a value.
 pub fn secret(secret: &v1::Secret) -> Value {
     json!({
         "ID": secret.id,
@@ -32,22 +36,22 @@ pub fn secret(secret: &v1::Secret) -> Value {
         "KeepMs": secret.keep_ms,
         "LeaseMs": secret.lease_ms,
         "TemplateDriver": secret.template_driver,
-        "Schedule": schedule(secret),
-        "RetireHook": secret.retire_hook.as_ref().map(retire_hook),
-        "Credentials": secret.credentials.iter().map(credential).collect::<Value>(),
-        "Versions": secret.versions.iter().map(version).collect::<Value>(),
+        "Schedule": schedule_json(secret),
+        "RetireHook": secret.retire_hook.as_ref().map(retire_hook_json),
+        "Credentials": secret.credentials.iter().map(credential_json).collect::<Value>(),
+        "Versions": secret.versions.iter().map(version_json).collect::<Value>(),
     })
 }
 
-/// The rotation schedule, and the error of the last scheduled rotation.
-fn schedule(secret: &v1::Secret) -> Value {
-    let made_by = match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
+/// Describes the rotation schedule of a secret, with the error of the last scheduled rotation. Null if it has none.
+fn schedule_json(secret: &v1::Secret) -> Value {
+    let Some(schedule) = &secret.schedule else { return Value::Null };
+    let mut value = match &schedule.source {
         None => return Value::Null,
         Some(v1::schedule::Source::Generate(characters)) => json!({ "Generate": characters }),
         Some(v1::schedule::Source::Hook(name)) => json!({ "Hook": name }),
         Some(v1::schedule::Source::Follow(follow)) => json!({ "From": follow.from, "EveryMs": follow.every_ms }),
     };
-    let mut value = made_by;
     if !secret.rotate_hours.is_empty() {
         value["Hours"] = json!(secret.rotate_hours);
     }
@@ -61,7 +65,7 @@ fn schedule(secret: &v1::Secret) -> Value {
     value
 }
 
-fn credential(credential: &v1::Credential) -> Value {
+fn credential_json(credential: &v1::Credential) -> Value {
     let stage = match credential.stage() {
         v1::CredentialStage::Unspecified | v1::CredentialStage::InUse => "in use",
         v1::CredentialStage::Unused => "unused",
@@ -69,22 +73,26 @@ fn credential(credential: &v1::Credential) -> Value {
         v1::CredentialStage::Closed => "closed",
         v1::CredentialStage::WrittenOff => "written off",
     };
+    let error = match &credential.failure {
+        Some(failure) => failure.error.as_str(),
+        None => "",
+    };
     json!({
         "Number": credential.version,
         "Accounts": credential.accounts,
         "Stage": stage,
         "Since": time::rfc3339(credential.since_ms),
         "Uses": credential.uses.iter().map(|reason| reason.text.as_str()).collect::<Value>(),
-        "Error": credential.failure.as_ref().map_or("", |failure| &failure.error),
+        "Error": error,
     })
 }
 
-fn retire_hook(hook: &v1::RetireHook) -> Value {
+fn retire_hook_json(hook: &v1::RetireHook) -> Value {
     let pending = hook.pending.iter().map(|version| json!({ "Number": version.number, "Error": version.error }));
     json!({ "Name": hook.name, "Pending": pending.collect::<Value>() })
 }
 
-fn version(version: &v1::Version) -> Value {
+fn version_json(version: &v1::Version) -> Value {
     json!({
         "Number": version.number,
         "ID": version.id,
@@ -105,7 +113,7 @@ pub fn desired_role(node: &v1::Node) -> v1::Role {
     if node.desired_role == 0 { node.role() } else { node.desired_role() }
 }
 
-/// `leader` is the leader's node id, or empty without a leader.
+/// Builds the JSON of `node inspect`. `leader` is the leader's node id, or empty if there is no leader.
 pub fn node(node: &v1::Node, leader: &str) -> Value {
     let mut value = json!({
         "ID": node.id,

@@ -11,12 +11,6 @@ pub fn is_over(rotation: &v1::Rotation) -> bool {
 }
 
 pub fn document(rotation: &v1::Rotation) -> Value {
-    let service = |progress: &v1::RotationProgress| {
-        object!(progress =>
-            service: progress.service_name,
-            service_id, tasks, verified, settled,
-        )
-    };
     object!(rotation =>
         id,
         secret: rotation.secret_name,
@@ -28,6 +22,13 @@ pub fn document(rotation: &v1::Rotation) -> Value {
         message,
         started: time::rfc3339(rotation.started_at_ms),
         finished: time::rfc3339(rotation.finished_at_ms),
-        services: rotation.services.iter().map(service).collect::<Value>(),
+        services: rotation.services.iter().map(service_progress_json).collect::<Value>(),
+    )
+}
+
+fn service_progress_json(progress: &v1::RotationProgress) -> Value {
+    object!(progress =>
+        service: progress.service_name,
+        service_id, tasks, verified, settled,
     )
 }

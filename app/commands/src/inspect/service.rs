@@ -1,5 +1,5 @@
-//! Builds the JSON of `service inspect`: what wardroom's socket for Docker's clients returns, with all defaults, and
-//! the fields that only wardroom has.
+//! Builds the JSON of `service inspect`. It consists of what wardroom's Docker-compatible API returns, with all
+//! defaults filled in, and of the fields that only wardroom has.
 
 use serde_json::{Value, json};
 use wardroom_api::Word;
@@ -8,10 +8,11 @@ use wardroom_engine::settings::{SETTINGS, without_empty};
 use wardroom_spec::enum_names;
 use wardroom_spec::setting_text::texts;
 
-/// Fields of Docker's `ContainerSpec` that the template of every task has, also of a process.
-const OF_EVERY_TASK: &str = "Image Env User Groups Dir Hostname Init ReadOnly Mounts Labels StopSignal \
-                             StopGracePeriod Healthcheck";
+/// The fields of Docker's `ContainerSpec` that are copied to `TaskTemplate`, because they also apply to a process.
+const COMMON_TASK_FIELDS: &str = "Image Env User Groups Dir Hostname Init ReadOnly Mounts Labels StopSignal \
+                                  StopGracePeriod Healthcheck";
 
+/// Builds the JSON of a service, with its current and its previous spec.
 pub fn service(service: &v1::Service) -> Value {
     let mut value = wardroom_docker::api::service(service);
     value["Version"]["Index"] = service.version_index.into();
@@ -24,6 +25,7 @@ pub fn service(service: &v1::Service) -> Value {
     value
 }
 
+/// Builds the JSON of a service spec: Docker's fields, followed by wardroom's own.
 pub fn spec(spec: &v1::ServiceSpec) -> Value {
     let mut value = wardroom_docker::api::service_spec(spec);
     add_missing(value.get_mut("EndpointSpec"), json!({ "Ports": [] }));
@@ -32,70 +34,90 @@ pub fn spec(spec: &v1::ServiceSpec) -> Value {
     }
     let mut template = value["TaskTemplate"].take();
     add_missing(template.get_mut("Placement"), json!({ "Constraints": [], "MaxReplicas": 0 }));
-    let own = json!({
+    let wardroom_fields = json!({
         "Executor": spec.executor().word(),
         "Command": spec.command(),
-        "Secrets": spec.grants.iter().map(grant).collect::<Value>(),
+        "Secrets": spec.grants.iter().map(grant_json).collect::<Value>(),
         "Placement": template["Placement"],
         "RestartPolicy": template["RestartPolicy"],
         "OneOff": spec.one_off,
         "TaskTemplate": task_template(template, &value["EndpointSpec"]["Ports"], spec),
     });
-    extend(&mut value, own);
+    extend(&mut value, wardroom_fields);
     value
 }
 
-/// Adds the fields that describe any task to Docker's template, which only a container has.
+/// Extends Docker's `TaskTemplate` with fields that describe any kind of task. Docker's own fields are kept only if the
+/// service runs containers.
 fn task_template(mut template: Value, ports: &Value, spec: &v1::ServiceSpec) -> Value {
     let mut container = template["ContainerSpec"].take();
+    complete_container_spec(&mut container, &spec.grants);
+
+    let run = spec.run.clone().unwrap_or_default();
+    let mut wardroom_fields = json!({
+        "Entrypoint": run.entrypoint,
+        "Networks": run.networks,
+        "Ports": ports,
+        "Reload": run.reload.as_ref().map(reload_json),
+        "Options": container_options_json(&run),
+    });
+    if spec.executor() == Executor::Swarm {
+        wardroom_fields["TakeOver"] = json!(run.take_over);
+    }
+    for field in COMMON_TASK_FIELDS.split(' ') {
+        wardroom_fields[field] = container[field].clone();
+    }
+
+    if spec.executor() == Executor::Container {
+        template["ContainerSpec"] = container;
+    } else {
+        template = json!({ "ForceUpdate": run.force });
+    }
+    extend(&mut template, wardroom_fields);
+    without_empty(template)
+}
+
+/// Adds the defaults that Docker omits to a `ContainerSpec`, and wardroom's settings to its secrets and configs.
+fn complete_container_spec(container: &mut Value, grants: &[v1::Grant]) {
     for mount in elements(container.get_mut("Mounts")) {
         add_missing(Some(mount), json!({ "Source": "", "ReadOnly": false }));
     }
-    let unset = json!({ "Test": [], "Interval": 0, "Timeout": 0, "StartPeriod": 0, "Retries": 0 });
-    add_missing(container.get_mut("Healthcheck"), unset);
+    let health_defaults = json!({ "Test": [], "Interval": 0, "Timeout": 0, "StartPeriod": 0, "Retries": 0 });
+    add_missing(container.get_mut("Healthcheck"), health_defaults);
     for list in ["Secrets", "Configs"] {
-        elements(container.get_mut(list)).for_each(|reference| add_grant(reference, &spec.grants));
+        for reference in elements(container.get_mut(list)) {
+            add_grant_settings(reference, grants);
+        }
     }
-    let run = spec.run.clone().unwrap_or_default();
+}
+
+/// Returns the container options that are set, under the keys that they have in a stack file.
+fn container_options_json(run: &v1::RunSpec) -> Value {
     let mut only_options = v1::ServiceSpec {
         run: Some(v1::RunSpec { options: run.options.clone(), ..v1::RunSpec::default() }),
         ..v1::ServiceSpec::default()
     };
     let settings = SETTINGS.iter().filter(|setting| !setting.key.contains('.'));
     let options = settings.map(|setting| (setting.key.to_owned(), texts(&setting.form, &mut only_options).into()));
-    let mut own = json!({
-        "Entrypoint": run.entrypoint,
-        "Networks": run.networks,
-        "Ports": ports,
-        "Reload": run.reload.as_ref().map(reload),
-        "Options": without_empty(Value::Object(options.collect())),
-    });
-    if spec.executor() == Executor::Swarm {
-        own["TakeOver"] = json!(run.take_over);
-    }
-    for field in OF_EVERY_TASK.split(' ') {
-        own[field] = container[field].clone();
-    }
-    if spec.executor() == Executor::Container {
-        template["ContainerSpec"] = container;
-    } else {
-        template = json!({ "ForceUpdate": run.force });
-    }
-    extend(&mut template, own);
-    without_empty(template)
+    without_empty(Value::Object(options.collect()))
 }
 
-fn elements(list: Option<&mut Value>) -> impl Iterator<Item = &mut Value> {
-    list.and_then(Value::as_array_mut).into_iter().flatten()
+/// Returns the elements of a JSON array, or none if `list` is missing or is not an array.
+fn elements(list: Option<&mut Value>) -> &mut [Value] {
+    match list.and_then(Value::as_array_mut) {
+        Some(elements) => elements,
+        None => &mut [],
+    }
 }
 
+/// Copies the fields of one JSON object into another, replacing existing fields of the same name.
 fn extend(object: &mut Value, fields: Value) {
     if let (Value::Object(object), Value::Object(fields)) = (object, fields) {
         object.extend(fields);
     }
 }
 
-/// Adds fields that Docker leaves out if they are empty, because `service inspect` has always had them.
+/// Adds those `fields` that the object lacks. Docker omits empty fields, but scripts expect them in `service inspect`.
 fn add_missing(object: Option<&mut Value>, fields: Value) {
     if let (Some(Value::Object(object)), Value::Object(fields)) = (object, fields) {
         for (name, value) in fields {
@@ -104,7 +126,7 @@ fn add_missing(object: Option<&mut Value>, fields: Value) {
     }
 }
 
-fn reload(reload: &v1::Reload) -> Value {
+fn reload_json(reload: &v1::Reload) -> Value {
     match &reload.how {
         Some(v1::reload::How::Pidfile(pidfile)) => json!({ "Pidfile": pidfile.path, "Signal": pidfile.signal }),
         Some(v1::reload::How::Unit(unit)) => json!({ "Unit": unit }),
@@ -113,27 +135,28 @@ fn reload(reload: &v1::Reload) -> Value {
     }
 }
 
-/// A grant as Docker's secret reference, also for a config.
-fn grant(grant: &v1::Grant) -> Value {
-    let mut written = wardroom_docker::reference("Secret", &grant.secret_id, &grant.secret_name, grant);
-    extend(&mut written, version_and_change(grant));
-    written
+/// Describes a grant in the form of Docker's secret reference, even if it grants a config.
+fn grant_json(grant: &v1::Grant) -> Value {
+    let mut reference = wardroom_docker::reference("Secret", &grant.secret_id, &grant.secret_name, grant);
+    extend(&mut reference, grant_settings_json(grant));
+    reference
 }
 
-fn version_and_change(grant: &v1::Grant) -> Value {
+/// Returns the settings of a grant that Docker does not have.
+fn grant_settings_json(grant: &v1::Grant) -> Value {
     json!({ "Pinned": grant.pinned, "OnChange": enum_names::on_change(grant) })
 }
 
-/// Adds wardroom's settings to one of Docker's references, whose file may be named as the client has sent it.
-fn add_grant(reference: &mut Value, grants: &[v1::Grant]) {
-    let id = reference.get("SecretID").or_else(|| reference.get("ConfigID"));
+/// Finds the grant that belongs to one of Docker's secret or config references, and adds its settings to the reference.
+fn add_grant_settings(reference: &mut Value, grants: &[v1::Grant]) {
+    let id_field = if reference.get("SecretID").is_some() { "SecretID" } else { "ConfigID" };
+    let Some(id) = reference.get(id_field) else { return };
+    // The reference keeps the file name as the client has sent it, which may be a full path.
     let file = reference["File"]["Name"].as_str().unwrap_or_default();
     let file = file.strip_prefix("/run/secrets/").unwrap_or(file).trim_start_matches('/');
-    let is_it = |grant: &&v1::Grant| {
-        id.is_some_and(|id| *id == grant.secret_id) && grant.target.trim_start_matches('/') == file
-    };
-    if let Some(grant) = grants.iter().find(is_it) {
-        extend(reference, version_and_change(grant));
+    let grant = grants.iter().find(|grant| *id == grant.secret_id && grant.target.trim_start_matches('/') == file);
+    if let Some(grant) = grant {
+        extend(reference, grant_settings_json(grant));
     }
 }
 

@@ -1,76 +1,88 @@
 //! Describes the steps from a grant to its files, as a page and as JSON.
 
-use std::fmt::Write as _;
-
 use serde_json::{Value, json};
 use wardroom_report::sanitize;
-use wardroom_view::why::{Link, Step, StepResult, Why};
+use wardroom_view::why::{Link, Step, StepResult, TaskChain, Why};
 
 use crate::advice::Advice;
 use crate::{object, time};
 
-/// Prints all steps from the grant to the file, and below them the first one that failed.
+/// Formats all steps from the grant to the files, followed by the first problem or a line that confirms success.
 pub fn page(why: &Why, now_ms: i64, advice: &Advice) -> String {
     let mut text = String::new();
-    let mut print = |indent: &str, link: &Link| {
-        let mark = link.holds.name();
-        let step = link.step.name();
-        let since = match time::ago(link.since_ms, now_ms) {
-            ago if ago.is_empty() => String::new(),
-            ago => format!(" ({})", ago.to_lowercase()),
-        };
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "{indent}{mark:<8} {step:<11} {}{since}", sanitize(&link.text));
+    for link in &why.links {
+        text += &step_line("", link, now_ms);
+    }
+    for link in why.tasks.iter().flat_map(|chain| &chain.links) {
+        text += &step_line("  ", link, now_ms);
+    }
+    text += &match why.first_problem() {
+        Some((chain, link)) => problem_lines(chain, link, advice),
+        None => success_line(why),
     };
-    why.links.iter().for_each(|link| print("", link));
-    for chain in &why.tasks {
-        chain.links.iter().for_each(|link| print("  ", link));
-    }
-    match why.first_problem() {
-        None => {
-            let tasks = wardroom_spec::enum_names::count(why.tasks.len(), "file");
-            let mut links = why.tasks.iter().flat_map(|chain| &chain.links);
-            let is_open = links.any(|link| link.step == Step::Digest && link.holds == StepResult::Open);
-            let verified = if is_open { "" } else { " and verified" };
-            let _ = writeln!(text, "complete: {tasks} in place{verified}, at index {}", why.index);
-        }
-        Some((chain, link)) => {
-            let at = chain.map_or_else(String::new, |chain| format!(" in {}", sanitize(&chain.task)));
-            let word = if link.holds == StepResult::No { "broken" } else { "not complete yet" };
-            let _ = writeln!(text, "{word} at the {} step{at}: {}", link.step.name(), sanitize(&link.text));
-            let _ = writeln!(text, "Next: {}", advice.complete(&sanitize(&link.next)));
-        }
-    }
     text
 }
 
-pub fn document(why: &Why, advice: &Advice) -> Value {
-    let link = |link: &Link| {
-        json!({
-            "step": link.step.name(),
-            "holds": link.holds.name(),
-            "text": link.text,
-            "next": link.next,
-            "command": advice.complete(&link.command),
-            "since": time::rfc3339(link.since_ms),
-        })
+fn step_line(indent: &str, link: &Link, now_ms: i64) -> String {
+    let result = link.holds.name();
+    let step = link.step.name();
+    let age = time::ago(link.since_ms, now_ms);
+    let since = if age.is_empty() { String::new() } else { format!(" ({})", age.to_lowercase()) };
+    format!("{indent}{result:<8} {step:<11} {}{since}\n", sanitize(&link.text))
+}
+
+fn success_line(why: &Why) -> String {
+    let files = wardroom_spec::enum_names::count(why.tasks.len(), "file");
+    let mut links = why.tasks.iter().flat_map(|chain| &chain.links);
+    let has_unverified_file = links.any(|link| link.step == Step::Digest && link.holds == StepResult::Open);
+    let verified = if has_unverified_file { "" } else { " and verified" };
+    format!("complete: {files} in place{verified}, at index {}\n", why.index)
+}
+
+/// Describes a step that has not succeeded, and what to do next. `chain` is set if the step belongs to one task.
+fn problem_lines(chain: Option<&TaskChain>, link: &Link, advice: &Advice) -> String {
+    let in_task = match chain {
+        Some(chain) => format!(" in {}", sanitize(&chain.task)),
+        None => String::new(),
     };
-    let breaks_at = why.first_problem().map(|(chain, broken)| {
-        let mut at = link(broken);
-        at["task"] = chain.map_or(Value::Null, |chain| json!(chain.task));
-        at
-    });
+    let status = if link.holds == StepResult::No { "broken" } else { "not complete yet" };
+    let problem = format!("{status} at the {} step{in_task}: {}", link.step.name(), sanitize(&link.text));
+    format!("{problem}\nNext: {}\n", advice.complete(&sanitize(&link.next)))
+}
+
+/// Builds the JSON of `wardroom why`.
+pub fn document(why: &Why, advice: &Advice) -> Value {
+    let mut breaks_at = Value::Null;
+    if let Some((chain, link)) = why.first_problem() {
+        breaks_at = link_json(link, advice);
+        breaks_at["task"] = json!(chain.map(|chain| &chain.task));
+    }
     json!({
         "index": why.index,
         "service": why.service,
         "secret": why.secret,
         "whole": why.is_whole(),
         "breaks_at": breaks_at,
-        "links": why.links.iter().map(link).collect::<Value>(),
-        "tasks": why.tasks.iter().map(|chain| object!(chain =>
-            task, task_id, node, target,
-            links: chain.links.iter().map(link).collect::<Value>(),
-        )).collect::<Value>(),
+        "links": why.links.iter().map(|link| link_json(link, advice)).collect::<Value>(),
+        "tasks": why.tasks.iter().map(|chain| task_json(chain, advice)).collect::<Value>(),
+    })
+}
+
+fn task_json(chain: &TaskChain, advice: &Advice) -> Value {
+    object!(chain =>
+        task, task_id, node, target,
+        links: chain.links.iter().map(|link| link_json(link, advice)).collect::<Value>(),
+    )
+}
+
+fn link_json(link: &Link, advice: &Advice) -> Value {
+    json!({
+        "step": link.step.name(),
+        "holds": link.holds.name(),
+        "text": link.text,
+        "next": link.next,
+        "command": advice.complete(&link.command),
+        "since": time::rfc3339(link.since_ms),
     })
 }
 

@@ -12,11 +12,13 @@ const GAP: usize = 2;
 /// Keeps the words of a command on one line.
 const NO_BREAK: char = '\u{a0}';
 
-/// Marks around text with a style. They have no width, and are removed or replaced by colours before a line is shown.
-/// A link starts with a character of the private plane at `LINKS`, whose last two bytes are its page and heading.
+// While a page is rendered, styles are encoded in its text as marks, which are characters from Unicode's private use
+// areas. They have no width, and `styled_lines` converts them to `Style` values.
 const CODE: char = '\u{e000}';
 const STRONG: char = '\u{e001}';
+/// The mark that ends any style.
 const END: char = '\u{e002}';
+/// The Unicode plane of the marks that start a link. The two low bytes of such a mark are its page and its heading.
 const LINKS: u8 = 0xf;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +29,7 @@ pub enum Style {
     Link(Section),
 }
 
+/// Returns the style that a mark starts, or `None` for an ordinary character.
 fn style(mark: char) -> Option<Style> {
     match mark {
         CODE => Some(Style::Code),
@@ -39,47 +42,52 @@ fn style(mark: char) -> Option<Style> {
     }
 }
 
+/// Encodes the destination of a link as a mark.
 fn link_mark(section: Section) -> char {
     let mark = u32::from_be_bytes([0, LINKS, section.page, section.heading]);
     char::from_u32(mark).expect("every number in a private plane is a character")
 }
 
-/// The anchor of each heading, as web sites that render Markdown derive it.
+/// Returns the anchor of each heading on a page.
 pub fn anchors(markdown: &str) -> Vec<String> {
     let outside_code = markdown.split("\n```").step_by(2);
-    let headings = outside_code.flat_map(str::lines).filter(|line| line.starts_with('#'));
-    let anchor = |heading: &str| {
-        let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-        text.chars().filter(|character| character.is_alphanumeric() || "-_".contains(*character)).collect()
-    };
-    headings.map(anchor).collect()
+    outside_code.flat_map(str::lines).filter(|line| line.starts_with('#')).map(anchor).collect()
 }
 
-/// The number of columns without the marks. The manual is in ASCII.
+/// Derives the anchor of a heading in the same way as web sites that render Markdown.
+fn anchor(heading: &str) -> String {
+    let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    text.chars().filter(|character| character.is_alphanumeric() || "-_".contains(*character)).collect()
+}
+
+/// Returns the number of terminal columns of a text. Marks take none, and all other characters one, being ASCII.
 fn width(text: &str) -> usize {
     text.chars().filter(|character| style(*character).is_none()).count()
 }
 
+/// Renders a page as plain text. `page` is its name.
 pub fn lines(page: &'static str, markdown: &str) -> Vec<String> {
-    Renderer { page, width: WIDTH, styled: false }.lines(markdown)
+    Renderer { page, width: WIDTH, styled: false }.render(markdown)
 }
 
+/// Renders a page as lines that consist of spans of text, each with its style.
 pub fn styled_lines(page: &'static str, markdown: &str, width: usize) -> Vec<Vec<(String, Style)>> {
-    let lines = Renderer { page, width, styled: true }.lines(markdown).into_iter();
-    lines
-        .map(|line| {
-            let mut parts = vec![(String::new(), Style::Plain)];
-            for character in line.chars() {
-                match (style(character), parts.last_mut()) {
-                    (Some(style), _) => parts.push((String::new(), style)),
-                    (None, Some((text, _))) => text.push(character),
-                    (None, None) => {}
-                }
-            }
-            parts.retain(|(text, _)| !text.is_empty());
-            parts
-        })
-        .collect()
+    let lines = Renderer { page, width, styled: true }.render(markdown);
+    lines.iter().map(|line| split_at_marks(line)).collect()
+}
+
+/// Splits a line with marks into non-empty spans of one style each.
+fn split_at_marks(line: &str) -> Vec<(String, Style)> {
+    let mut spans = vec![(String::new(), Style::Plain)];
+    for character in line.chars() {
+        if let Some(style) = style(character) {
+            spans.push((String::new(), style));
+        } else if let Some((text, _)) = spans.last_mut() {
+            text.push(character);
+        }
+    }
+    spans.retain(|(text, _)| !text.is_empty());
+    spans
 }
 
 struct Renderer {
@@ -90,82 +98,101 @@ struct Renderer {
 }
 
 impl Renderer {
+    /// Wraps the text in the marks of a style, unless the output is plain text.
     fn marked(&self, mark: char, text: &str) -> String {
         if self.styled && !text.is_empty() { format!("{mark}{text}{END}") } else { text.to_owned() }
     }
 
-    fn lines(&self, markdown: &str) -> Vec<String> {
-        let mut shown = Vec::new();
+    fn render(&self, markdown: &str) -> Vec<String> {
+        let mut output = Vec::new();
         let mut source = markdown.lines().peekable();
         while let Some(line) = source.next() {
             if line.starts_with("```") {
                 let code = source.by_ref().take_while(|line| !line.starts_with("```"));
-                shown.extend(code.map(|line| format!("    {}", self.marked(CODE, line)).trim_end().to_owned()));
+                output.extend(code.map(|line| format!("    {}", self.marked(CODE, line)).trim_end().to_owned()));
             } else if line.starts_with('#') {
-                shown.push(self.marked(STRONG, &self.inline(line.trim_start_matches('#').trim())));
+                let heading = self.render_inline(line.trim_start_matches('#').trim());
+                output.push(self.marked(STRONG, &heading));
             } else if line.starts_with('|') {
-                let mut rows = vec![cells(line)];
+                let mut rows = vec![split_cells(line)];
                 while let Some(row) = source.next_if(|next| next.starts_with('|')) {
-                    rows.push(cells(row));
+                    rows.push(split_cells(row));
                 }
-                self.table(&rows, &mut shown);
+                self.render_table(&rows, &mut output);
             } else {
                 let mut text = line.to_owned();
-                while let Some(more) = source.next_if(|next| !text.is_empty() && continues(next)) {
-                    text = format!("{text} {}", more.trim());
+                while let Some(continuation) = source.next_if(|next| !text.is_empty() && continues_paragraph(next)) {
+                    text = format!("{text} {}", continuation.trim());
                 }
-                // Indents the following lines of a list item to its first word.
-                let mark = mark(&text);
-                let room = self.width.saturating_sub(2 + mark);
-                for (number, line) in wrap(&self.inline(&text[mark..]), room).iter().enumerate() {
-                    let mark = if number == 0 { &text[..mark] } else { &"   "[..mark] };
-                    shown.push(format!("  {mark}{line}").trim_end().to_owned());
-                }
+                self.render_paragraph(&text, &mut output);
             }
         }
-        shown
+        output
     }
 
-    /// Removes the markup. In plain text, code keeps its backticks if its end would not be visible without them.
-    fn inline(&self, text: &str) -> String {
-        let mut plain = String::new();
-        for (number, part) in text.split('`').enumerate() {
-            let code = || part.chars().map(|letter| if letter == ' ' { NO_BREAK } else { letter }).collect::<String>();
-            if number % 2 == 0 {
-                let strong = part.split("**").enumerate();
-                let strong =
-                    strong.map(|(at, part)| if at % 2 == 0 { part.to_owned() } else { self.marked(STRONG, part) });
-                plain += &self.links(&strong.collect::<String>());
-            } else if self.styled {
-                plain += &self.marked(CODE, &code());
-            } else if part.contains(' ') || part.chars().all(char::is_alphabetic) {
-                plain.push('`');
-                plain += &code();
-                plain.push('`');
+    /// Wraps a paragraph or list item. The later lines of a list item are aligned with its first word.
+    fn render_paragraph(&self, text: &str, output: &mut Vec<String>) {
+        let (marker, body) = text.split_at(list_marker_len(text));
+        let indent = " ".repeat(marker.len());
+        let body_width = self.width.saturating_sub(2 + marker.len());
+        for (index, line) in wrap(&self.render_inline(body), body_width).iter().enumerate() {
+            let prefix = if index == 0 { marker } else { &indent };
+            output.push(format!("  {prefix}{line}").trim_end().to_owned());
+        }
+    }
+
+    /// Renders the inline code, bold text and links within a text.
+    fn render_inline(&self, text: &str) -> String {
+        let mut rendered = String::new();
+        for (index, part) in text.split('`').enumerate() {
+            let is_code = index % 2 == 1;
+            rendered += &if is_code { self.render_code(part) } else { self.render_links(&self.render_bold(part)) };
+        }
+        rendered
+    }
+
+    /// Renders inline code. In plain text, it keeps its backticks if it could otherwise be mistaken for prose.
+    fn render_code(&self, code: &str) -> String {
+        let unbreakable: String = code.chars().map(|letter| if letter == ' ' { NO_BREAK } else { letter }).collect();
+        if self.styled {
+            self.marked(CODE, &unbreakable)
+        } else if code.contains(' ') || code.chars().all(char::is_alphabetic) {
+            format!("`{unbreakable}`")
+        } else {
+            unbreakable
+        }
+    }
+
+    fn render_bold(&self, text: &str) -> String {
+        let mut rendered = String::new();
+        for (index, part) in text.split("**").enumerate() {
+            let is_bold = index % 2 == 1;
+            if is_bold {
+                rendered += &self.marked(STRONG, part);
             } else {
-                plain += part;
+                rendered += part;
             }
         }
-        plain
+        rendered
     }
 
-    /// Replaces `[text](destination)` by `text`.
-    fn links(&self, text: &str) -> String {
-        let mut plain = String::new();
-        let mut rest = text;
-        while let Some((before, link)) = rest.split_once('[') {
-            let Some((name, (destination, after))) =
-                link.split_once("](").and_then(|(name, destination)| Some((name, destination.split_once(')')?)))
-            else {
-                break;
-            };
-            plain = plain + before + &self.link(name, destination);
-            rest = after;
+    /// Renders each `[label](destination)` in the text.
+    fn render_links(&self, text: &str) -> String {
+        let mut rendered = String::new();
+        let mut unread = text;
+        while let Some((before, link)) = unread.split_once('[')
+            && let Some((label, after_label)) = link.split_once("](")
+            && let Some((destination, after)) = after_label.split_once(')')
+        {
+            rendered += before;
+            rendered += &self.render_link(label, destination);
+            unread = after;
         }
-        plain + rest
+        rendered + unread
     }
 
-    fn link(&self, text: &str, destination: &str) -> String {
+    /// Renders one link. A link to anything outside the manual becomes ordinary text.
+    fn render_link(&self, text: &str, destination: &str) -> String {
         let section = match destination.split_once('#') {
             Some(("", anchor)) => Section::find(self.page, Some(anchor)),
             Some((file, anchor)) => Section::find(file, Some(anchor)),
@@ -183,13 +210,34 @@ impl Renderer {
         }
     }
 
-    /// Makes each column as wide as its widest cell. If the table is too wide, wraps the widest column.
-    fn table(&self, rows: &[Vec<String>], shown: &mut Vec<String>) {
-        let is_rule = |row: &&Vec<String>| row.iter().all(|cell| cell.chars().all(|c| "-: ".contains(c)));
-        let rows = rows.iter().filter(|row| !is_rule(row));
-        let rows: Vec<Vec<String>> = rows.map(|row| row.iter().map(|cell| self.in_column(cell)).collect()).collect();
-        let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
+    /// Lays out the rows of a table in aligned columns, and wraps the cells that do not fit.
+    fn render_table(&self, rows: &[Vec<String>], output: &mut Vec<String>) {
+        let rows: Vec<Vec<String>> = rows
+            .iter()
+            .filter(|row| !is_separator_row(row))
+            .map(|row| row.iter().map(|cell| self.render_cell(cell)).collect())
+            .collect();
+        let widths = self.column_widths(&rows);
+
         for row in &rows {
+            let cells: Vec<Vec<String>> = row.iter().zip(&widths).map(|(cell, width)| wrap(cell, *width)).collect();
+            let height = cells.iter().map(Vec::len).max().unwrap_or(0);
+            for line_index in 0..height {
+                let mut line = String::new();
+                for (cell_lines, column_width) in cells.iter().zip(&widths) {
+                    let text = cell_lines.get(line_index).map(String::as_str).unwrap_or_default();
+                    let padding = column_width.saturating_sub(width(text));
+                    let _ = write!(line, "{:GAP$}{text}{:padding$}", "", "");
+                }
+                output.push(line.trim_end().to_owned());
+            }
+        }
+    }
+
+    /// Makes each column as wide as its widest cell, and then narrows the widest columns until the table fits the page.
+    fn column_widths(&self, rows: &[Vec<String>]) -> Vec<usize> {
+        let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
+        for row in rows {
             for (widest, cell) in widths.iter_mut().zip(row) {
                 *widest = width(cell).max(*widest);
             }
@@ -200,37 +248,30 @@ impl Renderer {
                 _ => break,
             }
         }
-        for row in &rows {
-            let cells: Vec<Vec<String>> = row.iter().zip(&widths).map(|(cell, width)| wrap(cell, *width)).collect();
-            for number in 0..cells.iter().map(Vec::len).max().unwrap_or(0) {
-                let mut line = String::new();
-                for (cell, widest) in cells.iter().zip(&widths) {
-                    let text = cell.get(number).map_or("", String::as_str);
-                    let missing = widest.saturating_sub(width(text));
-                    let _ = write!(line, "{:GAP$}{text}{:missing$}", "", "");
-                }
-                shown.push(line.trim_end().to_owned());
-            }
-        }
+        widths
     }
 
-    /// Removes the backticks of a cell that contains only code.
-    fn in_column(&self, cell: &str) -> String {
-        let mut between = cell.split('`').step_by(2);
-        if !self.styled && between.all(|text| text.trim_matches([',', ' ']).is_empty()) {
-            return cell.replace('`', "");
-        }
-        self.inline(cell)
+    /// Renders a table cell. In plain text, a cell that contains only code needs no backticks.
+    fn render_cell(&self, cell: &str) -> String {
+        let mut outside_code = cell.split('`').step_by(2);
+        let is_only_code = outside_code.all(|text| text.trim_matches([',', ' ']).is_empty());
+        if is_only_code && !self.styled { cell.replace('`', "") } else { self.render_inline(cell) }
     }
+}
+
+/// Whether this is the row of dashes below the headings of a table.
+fn is_separator_row(row: &[String]) -> bool {
+    row.iter().all(|cell| cell.chars().all(|character| "-: ".contains(character)))
 }
 
 /// Whether a line continues the paragraph or list item above it.
-fn continues(line: &str) -> bool {
-    !line.is_empty() && mark(line) == 0 && !["#", "|", "```"].iter().any(|mark| line.starts_with(mark))
+fn continues_paragraph(line: &str) -> bool {
+    let starts_block = ["#", "|", "```"].iter().any(|prefix| line.starts_with(prefix));
+    !line.is_empty() && list_marker_len(line) == 0 && !starts_block
 }
 
-/// The length of a list marker, such as `- ` or `1. `; 0 for other text.
-fn mark(line: &str) -> usize {
+/// Returns the length of the list marker at the start of a line, such as `- ` or `1. `, or 0 if there is none.
+fn list_marker_len(line: &str) -> usize {
     match line.as_bytes() {
         [b'-', b' ', ..] => 2,
         [b'0'..=b'9', b'.', b' ', ..] => 3,
@@ -238,29 +279,35 @@ fn mark(line: &str) -> usize {
     }
 }
 
-/// Breaks text into lines. An empty text gives one empty line. A style that goes on in the next line begins there
-/// again.
-fn wrap(text: &str, room: usize) -> Vec<String> {
-    let mut wrapped = vec![String::new()];
-    let mut open = None;
+/// Breaks text into lines of at most `max_width` columns. An empty text gives one empty line. A style that spans a line
+/// break is ended before the break and started again after it.
+fn wrap(text: &str, max_width: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    let mut active_mark = None;
     for word in text.split(' ').filter(|word| !word.is_empty()) {
-        let line = wrapped.last_mut().expect("there is at least one line");
+        let line = lines.last_mut().expect("there is at least one line");
         if line.is_empty() {
             line.push_str(word);
-        } else if width(line) + 1 + width(word) <= room {
+        } else if width(line) + 1 + width(word) <= max_width {
             line.push(' ');
             line.push_str(word);
+        } else if let Some(mark) = active_mark {
+            line.push(END);
+            lines.push(format!("{mark}{word}"));
         } else {
-            line.extend(open.map(|_| END));
-            wrapped.push(open.into_iter().chain(word.chars()).collect());
+            lines.push(word.to_owned());
         }
-        let last = word.chars().rfind(|character| style(*character).is_some());
-        open = last.map_or(open, |mark| (mark != END).then_some(mark));
+
+        match word.chars().rfind(|character| style(*character).is_some()) {
+            Some(END) => active_mark = None,
+            Some(mark) => active_mark = Some(mark),
+            None => {}
+        }
     }
-    wrapped.iter().map(|line| line.replace(NO_BREAK, " ")).collect()
+    lines.iter().map(|line| line.replace(NO_BREAK, " ")).collect()
 }
 
-fn cells(row: &str) -> Vec<String> {
+fn split_cells(row: &str) -> Vec<String> {
     let inner = row.trim().trim_matches('|');
     // `\|` stands for a bar inside a cell.
     let cells = inner.replace("\\|", "\0");

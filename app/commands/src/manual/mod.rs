@@ -66,7 +66,7 @@ impl Section {
     pub fn find(file: &str, anchor: Option<&str>) -> Option<Self> {
         let page = PAGES.iter().position(|page| page.name == file.trim_end_matches(".md"))?;
         let heading = match anchor {
-            Some(anchor) => markdown::anchors(PAGES[page].markdown).iter().position(|known| known == anchor)?,
+            Some(anchor) => markdown::anchors(PAGES[page].markdown).iter().position(|heading| heading == anchor)?,
             None => 0,
         };
         Some(Self { page: page.try_into().ok()?, heading: heading.try_into().ok()? })
@@ -76,14 +76,17 @@ impl Section {
         &PAGES[usize::from(self.page)]
     }
 
-    /// The line of the section's heading, when the page has this width.
+    /// Returns the index of the line with the section's heading, when the page is rendered at this width.
     pub fn line(self, width: usize) -> usize {
-        // Everything but a heading is indented.
-        let is_heading = |parts: &Vec<(String, Style)>| parts.first().is_some_and(|(text, _)| !text.starts_with(' '));
         let lines = self.page().styled_lines(width);
-        let mut headings = (0..lines.len()).filter(|number| is_heading(&lines[*number]));
-        headings.nth(usize::from(self.heading)).unwrap_or(0)
+        let mut heading_indexes = (0..lines.len()).filter(|index| is_heading(&lines[*index]));
+        heading_indexes.nth(usize::from(self.heading)).unwrap_or(0)
     }
+}
+
+/// Whether a rendered line is a heading. Headings are the only lines that are not indented.
+fn is_heading(spans: &[(String, Style)]) -> bool {
+    spans.first().is_some_and(|(text, _)| !text.starts_with(' '))
 }
 
 pub fn page(name: &str) -> Option<&'static Page> {
@@ -97,7 +100,7 @@ impl Page {
         summary.trim_end_matches('.')
     }
 
-    /// The page as a terminal of 80 columns shows it.
+    /// Renders the page as plain text for a terminal of 80 columns.
     pub fn lines(&self) -> Vec<String> {
         markdown::lines(self.name, self.markdown)
     }
@@ -107,7 +110,7 @@ impl Page {
     }
 }
 
-/// The pages in groups of one kind.
+/// Returns the pages grouped by kind.
 pub fn groups() -> impl Iterator<Item = (Kind, &'static [Page])> {
     PAGES.chunk_by(|one, next| one.kind == next.kind).map(|pages| (pages[0].kind, pages))
 }

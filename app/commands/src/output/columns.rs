@@ -1,12 +1,12 @@
-//! Defines the columns that a command prints and that a list of the console shows, too. The console may give one
+//! Defines the columns that both a command's table and a list in the console show. The console may give a column
 //! another title, and adds colours and symbols.
 
-/// A column of objects `T`. `C` is what else their cells depend on.
+/// A column of a table of `T`. `C` is any further context that the cells depend on, such as the current time.
 pub struct Column<T, C> {
-    /// Scripts read it, also as the name of a field in `--format`.
+    /// The heading, which must stay stable: scripts read it, and `--format` derives a field name from it.
     pub heading: &'static str,
     pub text: fn(&T, &C) -> String,
-    /// The count or time by which the column sorts. Without one, its text is a name.
+    /// Returns the count or time by which the column is sorted. Without it, the column is sorted by its text.
     pub sort_value: Option<fn(&T, &C) -> i64>,
 }
 
@@ -20,6 +20,7 @@ impl<T, C> Column<T, C> {
     }
 }
 
+/// Converts a count to a sort value, saturating if it is too large.
 fn number(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
 }
@@ -39,7 +40,7 @@ pub mod team {
     pub const NODES: Column = Column::new("NODES", |team, view| access::nodes(view, team).join(", "));
 }
 
-/// The receivers of alerts. Their cells depend on the current time.
+/// The columns of alert receivers. Their context is the current time in milliseconds.
 pub mod receiver {
     use wardroom_api::Word;
     use wardroom_api::v1::Receiver;
@@ -47,24 +48,24 @@ pub mod receiver {
 
     type Column = super::Column<Receiver, i64>;
 
-    pub const NAME: Column = Column::new("NAME", |it, _| it.name.clone());
-    pub const KIND: Column = Column::new("KIND", |it, _| it.kind().word().to_owned());
-    pub const TO: Column = Column::new("TO", |it, _| it.target.clone());
-    pub const HEARTBEAT: Column =
-        Column::new("HEARTBEAT", |it, _| alerts::heartbeat(it)).sorted_by(|it, _| super::number(it.heartbeat_ms));
-    pub const STATE: Column = Column::new("STATE", |it, now_ms| alerts::delivery(it, *now_ms));
-    pub const LAST_MESSAGE: Column = Column::new("LAST MESSAGE", |it, _| it.delivered.clone());
+    pub const NAME: Column = Column::new("NAME", |receiver, _| receiver.name.clone());
+    pub const KIND: Column = Column::new("KIND", |receiver, _| receiver.kind().word().to_owned());
+    pub const TO: Column = Column::new("TO", |receiver, _| receiver.target.clone());
+    pub const HEARTBEAT: Column = Column::new("HEARTBEAT", |receiver, _| alerts::heartbeat(receiver))
+        .sorted_by(|receiver, _| super::number(receiver.heartbeat_ms));
+    pub const STATE: Column = Column::new("STATE", |receiver, now_ms| alerts::delivery(receiver, *now_ms));
+    pub const LAST_MESSAGE: Column = Column::new("LAST MESSAGE", |receiver, _| receiver.delivered.clone());
 }
 
-/// Who had a value that has leaked.
+/// The columns of the table that shows who has had a leaked value.
 pub mod holder {
     use wardroom_view::exposure::Holder;
 
     type Column = super::Column<Holder, ()>;
 
-    pub const WHO: Column = Column::new("WHO", |it, ()| it.who());
-    pub const WHERE: Column = Column::new("WHERE", |it, ()| it.machines());
-    pub const WHEN: Column = Column::new("WHEN", |it, ()| it.period()).sorted_by(|it, ()| it.from_ms);
+    pub const WHO: Column = Column::new("WHO", |holder, ()| holder.who());
+    pub const WHERE: Column = Column::new("WHERE", |holder, ()| holder.machines());
+    pub const WHEN: Column = Column::new("WHEN", |holder, ()| holder.period()).sorted_by(|holder, ()| holder.from_ms);
     pub const NOW: Column =
-        Column::new("NOW", |it, ()| it.state()).sorted_by(|it, ()| super::number(it.remaining.len()));
+        Column::new("NOW", |holder, ()| holder.state()).sorted_by(|holder, ()| super::number(holder.remaining.len()));
 }

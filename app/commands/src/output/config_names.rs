@@ -1,6 +1,6 @@
-//! Calls a config a config, although it is stored as a secret.
+//! Rewords messages about configs. The managers store a config as a secret whose name starts with `config/`.
 
-/// Replaces secrets by configs in messages, because the managers call both secrets.
+/// Replaces phrases such as `secret config/app` with `config app`, because the managers' messages call both secrets.
 pub fn with_config_names(text: &str) -> String {
     text.replace("secret config/", "config ")
         .replace("secret 'config/", "config '")

@@ -1,4 +1,4 @@
-//! Defines what a command needs of the command line or the console.
+//! Defines the interface through which a command talks to the command line or the console.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use super::{Outcome, Output, Plan};
 
 /// Shows what a command reports, and decides whether its change is made.
 pub trait Frontend {
-    /// Shows a part of the answer.
+    /// Shows a part of the command's output.
     fn print(&self, bytes: &[u8]) -> io::Result<()>;
 
     fn flush(&self) -> io::Result<()>;
@@ -17,25 +17,26 @@ pub trait Frontend {
     /// Whether the command, and programs that it starts, may write to the standard streams of this process.
     fn has_streams(&self) -> bool;
 
-    /// Never fails, because a note must not stop a command.
+    /// Shows a note or a warning. This cannot fail, because a note must not stop a command.
     fn note(&self, note: Note);
 
-    /// Whether progress can be shown in one line that changes.
+    /// Whether progress can be shown in a single line that is updated in place.
     fn is_live(&self) -> bool;
 
-    /// Replaces the line of progress. `None` erases it, because it is outdated once the result is shown.
+    /// Replaces the progress line. `None` erases it, because it is outdated once the result is shown.
     fn progress(&self, text: Option<&str>);
 
     /// Whether plans are only shown, and no change is made.
     fn only_plans(&self) -> bool;
 
-    /// Whether [`Self::review`] has to see the plan of the next change. Fails if somebody has to be asked, but cannot.
+    /// Whether the plan of the next change must be passed to [`Self::review`]. Fails if the change requires a
+    /// confirmation but the user cannot be prompted.
     fn needs_plan(&self, ask: Ask) -> Result<bool, Report>;
 
-    /// Returns whether to make the change.
+    /// Shows or checks a plan, and returns whether to make the change.
     fn review(&self, plan: Plan, cluster: &ReviewedCluster<'_>, output: &Output) -> Result<bool, Report>;
 
-    /// Takes the result of a change that the cluster has accepted.
+    /// Receives the result of a change that the cluster has accepted.
     fn report(&self, outcome: Outcome);
 
     /// Whether the front end shows the progress of accepted changes itself, so that no command waits for them.
@@ -44,9 +45,9 @@ pub trait Frontend {
 
 /// The cluster for which a plan was made.
 pub struct ReviewedCluster<'a> {
-    /// Its address, and the context that has selected it. Empty for a change of files on this machine.
+    /// The address of the cluster, and the context that selected it. Empty if only local files are changed.
     pub name: String,
-    /// The objects that the text of a rotation needs. Empty for other plans.
+    /// The objects that are needed to describe a rotation. Empty for other plans.
     pub view: &'a ClusterView,
 }
 
@@ -54,15 +55,15 @@ pub struct ReviewedCluster<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ask {
     Never,
-    /// Scripts are not asked, as in Docker.
+    /// Ask only on a terminal. Scripts run without confirmation, as in Docker.
     OnTerminal,
-    /// Scripts need `--yes`.
+    /// Always require a confirmation. Scripts must pass `--yes`.
     Always,
 }
 
 impl Ask {
-    pub fn on_terminal_if(is_grave: bool) -> Self {
-        if is_grave { Self::OnTerminal } else { Self::Never }
+    pub fn on_terminal_if(is_risky: bool) -> Self {
+        if is_risky { Self::OnTerminal } else { Self::Never }
     }
 }
 
@@ -74,7 +75,7 @@ pub struct Note {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoteLevel {
-    /// Accompanies the answer in a shell. The console shows it only beside a printed answer.
+    /// A remark that accompanies the output in a shell. The console shows it only if the command has printed output.
     Info,
     /// Something that the user may not expect.
     Note,
@@ -82,7 +83,7 @@ pub enum NoteLevel {
 }
 
 impl Note {
-    /// The text after the word for its level.
+    /// Returns the text with the prefix of its level, such as `warning: `.
     pub fn line(&self) -> String {
         match self.level {
             NoteLevel::Info => self.text.clone(),

@@ -1,7 +1,7 @@
-//! Passes what a command reports to its front end: answers, notes, plans and outcomes.
+//! Passes what a command reports to its front end: results, notes, plans and outcomes.
 //!
-//! An answer is printed as a table, as JSON or through a template. Tables have Docker's layout. JSON is one document,
-//! or one object per line.
+//! A result is printed as a table, as JSON or through a template. Tables have Docker's layout. JSON is one document, or
+//! one object per line.
 
 use std::rc::Rc;
 
@@ -34,8 +34,8 @@ pub use recorder::{Recorder, Stage, Transcript};
 pub use table::{PrintedPages, Table};
 pub use wardroom_view::order::natural_order;
 
-/// Builds a JSON object with these fields of a message, in this order. `name: value` gives a field another value.
-/// Scripts read the names.
+/// Builds a JSON object from the listed fields of a struct, in this order. `name: value` sets a field to an expression
+/// instead. The identifiers become the JSON keys, which scripts rely on.
 #[macro_export]
 macro_rules! object {
     ($message:ident => $($name:ident $(: $value:expr)?),* $(,)?) => {
@@ -53,7 +53,7 @@ macro_rules! object {
     };
 }
 
-/// The front end of a command, and the format of its answers.
+/// The front end that a command reports to, and the format in which it prints results.
 #[derive(Clone)]
 pub struct Output {
     pub format: Format,
@@ -66,6 +66,7 @@ impl Output {
         matches!(self.format, Format::Json | Format::Jsonl)
     }
 
+    /// Prints one line, after removing any control characters from it.
     pub fn line(&self, text: &str) -> Result<(), Report> {
         self.print_line(&with_config_names(&sanitize(text)))
     }
@@ -95,7 +96,7 @@ impl Output {
         self.flush()
     }
 
-    /// See [`NoteLevel::Info`].
+    /// Adds a remark without a prefix; see [`NoteLevel::Info`].
     pub fn info(&self, text: &str) {
         self.add_note(NoteLevel::Info, text);
     }
@@ -115,10 +116,11 @@ impl Output {
     }
 
     fn add_note(&self, level: NoteLevel, text: &str) {
-        self.frontend.note(Note { level, text: with_config_names(&self.advice.complete(&sanitize(text))) });
+        let text = self.advice.complete(&sanitize(text));
+        self.frontend.note(Note { level, text: with_config_names(&text) });
     }
 
-    /// Returns whether to make a change of files on this machine.
+    /// Has the front end review a plan that changes only files on this machine. Returns whether to make the change.
     pub fn approve(&self, ask: Ask, plan: Plan) -> Result<bool, Report> {
         if !self.frontend.needs_plan(ask)? {
             return Ok(true);
@@ -131,15 +133,17 @@ impl Output {
         self.frontend.report(Outcome::Done(sentence.into()));
     }
 
+    /// Reports that an object was created.
     pub fn created(&self, kind: CreatedKind, name: &str, sentence: impl Into<String>) {
         self.frontend.report(Outcome::Created(Created { kind, name: name.to_owned() }, sentence.into()));
     }
 
-    /// Reports a change that the cluster still works on.
+    /// Reports a change that the cluster has accepted at this Raft index, and is still carrying out.
     pub fn accepted(&self, index: u64, change: Change) {
         self.frontend.report(Outcome::Accepted(index, change));
     }
 
+    /// Whether progress can be shown in a single line that is updated in place.
     pub fn is_live(&self) -> bool {
         self.frontend.is_live()
     }
@@ -153,57 +157,55 @@ impl Output {
         }
     }
 
-    /// Ends the progress line, which stays on the terminal.
+    /// Erases the progress line.
     pub fn end_progress(&self) {
         self.frontend.progress(None);
     }
 
-    /// Prints one document with Docker's indentation of four spaces, or one line for each element of a list.
+    /// Prints a JSON value in the selected format. A template or `jsonl` prints each element of an array separately,
+    /// and the other formats print one indented document.
     pub fn json(&self, value: &Value) -> Result<(), Report> {
-        if let Format::Template { source, .. } = &self.format {
-            let one = std::slice::from_ref(value);
-            let documents = value.as_array().map_or(one, Vec::as_slice);
-            let texts = render(source, documents)?;
-            return texts.iter().try_for_each(|text| self.lines(text));
+        let documents = match value {
+            Value::Array(elements) => elements.as_slice(),
+            single => std::slice::from_ref(single),
+        };
+        match &self.format {
+            Format::Template { source, .. } => self.print_rendered(&render(source, documents)?),
+            Format::Jsonl => documents.iter().try_for_each(|document| self.json_line(document)),
+            Format::Table | Format::Json => {
+                self.print_line(&indented_json(value)?)?;
+                self.flush()
+            }
         }
-        if self.format == Format::Jsonl {
-            return match value {
-                Value::Array(elements) => elements.iter().try_for_each(|element| self.json_line(element)),
-                value => self.json_line(value),
-            };
-        }
-        self.print_line(&indented(value)?)?;
-        self.flush()
     }
 
-    /// Prints one object on one line, for answers without an end.
+    /// Prints one object on one line and flushes it, for output that is streamed.
     pub fn json_line(&self, value: &Value) -> Result<(), Report> {
         self.print_line(&escape_json(&value.to_string()))?;
         self.flush()
     }
 
-    /// Prints the lines of a rendered template. Cells were sanitized when the template was rendered.
-    fn lines(&self, text: &str) -> Result<(), Report> {
-        text.split('\n').try_for_each(|line| self.line(line))
+    /// Prints the results of a template line by line, so that sanitizing them does not remove their line breaks.
+    fn print_rendered(&self, texts: &[String]) -> Result<(), Report> {
+        texts.iter().flat_map(|text| text.split('\n')).try_for_each(|line| self.line(line))
     }
 
+    /// Prints a table with aligned columns, or through the template if one is selected.
     pub fn table(&self, table: &Table) -> Result<(), Report> {
-        self.rows_after(&mut PrintedPages::default(), table)
+        self.table_page(&mut PrintedPages::default(), table)
     }
 
-    fn rows_after(&self, printed: &mut PrintedPages, table: &Table) -> Result<(), Report> {
-        if let Format::Template { source, headings } = &self.format {
-            if *headings {
-                let aligned = table.with_template(source)?.render_after(printed);
-                return self.text(&aligned);
+    fn table_page(&self, printed: &mut PrintedPages, table: &Table) -> Result<(), Report> {
+        match &self.format {
+            Format::Template { source, headings: true } => {
+                self.text(&table.with_template(source)?.render_page(printed))
             }
-            let texts = render(source, table.documents())?;
-            return texts.iter().try_for_each(|text| self.lines(text));
+            Format::Template { source, headings: false } => self.print_rendered(&render(source, table.documents())?),
+            _ => self.text(&table.render_page(printed)),
         }
-        self.text(&table.render_after(printed))
     }
 
-    /// Prints the rows of a table, as objects in the JSON formats.
+    /// Prints a table, or its rows as objects if the format is JSON.
     pub fn rows(&self, table: &Table) -> Result<(), Report> {
         if self.is_json() { self.json(&table.objects()) } else { self.table(table) }
     }
@@ -222,7 +224,7 @@ impl Output {
         self.page(&mut printed, objects, is_quiet, id, document, table)
     }
 
-    /// Prints the next part of a long list. All parts together look like one list.
+    /// Like [`Self::list`], for the next page of a long list. All pages together look like one list.
     pub fn page<T>(
         &self,
         printed: &mut PrintedPages,
@@ -232,31 +234,34 @@ impl Output {
         document: impl Fn(&T) -> Value,
         table: impl FnOnce() -> Table,
     ) -> Result<(), Report> {
-        let was_begun = std::mem::replace(&mut printed.is_begun, true);
+        let is_first = !printed.has_started;
+        printed.has_started = true;
         if is_quiet {
             return objects.iter().try_for_each(|object| self.line(id(object)));
         }
         if !self.is_json() {
-            return self.rows_after(printed, &table());
+            return self.table_page(printed, &table());
         }
         let documents = objects.iter().map(document).collect();
         if self.format == Format::Jsonl {
             return self.json(&documents);
         }
-        let text = indented(&documents)?;
-        let elements = text[1..text.len() - 1].trim_end();
-        let separator = match (was_begun, printed.has_rows && !objects.is_empty()) {
-            (false, _) => "[",
-            (true, true) => ",",
-            (true, false) => "",
-        };
+
+        // All pages form one JSON array, so only the first page opens it and only the last one closes it.
+        let array = indented_json(&documents)?;
+        let elements = array[1..array.len() - 1].trim_end();
+        let mut text = String::new();
+        if is_first {
+            text.push('[');
+        } else if printed.has_rows && !objects.is_empty() {
+            text.push(',');
+        }
+        text.push_str(elements);
         printed.has_rows |= !objects.is_empty();
-        let end = match (printed.is_last, printed.has_rows) {
-            (false, _) => "",
-            (true, true) => "\n]\n",
-            (true, false) => "]\n",
-        };
-        self.text(&format!("{separator}{elements}{end}"))
+        if printed.is_last {
+            text.push_str(if printed.has_rows { "\n]\n" } else { "]\n" });
+        }
+        self.text(&text)
     }
 
     pub fn flush(&self) -> Result<(), Report> {
@@ -264,14 +269,17 @@ impl Output {
     }
 }
 
-/// The document with Docker's indentation of four spaces.
-fn indented(value: &Value) -> Result<String, Report> {
+fn encoding_error(error: impl std::fmt::Display) -> Report {
+    Report::failure(format!("cannot encode the response: {error}"))
+}
+
+/// Formats a document with Docker's indentation of four spaces, and escapes what a terminal would interpret.
+fn indented_json(value: &Value) -> Result<String, Report> {
     let mut text = Vec::new();
     let indent = serde_json::ser::PrettyFormatter::with_indent(b"    ");
     let mut serializer = serde_json::Serializer::with_formatter(&mut text, indent);
-    let failed = |error: &dyn std::error::Error| Report::failure(format!("cannot encode the response: {error}"));
-    serde::Serialize::serialize(value, &mut serializer).map_err(|error| failed(&error))?;
-    let text = String::from_utf8(text).map_err(|error| failed(&error))?;
+    serde::Serialize::serialize(value, &mut serializer).map_err(encoding_error)?;
+    let text = String::from_utf8(text).map_err(encoding_error)?;
     Ok(escape_json(&text).into_owned())
 }
 

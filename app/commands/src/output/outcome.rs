@@ -1,18 +1,18 @@
-//! Defines the results that commands report to the front end, beside the answers that they print.
+//! Defines the results that commands report to the front end in addition to their printed output.
 
 use wardroom_api::v1::{Confidential, LockStatus};
 
 #[derive(Debug)]
 pub enum Outcome {
-    /// The change is complete, and this sentence says so.
+    /// The change is complete. The text describes it for the user.
     Done(String),
-    /// The same for a new object.
+    /// An object was created. The text describes it for the user.
     Created(Created, String),
-    /// The cluster has accepted a change at this Raft index, and still works on it.
+    /// The cluster has accepted a change at this Raft index, and is still carrying it out.
     Accepted(u64, Change),
-    /// The token of a runner, which is stored nowhere.
+    /// The token of a new runner. It is not stored anywhere, so it can be shown only once.
     RunnerToken(Confidential),
-    /// The versions that a search has found, by the names of their secrets.
+    /// The secret name and version number of each value that a scan has found.
     Leaks(Vec<(String, u32)>),
     Locked(LockStatus),
 }
@@ -23,13 +23,13 @@ pub enum Change {
     Rotation {
         id: String,
         secret_id: String,
-        /// Whether the way back is the expected end.
+        /// Whether the user has cancelled the rotation, so that a rollback counts as success.
         is_cancelled: bool,
     },
     Erasure {
         secret_id: String,
         secret_name: String,
-        /// 0 for all versions.
+        /// The revoked version, or 0 for all versions.
         version: u32,
         /// The number of the DEK rotation that shreds the value; 0 for none.
         order: u64,
@@ -42,11 +42,13 @@ pub enum Change {
     },
     Leader {
         id: String,
+        /// How long the cluster could not accept changes while the leader changed.
         gap_ms: u64,
     },
     Root,
     UnlockKey,
     DiskKeys {
+        /// The number of the DEK rotation.
         order: u64,
     },
 }

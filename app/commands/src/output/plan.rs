@@ -9,13 +9,14 @@ use wardroom_view::plan_text::{GrantEdit, Revoked, Rotated};
 use super::Table;
 use crate::files_read::FilesRead;
 
+/// What a command is about to change, for the user to review.
 #[derive(Debug)]
 pub struct Plan {
-    /// For example `Remove the stack shop`.
+    /// The heading, for example `Remove the stack shop`.
     pub title: String,
-    /// What a confirmation does, for example `remove it`.
+    /// The action that the prompt asks the user to confirm, for example `remove it`.
     pub verb: &'static str,
-    /// The name that is typed to confirm.
+    /// The name that the user must type to confirm a destructive change.
     pub name: String,
     /// The kind of the object with that name.
     pub kind: Kind,
@@ -23,13 +24,13 @@ pub struct Plan {
     pub effects: v1::Plan,
     /// Whether the managers have checked the change. Otherwise they may still refuse it.
     pub is_checked: bool,
-    /// Whether the value of the change is yet to be typed, so that nobody can check it.
+    /// Whether the user has yet to type the secret value, so that the plan cannot check it.
     pub lacks_value: bool,
     /// The error with which the command will end after it has made the change, or a part of it.
     pub failure: Option<Report>,
     /// The files that the plan was made from.
     pub files: FilesRead,
-    /// What to know about every change of this kind.
+    /// A warning that applies to every change of this kind.
     pub caution: Option<String>,
     /// The secrets that get a new value.
     pub rotated: Option<Rotated>,
@@ -54,7 +55,7 @@ impl From<Table> for Listing {
     }
 }
 
-/// What a confirmation was given for. The change is refused if its plan has another basis by then.
+/// The state that a confirmed plan was based on. The change is refused if that state is different when it is made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Basis {
     /// The leader's digest of the affected objects. Empty if the steps are compared instead.
@@ -64,7 +65,8 @@ pub struct Basis {
 }
 
 impl Basis {
-    /// For one of several changes. Among many objects some task is always being replaced, which changes the digest.
+    /// Drops the leader's digest, so that only the steps are compared. This is for a change of many objects, where the
+    /// digest would rarely stay the same because some task is always being replaced.
     #[must_use]
     pub fn without_leader(self) -> Self {
         Self { leader: String::new(), ..self }
@@ -72,23 +74,25 @@ impl Basis {
 
     /// Fails unless `plan` is the plan that was confirmed.
     pub fn check(&self, plan: &Plan) -> Result<(), Report> {
-        let now = plan.basis();
-        if let Some(path) = self.files.edited_before(&now.files) {
-            return Err(outdated(&sanitize(&path.to_string_lossy())));
+        let current = plan.basis();
+        if let Some(path) = self.files.edited_before(&current.files) {
+            return Err(outdated_error(&sanitize(&path.to_string_lossy())));
         }
-        let is_same = if self.leader.is_empty() { self.steps == now.steps } else { self.leader == now.leader };
-        if is_same { Ok(()) } else { Err(outdated("the cluster")) }
+        let is_same = if self.leader.is_empty() { self.steps == current.steps } else { self.leader == current.leader };
+        if is_same { Ok(()) } else { Err(outdated_error("the cluster")) }
     }
 
     /// Like [`Self::check`], for the plans of several objects.
     pub fn check_all(confirmed: &[Self], plans: &[Plan]) -> Result<(), Report> {
-        confirmed.iter().zip(plans).try_for_each(|(basis, plan)| basis.check(plan))?;
-        if confirmed.len() == plans.len() { Ok(()) } else { Err(outdated("the cluster or a file")) }
+        for (basis, plan) in confirmed.iter().zip(plans) {
+            basis.check(plan)?;
+        }
+        if confirmed.len() == plans.len() { Ok(()) } else { Err(outdated_error("the cluster or a file")) }
     }
 }
 
-fn outdated(what: &str) -> Report {
-    Report::new(Exit::Conflict, format!("{what} has changed"))
+fn outdated_error(subject: &str) -> Report {
+    Report::new(Exit::Conflict, format!("{subject} has changed"))
 }
 
 impl Plan {
@@ -114,12 +118,14 @@ impl Plan {
         }
     }
 
-    /// A plan that is confirmed with the name of the cluster.
+    /// Creates a plan that the user confirms by typing the name of the cluster.
     pub fn for_cluster(title: impl Into<String>, verb: &'static str) -> Self {
         Self::new(title, verb, "").about(Kind::Cluster)
     }
 
+    /// Sets the kind of the object that the plan changes.
     #[must_use]
+    // RENAME: with_kind
     pub fn about(self, kind: Kind) -> Self {
         Self { kind, ..self }
     }
@@ -150,7 +156,9 @@ impl Plan {
         self.effects.runnable = false;
     }
 
-    /// Takes the word of the managers, who have rehearsed all of the change, over a refusal from this side.
+    /// Records that the managers have rehearsed the whole change successfully. Their check overrides the client's, so
+    /// the client's refusals become warnings.
+    // RENAME: mark_rehearsed
     pub fn accept(&mut self) {
         for check in self.effects.checks.iter_mut().filter(|check| check.level() == CheckLevel::Blocked) {
             check.set_level(CheckLevel::Warn);
@@ -168,12 +176,13 @@ impl Plan {
     }
 }
 
+/// Fails with the plan's own reasons if the plan is refused.
 pub fn check_runnable(plan: &v1::Plan) -> Result<(), Report> {
     if plan.runnable {
         return Ok(());
     }
-    let blocks = |check: &&v1::PlanCheck| check.level == v1::CheckLevel::Blocked as i32;
-    let reasons: Vec<&str> = plan.checks.iter().filter(blocks).map(|check| check.text.as_str()).collect();
+    let refusals = plan.checks.iter().filter(|check| check.level() == CheckLevel::Blocked);
+    let reasons: Vec<&str> = refusals.map(|check| check.text.as_str()).collect();
     let reason = if reasons.is_empty() { "the plan cannot run now".to_owned() } else { reasons.join("; ") };
     Err(Report::new(Exit::Conflict, sanitize(&reason)).hint("fix the cause, then check the plan again"))
 }

@@ -1,4 +1,4 @@
-//! Defines the refusals of a command's own plan for which the error gets a next step.
+//! Formats and parses the reasons for which a command refuses its own plan, so that a hint can be added to the error.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ pub enum PlanRefusal<'a> {
 }
 
 impl<'a> PlanRefusal<'a> {
-    /// Reads one line of an error.
+    /// Recognizes a refusal in one line of an error message. This is the inverse of `Display`.
     pub fn parse(line: &'a str) -> Option<Self> {
         if let Some(after_prefix) = line.strip_prefix("the name ") {
             let (name, _advice) = after_prefix.split_once(" is already in use")?;

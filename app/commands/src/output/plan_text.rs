@@ -1,4 +1,4 @@
-//! Puts a plan into words for both front ends, and joins the plans of several objects.
+//! Formats a plan for both front ends, and joins the plans of several objects.
 
 use std::collections::BTreeMap;
 
@@ -9,61 +9,70 @@ use wardroom_view::{Capabilities, format, secrets};
 
 use super::Plan;
 
-/// From this number on, objects are counted instead of named.
-const FEW: usize = 4;
+/// With at least this many objects, a text gives their number instead of their names.
+const COUNT_THRESHOLD: usize = 4;
 
 /// A plan as the console draws it.
 #[derive(Debug)]
 pub struct Overview {
     pub title: String,
     pub text: PlanText,
-    /// Where the secrets of the grants that change are delivered.
+    /// The delivery routes of the secrets whose grants change.
     pub routes: Vec<Route>,
 }
 
 impl Plan {
-    /// The checks, with a warning for each place where a revoked value will remain.
+    /// Returns the checks of the plan, followed by a warning for each location where a revoked value will remain.
     pub fn all_checks(&self) -> Vec<PlanCheck> {
-        let remains = self.remains.iter().map(|it| warning(format!("{}: {}", it.what, it.advice)));
-        self.effects.checks.iter().cloned().chain(remains).collect()
+        let mut checks = self.effects.checks.clone();
+        for remainder in &self.remains {
+            checks.push(warning(format!("{}: {}", remainder.what, remainder.advice)));
+        }
+        checks
     }
 
-    /// The plan with a line for each step.
+    /// Formats the plan with one line for each step.
     pub fn text(&self, view: &ClusterView, now_ms: i64) -> PlanText {
-        self.text_of(&v1::Plan { checks: self.all_checks(), ..self.effects.clone() }, view, now_ms)
+        self.format_effects(&v1::Plan { checks: self.all_checks(), ..self.effects.clone() }, view, now_ms)
     }
 
-    /// The plan with one line for each verb of a revocation or of grants, and with these further warnings. It leaves
-    /// out [`Self::remains`], which are drawn apart.
+    /// Formats the plan for the console, with additional `warnings`. The steps of revocations and grants are condensed
+    /// to one line for each action. [`Self::remains`] is left out, because the console draws it separately.
     pub fn overview(&self, warnings: &[String], view: &ClusterView, now_ms: i64) -> Overview {
         let mut effects = self.effects.clone();
         effects.checks.extend(warnings.iter().cloned().map(warning));
-        // The first line of a revocation says the same, except on a Docker Swarm.
-        if self.revoked.is_empty() || !Capabilities::of(view).destroys_revoked_values {
-            effects.checks.extend(self.caution.clone().map(warning));
+        // The first line of a revocation already says what the caution says, except on a Docker Swarm.
+        let is_caution_redundant = !self.revoked.is_empty() && Capabilities::of(view).destroys_revoked_values;
+        if let Some(caution) = &self.caution
+            && !is_caution_redundant
+        {
+            effects.checks.push(warning(caution.clone()));
         }
+
         let mut lines = revocation::condense(&mut effects, &self.revoked, view);
         lines.extend(grants::condense(&mut effects, &self.grants, view));
-        let mut text = self.text_of(&effects, view, now_ms);
+        let mut text = self.format_effects(&effects, view, now_ms);
         text.lines.splice(..0, lines);
         Overview { title: self.full_title(view), text, routes: grants::routes(&self.grants, view) }
     }
 
-    /// Only a plan that is checked can have found no problem.
-    fn text_of(&self, effects: &v1::Plan, view: &ClusterView, now_ms: i64) -> PlanText {
+    /// Formats these effects. Unless the managers have checked the plan, the text does not claim that there is no
+    /// problem.
+    fn format_effects(&self, effects: &v1::Plan, view: &ClusterView, now_ms: i64) -> PlanText {
         let mut text = PlanText::new(effects, self.rotated.as_ref(), view, now_ms);
         if text.level == CheckLevel::Ok && !self.is_checked {
-            let unchecked =
-                if self.lacks_value { "the value is checked when the command runs" } else { Self::UNCHECKED };
-            unchecked.clone_into(&mut text.verdict);
+            let caveat = if self.lacks_value { "the value is checked when the command runs" } else { Self::UNCHECKED };
+            caveat.clone_into(&mut text.verdict);
         }
         text
     }
 
-    /// Only a view with all secrets tells the number of the next version, because another secret may have its name.
+    /// Returns the title, with the new version number if the plan gives one secret a new value. `view` must contain all
+    /// secrets, because a number is skipped if another secret has the name that the version would get.
     fn full_title(&self, view: &ClusterView) -> String {
         if let Some(rotated) = &self.rotated
-            && let ([id], None) = (rotated.secrets.as_slice(), rotated.value_of)
+            && let [id] = rotated.secrets.as_slice()
+            && rotated.value_of.is_none()
             && let Some(secret) = view.secrets.get(id)
         {
             return format!("{} to v{}", self.title, secrets::next_version(view, secret));
@@ -71,39 +80,45 @@ impl Plan {
         self.title.clone()
     }
 
-    /// One plan for the same change of several objects with this noun.
+    /// Combines the plans for the same change of several objects into one. `noun` is the kind of the objects. Returns
+    /// `None` if there are no plans.
     pub fn joined(mut plans: Vec<Self>, noun: &str) -> Option<Self> {
         if plans.len() < 2 {
             return plans.pop();
         }
         let objects = format!("{} {noun}s", plans.len());
-        let mut whole = Self::new(joined_title(&plans, noun), plans[0].verb, &objects);
-        whole.caution = plans[0].caution.take();
-        whole.is_checked = plans.iter().all(|plan| plan.is_checked);
-        whole.effects.checks = joined_checks(&plans);
+        let mut joined = Self::new(joined_title(&plans, noun), plans[0].verb, &objects);
+        joined.caution = plans[0].caution.take();
+        joined.is_checked = plans.iter().all(|plan| plan.is_checked);
+        joined.effects.checks = joined_checks(&plans);
         for plan in plans {
-            if let Some(rotated) = plan.rotated {
-                let all = whole.rotated.get_or_insert_default();
-                all.secrets.extend(rotated.secrets);
-                all.erases_old |= rotated.erases_old;
-            }
-            whole.revoked.extend(plan.revoked);
-            whole.grants.extend(plan.grants);
-            whole.remains.extend(plan.remains.into_iter().map(|mut remainder| {
-                remainder.what = format!("{}: {}", plan.name, remainder.what);
-                remainder
-            }));
-            whole.effects.runnable &= plan.effects.runnable;
-            whole.effects.steps.extend(plan.effects.steps);
-            whole.effects.arrives.extend(plan.effects.arrives);
-            whole.effects.leaves.extend(plan.effects.leaves);
-            whole.effects.stays.extend(plan.effects.stays);
+            joined.append_effects(plan);
         }
-        for hosts in [&mut whole.effects.arrives, &mut whole.effects.leaves, &mut whole.effects.stays] {
+        for hosts in [&mut joined.effects.arrives, &mut joined.effects.leaves, &mut joined.effects.stays] {
             hosts.sort();
             hosts.dedup();
         }
-        Some(whole)
+        Some(joined)
+    }
+
+    /// Adds the effects of another object's plan to this one, except for its checks.
+    fn append_effects(&mut self, other: Self) {
+        if let Some(other_rotated) = other.rotated {
+            let rotated = self.rotated.get_or_insert_default();
+            rotated.secrets.extend(other_rotated.secrets);
+            rotated.erases_old |= other_rotated.erases_old;
+        }
+        self.revoked.extend(other.revoked);
+        self.grants.extend(other.grants);
+        for mut remainder in other.remains {
+            remainder.what = format!("{}: {}", other.name, remainder.what);
+            self.remains.push(remainder);
+        }
+        self.effects.runnable &= other.effects.runnable;
+        self.effects.steps.extend(other.effects.steps);
+        self.effects.arrives.extend(other.effects.arrives);
+        self.effects.leaves.extend(other.effects.leaves);
+        self.effects.stays.extend(other.effects.stays);
     }
 }
 
@@ -111,38 +126,42 @@ fn warning(text: String) -> PlanCheck {
     PlanCheck { level: CheckLevel::Warn.into(), text }
 }
 
-/// `Rotate 125 secrets`, from the verb `rotate it`. Few objects are named: `Rotate a, and 1 more`.
+/// Returns the title of joined plans: `Rotate 125 secrets` for many objects, which is derived from the verb
+/// `rotate it`, and otherwise `Rotate a, and 1 more`.
 fn joined_title(plans: &[Plan], noun: &str) -> String {
     match plans[0].verb.strip_suffix(" it") {
-        Some(verb) if plans.len() >= FEW => {
-            let (initial, rest) = verb.split_at(1);
-            format!("{}{rest} {}", initial.to_uppercase(), format::count(plans.len(), noun))
+        Some(verb) if plans.len() >= COUNT_THRESHOLD => {
+            let (first_letter, other_letters) = verb.split_at(1);
+            format!("{}{other_letters} {}", first_letter.to_uppercase(), format::count(plans.len(), noun))
         }
         _ => format!("{}, and {} more", plans[0].title, plans.len() - 1),
     }
 }
 
-/// A check that concerns some of the objects names them, or says how many they are.
+/// Returns the checks of all plans without duplicates. A problem that only some of the plans have is prefixed with
+/// their titles, or with their number if there are many.
 fn joined_checks(plans: &[Plan]) -> Vec<PlanCheck> {
-    let mut checks: Vec<(PlanCheck, Vec<&str>)> = Vec::new();
-    let mut positions = BTreeMap::new();
+    let mut checks: Vec<PlanCheck> = Vec::new();
+    let mut titles_by_check: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for plan in plans {
         for check in &plan.effects.checks {
-            let at = *positions.entry((check.level, &check.text)).or_insert(checks.len());
-            if at == checks.len() {
-                checks.push((check.clone(), Vec::new()));
+            let titles = titles_by_check.entry((check.level, check.text.as_str())).or_default();
+            if titles.is_empty() {
+                checks.push(check.clone());
             }
-            checks[at].1.push(&plan.title);
+            titles.push(&plan.title);
         }
     }
-    for (check, titles) in &mut checks {
+
+    for check in &mut checks {
+        let titles = &titles_by_check[&(check.level, check.text.as_str())];
         if titles.len() < plans.len() && check.level() != CheckLevel::Ok {
-            let which = match titles.len() {
-                ..FEW => titles.join(", "),
+            let affected = match titles.len() {
+                ..COUNT_THRESHOLD => titles.join(", "),
                 many => format!("{} of {}", format::number(many), format::number(plans.len())),
             };
-            check.text = format!("{which}: {}", check.text);
+            check.text = format!("{affected}: {}", check.text);
         }
     }
-    checks.into_iter().map(|(check, _)| check).collect()
+    checks
 }

@@ -9,38 +9,41 @@ use wardroom_report::Report;
 use super::{Ask, Basis, Frontend, Note, Outcome, Output, Plan, ReviewedCluster, check_runnable};
 use crate::files_read;
 
-/// The rest of a longer answer is dropped.
+/// The most output that is recorded for one run. Anything beyond it is dropped.
 const PRINTED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The console runs a command twice: for its plan, and again after the user has confirmed that.
+/// Which run of a command this is. The console runs a command twice: once for its plan, and again after the user has
+/// confirmed the plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     Plan,
-    /// With the basis of the confirmed plan, unless the command has no plan.
+    /// Make the change if it still has the basis of the confirmed plan. `None` for a command without a plan.
     Run(Option<Basis>),
-    /// For any other number of plans than one. All are made and compared before the first change, because each change
-    /// alters the objects of the next one's plan.
+    /// Make the changes of a command that has several plans, or none. All plans are made again and compared before the
+    /// first change, because each change alters the objects that the next plan is based on.
     RunAll(Vec<Basis>),
 }
 
-/// All that one run of a command has reported.
+/// Everything that one run of a command has reported.
 #[derive(Debug, Default)]
 pub struct Transcript {
-    /// One for each object of the command.
+    /// One plan for each object that the command changes.
     pub plans: Vec<Plan>,
     pub outcomes: Vec<Outcome>,
     pub notes: Vec<Note>,
-    /// The answer as a shell would print it. It may contain a token.
+    /// The output as a shell would show it. It may contain a token.
     pub printed: Confidential,
-    /// Whether the answer was longer than what is kept.
+    /// Whether the output was truncated because it was too long.
+    // RENAME: is_truncated
     pub is_cut: bool,
     pub error: Option<Report>,
-    /// Whether the cluster has accepted a change, which it may have before an error.
+    /// Whether the cluster has accepted a change. This can be true even if the command has failed afterwards.
     pub has_changed: bool,
-    /// Whether nothing was changed because the plan is no longer the confirmed one.
+    /// Whether nothing was changed because the plan differs from the one that was confirmed.
     pub is_outdated: bool,
 }
 
+/// The front end of the console. It collects what a command reports in a [`Transcript`].
 pub struct Recorder {
     stage: Stage,
     transcript: RefCell<Transcript>,
@@ -61,9 +64,9 @@ impl Recorder {
 impl Frontend for Recorder {
     fn print(&self, bytes: &[u8]) -> io::Result<()> {
         let mut transcript = self.transcript.borrow_mut();
-        let room = PRINTED_BYTES_MAX - transcript.printed.bytes.len();
-        transcript.is_cut |= bytes.len() > room;
-        transcript.printed.bytes.extend_from_slice(&bytes[..bytes.len().min(room)]);
+        let free_bytes = PRINTED_BYTES_MAX - transcript.printed.bytes.len();
+        transcript.is_cut |= bytes.len() > free_bytes;
+        transcript.printed.bytes.extend_from_slice(&bytes[..bytes.len().min(free_bytes)]);
         Ok(())
     }
 
@@ -100,17 +103,18 @@ impl Frontend for Recorder {
     fn review(&self, mut plan: Plan, _: &ReviewedCluster<'_>, _: &Output) -> Result<bool, Report> {
         let mut transcript = self.transcript.borrow_mut();
         plan.files = files_read::so_far();
-        match &self.stage {
-            Stage::Plan => {
-                transcript.plans.push(plan);
-                Ok(false)
-            }
-            Stage::Run(Some(confirmed)) => {
-                confirmed.check(&plan).inspect_err(|_| transcript.is_outdated = true)?;
-                check_runnable(&plan.effects).map(|()| true)
-            }
-            Stage::Run(None) | Stage::RunAll(_) => check_runnable(&plan.effects).map(|()| true),
+        if self.stage == Stage::Plan {
+            transcript.plans.push(plan);
+            return Ok(false);
         }
+        if let Stage::Run(Some(confirmed)) = &self.stage
+            && let Err(error) = confirmed.check(&plan)
+        {
+            transcript.is_outdated = true;
+            return Err(error);
+        }
+        check_runnable(&plan.effects)?;
+        Ok(true)
     }
 
     fn report(&self, outcome: Outcome) {

@@ -15,15 +15,17 @@ const GAP: usize = 3;
 pub struct PrintedPages {
     /// Whether the next page is the last one.
     pub is_last: bool,
-    pub(super) is_begun: bool,
+    pub(super) has_started: bool,
     pub(super) has_rows: bool,
+    /// The width of each column on the earlier pages. Empty before the first page of a table.
     widths: Vec<usize>,
 }
 
 impl PrintedPages {
     /// Whether the next page is the whole list.
+    // RENAME: is_only_page
     pub fn is_whole(&self) -> bool {
-        self.is_last && !self.is_begun
+        self.is_last && !self.has_started
     }
 }
 
@@ -31,7 +33,7 @@ impl PrintedPages {
 pub struct TableBuilder<'a, T> {
     objects: Vec<&'a T>,
     headings: Vec<&'static str>,
-    /// The cells so far of each of `objects`.
+    /// For each of `objects`, the cells of the columns that have been added.
     rows: Vec<Vec<String>>,
 }
 
@@ -66,7 +68,7 @@ impl Table {
         Self { rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()] }
     }
 
-    /// A row for each object.
+    /// Builds a table with these columns and a row for each object.
     pub fn of<T, C>(columns: &[Column<T, C>], objects: &[T], context: &C) -> Self {
         let mut table = Self { rows: vec![columns.iter().map(|column| column.heading.to_owned()).collect()] };
         for object in objects {
@@ -81,7 +83,7 @@ impl Table {
         TableBuilder { headings: Vec::new(), rows: vec![Vec::new(); objects.len()], objects }
     }
 
-    /// A table that only aligns its cells.
+    /// Creates a table without a heading row, for output that only needs aligned columns.
     pub fn without_headings() -> Self {
         Self { rows: Vec::new() }
     }
@@ -91,52 +93,71 @@ impl Table {
         self.rows.push(cells.into_iter().map(|cell| sanitize(cell.as_ref()).into_owned()).collect());
     }
 
-    /// Each row as an object whose fields are named after the headings, with their aliases.
+    /// Returns the row of headings and the rows below it.
+    fn headings_and_body(&self) -> (&[String], &[Vec<String>]) {
+        match self.rows.split_first() {
+            Some((headings, body)) => (headings, body),
+            None => (&[], &[]),
+        }
+    }
+
+    /// Returns each row as the input of a template: an object with a field for each heading, and for its alias.
     pub(super) fn documents(&self) -> impl Iterator<Item = Value> {
-        let (headings, rows) = self.rows.split_first().map_or((&[][..], &[][..]), |(first, rows)| (first, rows));
-        let fields: Vec<String> = headings.iter().map(|heading| field(heading)).collect();
-        rows.iter().map(move |row| {
-            let cells = fields.iter().zip(row).flat_map(|(field, cell)| {
-                let names = alias(field).into_iter().chain([field.as_str()]);
-                names.map(|name| (name.to_owned(), Value::from(cell.as_str())))
-            });
-            Value::Object(cells.collect())
+        let (headings, body) = self.headings_and_body();
+        let fields: Vec<String> = headings.iter().map(|heading| field_name(heading)).collect();
+        body.iter().map(move |row| {
+            let mut document = serde_json::Map::new();
+            for (field, cell) in fields.iter().zip(row) {
+                if let Some(alias) = field_alias(field) {
+                    document.insert(alias.to_owned(), cell.as_str().into());
+                }
+                document.insert(field.clone(), cell.as_str().into());
+            }
+            Value::Object(document)
         })
     }
 
-    /// The rows for `--format json`, with fields such as `secret` for SECRET.
+    /// Returns the rows for `--format json`, with fields such as `secret` for the heading SECRET.
     pub fn objects(&self) -> Value {
-        let (headings, rows) = self.rows.split_first().map_or((&[][..], &[][..]), |(first, rows)| (first, rows));
-        let fields = || headings.iter().map(|heading| heading.to_lowercase().replace(' ', "_"));
-        rows.iter()
-            .map(|row| Value::Object(fields().zip(row.iter().map(|cell| cell.as_str().into())).collect()))
-            .collect()
+        let (headings, body) = self.headings_and_body();
+        let keys: Vec<String> = headings.iter().map(|heading| heading.to_lowercase().replace(' ', "_")).collect();
+        let mut objects = Vec::new();
+        for row in body {
+            let cells = row.iter().map(|cell| Value::from(cell.as_str()));
+            objects.push(Value::Object(keys.iter().cloned().zip(cells).collect()));
+        }
+        Value::Array(objects)
     }
 
-    /// The columns that a template such as `table {{.ID}}\t{{.Name}}` names, with their headings.
+    /// Returns a table with the columns that a template such as `table {{.ID}}\t{{.Name}}` selects.
     pub(super) fn with_template(&self, source: &str) -> Result<Table, Report> {
-        let mut headed = Table { rows: self.rows.iter().take(1).cloned().collect() };
-        headed.rows.extend(self.rows.iter().take(1).cloned());
-        let texts = render(source, headed.documents().chain(self.documents()))?;
+        // The new headings come from rendering the template for a row whose cells are the old headings.
+        let heading_table = match self.rows.first() {
+            Some(headings) => Table { rows: vec![headings.clone(), headings.clone()] },
+            None => Table::without_headings(),
+        };
+        let texts = render(source, heading_table.documents().chain(self.documents()))?;
         let rows = texts.iter().map(|text| text.split('\t').map(|cell| sanitize(cell).into_owned()).collect());
         Ok(Table { rows: rows.collect() })
     }
 
     /// Formats the table. Every column except the last is padded.
     pub fn render(&self) -> String {
-        self.render_after(&mut PrintedPages::default())
+        self.render_page(&mut PrintedPages::default())
     }
 
-    /// Formats one page. Only the first one has headings, and no column gets narrower.
-    pub(super) fn render_after(&self, printed: &mut PrintedPages) -> String {
+    /// Formats one page of a list. Only the first page has headings, and no column gets narrower than it was before.
+    pub(super) fn render_page(&self, printed: &mut PrintedPages) -> String {
         let widths = &mut printed.widths;
-        let rows = if widths.is_empty() { &self.rows[..] } else { self.rows.get(1..).unwrap_or_default() };
+        let is_first_page = widths.is_empty();
+        let rows = if is_first_page { &self.rows[..] } else { self.rows.get(1..).unwrap_or_default() };
         for row in rows {
             widths.resize(widths.len().max(row.len()), 0);
             for (width, cell) in widths.iter_mut().zip(row) {
                 *width = cell.width().max(*width);
             }
         }
+
         let mut text = String::new();
         for row in rows {
             for (column, cell) in row.iter().enumerate() {
@@ -152,17 +173,22 @@ impl Table {
     }
 }
 
-/// The field name of a heading: `DesiredState` for `DESIRED STATE`.
-fn field(heading: &str) -> String {
-    let word = |word: &str| match word {
-        "ID" | "TLS" => word.to_owned(),
-        word => word[..1].to_owned() + &word[1..].to_lowercase(),
-    };
-    heading.split([' ', '-']).filter(|part| !part.is_empty()).map(word).collect()
+/// Returns the name under which a template finds a column: `DesiredState` for the heading `DESIRED STATE`.
+fn field_name(heading: &str) -> String {
+    let mut name = String::new();
+    for word in heading.split([' ', '-']).filter(|word| !word.is_empty()) {
+        if matches!(word, "ID" | "TLS") {
+            name += word;
+        } else {
+            name += &word[..1];
+            name += &word[1..].to_lowercase();
+        }
+    }
+    name
 }
 
-/// Another name that templates may use for a field: Docker's, or the one of earlier releases.
-fn alias(field: &str) -> Option<&'static str> {
+/// Returns another name that templates may use for a field: Docker's, or the one of earlier releases.
+fn field_alias(field: &str) -> Option<&'static str> {
     match field {
         "Created" => Some("CreatedAt"),
         "Updated" => Some("UpdatedAt"),
@@ -196,7 +222,7 @@ mod tests {
 
     #[test]
     fn each_heading_has_a_field_name() {
-        let fields = ["ID", "NAME", "DESIRED STATE", "TLS STATUS"].map(field);
+        let fields = ["ID", "NAME", "DESIRED STATE", "TLS STATUS"].map(field_name);
         assert_eq!(fields, ["ID", "Name", "DesiredState", "TLSStatus"]);
     }
 
