@@ -15,16 +15,16 @@ use wardroom_api::{CallError, Client, v1};
 use wardroom_ca::durable_file;
 use wardroom_report::{Exit, Report, sanitize};
 
-/// The longest wait for the next part of a backup. The whole backup has no deadline. With a passphrase, the first part
-/// takes longer.
+/// How long to wait for the next chunk of a backup; the backup as a whole has no deadline. The limit is generous,
+/// because the first chunk takes longer if the backup is encrypted with a passphrase.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whether the text has a private key of age, which is easily taken for the public one.
+/// Whether the text contains a private age key, which users easily mistake for the public key.
 pub fn has_private_key(text: &str) -> bool {
     text.to_uppercase().contains("AGE-SECRET-KEY")
 }
 
-/// Keeps a private key from being sent to a manager, which checks the rest.
+/// Fails if a recipient is a private key, so that it is never sent to a manager. The manager does all other checks.
 pub fn refuse_private_keys(recipients: &[String]) -> Result<(), Report> {
     if recipients.iter().any(|recipient| has_private_key(recipient)) {
         return Err(Report::usage("one of the recipients is a private key")
@@ -33,7 +33,9 @@ pub fn refuse_private_keys(recipients: &[String]) -> Result<(), Report> {
     Ok(())
 }
 
+/// Describes a backup that was written completely.
 #[derive(Debug, Default, PartialEq, Eq)]
+// RENAME: BackupSummary
 pub struct BackedUp {
     /// The Raft index of the saved state.
     pub index: u64,
@@ -47,19 +49,22 @@ pub struct BackupFile<'a> {
 }
 
 impl<'a> BackupFile<'a> {
-    /// Creates a file that only its owner can read, in the folder of the backup.
-    /// Refuses what [`Self::create`] would, without creating anything.
+    /// Checks that the path does not exist and that its directory is writable, without creating anything.
     pub fn check(path: &Path) -> Result<(), Report> {
         if path.symlink_metadata().is_ok() {
             return Err(cannot_write(path, &io::ErrorKind::AlreadyExists.into()));
         }
-        access(folder_of(path), Access::WRITE_OK).map_err(|error| cannot_write(path, &error.into()))
+        access(parent_dir(path), Access::WRITE_OK).map_err(|error| cannot_write(path, &error.into()))
     }
 
+    /// Creates a temporary file that only its owner can read, in the directory of `path`.
     pub fn create(path: &'a Path) -> Result<Self, Report> {
         Self::check(path)?;
-        let file = tempfile::Builder::new().prefix(".wardroom-backup-").tempfile_in(folder_of(path));
-        Ok(Self { path, file: file.map_err(|error| cannot_write(path, &error))? })
+        let file = tempfile::Builder::new()
+            .prefix(".wardroom-backup-")
+            .tempfile_in(parent_dir(path))
+            .map_err(|error| cannot_write(path, &error))?;
+        Ok(Self { path, file })
     }
 
     /// Requests a backup and writes it. `on_progress` receives the number of written bytes.
@@ -70,92 +75,108 @@ impl<'a> BackupFile<'a> {
         on_progress: impl Fn(u64),
     ) -> Result<BackedUp, Report> {
         let path = std::path::absolute(self.path).unwrap_or_else(|_| self.path.to_owned());
-        let written = self.keep(request_stream(client, request).await?, on_progress).await?;
-        record(client, &written, &path.display().to_string()).await;
-        Ok(written)
+        let chunks = request_stream(client, request).await?;
+        let summary = self.save(chunks, on_progress).await?;
+        record(client, &summary, &path.display().to_string()).await;
+        Ok(summary)
     }
 
-    /// Writes the parts, syncs the file to the disk, and gives it its name.
-    async fn keep(
+    /// Writes the chunks, syncs the file to disk, and gives it its final name.
+    async fn save(
         self,
-        parts: impl Stream<Item = Result<v1::BackupChunk, Status>> + Unpin,
+        chunks: impl Stream<Item = Result<v1::BackupChunk, Status>> + Unpin,
         on_progress: impl Fn(u64),
     ) -> Result<BackedUp, Report> {
         let Self { path, file } = self;
-        let failed = |error: io::Error| cannot_write(path, &error);
-        let mut to = File::from_std(file.reopen().map_err(failed)?);
-        let written = copy(parts, &mut to, on_progress, failed).await?;
-        to.sync_all().await.map_err(failed)?;
-        file.persist_noclobber(path).map_err(|error| failed(error.error))?;
-        // Some file systems cannot sync a folder.
+        let write_error = |error: io::Error| cannot_write(path, &error);
+        let mut writer = File::from_std(file.reopen().map_err(write_error)?);
+        let summary = copy(chunks, &mut writer, on_progress, write_error).await?;
+        writer.sync_all().await.map_err(write_error)?;
+        file.persist_noclobber(path).map_err(|error| write_error(error.error))?;
+        // The error is ignored, because some file systems cannot sync a directory.
         let _ = durable_file::sync_folder_of(path);
-        Ok(written)
+        Ok(summary)
     }
 }
 
-/// Puts a complete backup on the cluster's list. `file` is empty for standard output.
-pub async fn record(client: &Client, written: &BackedUp, file: &str) {
+/// Adds a complete backup to the cluster's list of backups. `file` is empty if it was written to standard output.
+// RENAME: record_backup
+pub async fn record(client: &Client, summary: &BackedUp, file: &str) {
     let backup = v1::BackupRecord {
-        index: written.index,
-        bytes: written.bytes,
+        index: summary.index,
+        bytes: summary.bytes,
         hostname: wardroom_api::hostname().unwrap_or_default(),
         file: file.to_owned(),
         ..Default::default()
     };
-    // The backup is good without its record, which a cluster without a leader or of an earlier release cannot make.
+    // The error is ignored, because the backup is valid without a record. A cluster cannot store the record if it has
+    // no leader or runs an earlier release.
     let _ = client.call(v1::RecordBackupRequest { backup: Some(backup), ..Default::default() }).await;
 }
 
+/// Asks a manager for a backup, and returns the stream of its chunks.
 pub async fn request_stream(
     client: &Client,
     request: v1::BackupRequest,
 ) -> Result<Streaming<v1::BackupChunk>, CallError> {
     let mut control = client.control();
-    // The deadline applies only to the start of the stream. In the request's metadata it would end the whole stream.
+    // The timeout covers only the start of the stream. A deadline in the request's metadata would limit the whole
+    // transfer.
     within(CHUNK_TIMEOUT, control.backup(Request::new(request))).await
 }
 
+/// Copies the chunks of a backup to `writer`. `on_progress` receives the number of bytes written so far, and
+/// `write_error` converts the errors of the writer.
 pub async fn copy(
-    mut parts: impl Stream<Item = Result<v1::BackupChunk, Status>> + Unpin,
-    to: &mut (impl AsyncWrite + Unpin),
+    mut chunks: impl Stream<Item = Result<v1::BackupChunk, Status>> + Unpin,
+    writer: &mut (impl AsyncWrite + Unpin),
     on_progress: impl Fn(u64),
-    failed: impl Fn(io::Error) -> Report,
+    write_error: impl Fn(io::Error) -> Report,
 ) -> Result<BackedUp, Report> {
-    let timed_out = |_elapsed| Report::new(Exit::Timeout, "the backup was interrupted").hint("try again");
-    let mut written = BackedUp::default();
-    while let Some(part) = tokio::time::timeout(CHUNK_TIMEOUT, parts.next()).await.map_err(timed_out)? {
-        let part = part.map_err(CallError::from)?;
-        to.write_all(&part.data).await.map_err(&failed)?;
-        written.index = part.index;
-        written.bytes += part.data.len() as u64;
-        on_progress(written.bytes);
+    let mut summary = BackedUp::default();
+    loop {
+        let chunk = match tokio::time::timeout(CHUNK_TIMEOUT, chunks.next()).await {
+            Ok(Some(chunk)) => chunk.map_err(CallError::from)?,
+            Ok(None) => break,
+            Err(_elapsed) => return Err(Report::new(Exit::Timeout, "the backup was interrupted").hint("try again")),
+        };
+        writer.write_all(&chunk.data).await.map_err(&write_error)?;
+        summary.index = chunk.index;
+        summary.bytes += chunk.data.len() as u64;
+        on_progress(summary.bytes);
     }
-    if written.bytes == 0 {
+
+    if summary.bytes == 0 {
         return Err(Report::failure("the manager sent an empty backup").hint("check the manager's log, then try again"));
     }
-    to.flush().await.map_err(failed)?;
-    Ok(written)
+    writer.flush().await.map_err(write_error)?;
+    Ok(summary)
 }
 
-fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+/// Returns the directory that contains `path`, which is `.` for a bare file name.
+fn parent_dir(path: &Path) -> &Path {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    }
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Report {
-    let shown = path.display().to_string();
-    let shown = sanitize(&shown);
+    let name = path.display().to_string();
+    let name = sanitize(&name);
     if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() {
-        return Report::new(Exit::Conflict, format!("{shown} is a directory"))
-            .hint(format!("name a new file in it, such as {}/cluster.age", shown.trim_end_matches('/')));
+        return Report::new(Exit::Conflict, format!("{name} is a directory"))
+            .hint(format!("name a new file in it, such as {}/cluster.age", name.trim_end_matches('/')));
     }
     if error.kind() == io::ErrorKind::AlreadyExists {
-        return Report::new(Exit::Conflict, format!("{shown} already exists"))
+        return Report::new(Exit::Conflict, format!("{name} already exists"))
             .hint("a backup never overwrites a file; choose another name");
     }
-    Report::failure(format!("cannot write {shown}: {error}")).hint("check the directory's permissions and free space")
+    Report::failure(format!("cannot write {name}: {error}")).hint("check the directory's permissions and free space")
 }
 
-/// Refuses a passphrase that its words alone would not repeat, because that would show only at the restore.
+/// Refuses a passphrase with invisible characters, which the user would leave out when typing it. Otherwise the mistake
+/// would be noticed only when the backup has to be restored.
 pub fn check_new_passphrase(passphrase: &[u8]) -> Result<(), Report> {
     let Ok(text) = std::str::from_utf8(passphrase) else {
         return Err(Report::usage("the passphrase is not UTF-8 text").hint("save it as UTF-8"));
@@ -187,42 +208,44 @@ mod tests {
         v1::BackupChunk { index: 7, data: data.to_vec() }
     }
 
-    async fn written(parts: Vec<Result<v1::BackupChunk, Status>>) -> (Result<BackedUp, Report>, Vec<u8>, Vec<u64>) {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("cluster.age");
+    async fn write_backup(
+        parts: Vec<Result<v1::BackupChunk, Status>>,
+    ) -> (Result<BackedUp, Report>, Vec<u8>, Vec<u64>) {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("cluster.age");
         let on_progress = RefCell::new(Vec::new());
         let file = BackupFile::create(&path).unwrap();
-        let outcome = file.keep(tokio_stream::iter(parts), |bytes| on_progress.borrow_mut().push(bytes)).await;
-        let files = fs::read_dir(folder.path()).unwrap().count();
+        let outcome = file.save(tokio_stream::iter(parts), |bytes| on_progress.borrow_mut().push(bytes)).await;
+        let files = fs::read_dir(dir.path()).unwrap().count();
         assert_eq!(files, usize::from(outcome.is_ok()), "an incomplete file is deleted");
         (outcome, fs::read(&path).unwrap_or_default(), on_progress.into_inner())
     }
 
     #[tokio::test]
     async fn the_parts_are_written_to_one_file_and_counted() {
-        let (outcome, bytes, on_progress) = written(vec![Ok(part(b"age-")), Ok(part(b"encrypted"))]).await;
+        let (outcome, bytes, on_progress) = write_backup(vec![Ok(part(b"age-")), Ok(part(b"encrypted"))]).await;
         assert_eq!(outcome.unwrap(), BackedUp { index: 7, bytes: 13 });
         assert_eq!((bytes.as_slice(), on_progress), (&b"age-encrypted"[..], vec![4, 13]));
     }
 
     #[tokio::test]
     async fn an_interrupted_stream_is_not_a_backup() {
-        let (outcome, ..) = written(vec![Ok(part(b"age-")), Err(Status::unavailable("shutting down"))]).await;
+        let (outcome, ..) = write_backup(vec![Ok(part(b"age-")), Err(Status::unavailable("shutting down"))]).await;
         assert!(outcome.unwrap_err().message.contains("shutting down"));
-        let (outcome, ..) = written(Vec::new()).await;
+        let (outcome, ..) = write_backup(Vec::new()).await;
         assert!(outcome.unwrap_err().message.contains("sent an empty backup"));
     }
 
     #[test]
     fn the_file_is_new_and_only_its_owner_can_read_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("cluster.age");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("cluster.age");
         let mode = BackupFile::create(&path).unwrap().file.as_file().metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         fs::write(&path, b"before").unwrap();
         assert_eq!(BackupFile::create(&path).err().unwrap().exit, Exit::Conflict);
         assert_eq!(fs::read(&path).unwrap(), b"before");
-        let nowhere = folder.path().join("no/folder");
+        let nowhere = dir.path().join("no/folder");
         assert_eq!(BackupFile::create(&nowhere).err().unwrap().exit, Exit::Failure);
     }
 

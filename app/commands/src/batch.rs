@@ -9,33 +9,33 @@ use crate::arguments::Format;
 use crate::inspect;
 use crate::session::Session;
 
-/// Prints the objects that were found as a JSON array, or as text that is easier to read.
+/// Describes each object, and prints the descriptions as a JSON array or, with `is_pretty`, as readable text.
 pub async fn inspect(
     references: &[String],
     is_pretty: bool,
     session: &mut Session,
     describe: impl AsyncFn(&Session, &str) -> Result<Value, Report>,
 ) -> Result<(), Report> {
-    let mut found = Vec::new();
+    let mut documents = Vec::new();
     let outcome = each(references, session, async |session, reference| {
-        found.push(describe(session, reference).await?);
+        documents.push(describe(session, reference).await?);
         Ok(())
     })
     .await;
+
     if is_pretty && session.output.format == Format::Table {
-        let mut gap = "";
-        for document in &found {
-            session.output.text(&format!("{gap}{}\n", clean_lines(&inspect::readable(document))))?;
-            gap = "\n";
+        for (index, document) in documents.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "\n" };
+            session.output.text(&format!("{separator}{}\n", clean_lines(&inspect::readable(document))))?;
         }
     } else {
-        session.output.json(&Value::Array(found))?;
+        session.output.json(&Value::Array(documents))?;
     }
     outcome
 }
 
-/// Changes objects. Prints each changed one with the name that was given, or as JSON with the id that `change` returns.
-/// It returns none if the change was only planned.
+/// Calls `change` for each reference, and prints the references of the changed objects. `change` returns the object's
+/// id, which is added to the JSON output, or `None` if it has only shown a plan.
 pub async fn change(
     references: &[String],
     session: &mut Session,
@@ -54,30 +54,32 @@ pub async fn change(
     outcome
 }
 
+/// Calls `action` for each reference, and returns all errors together at the end.
+// RENAME: for_each
 pub async fn each(
     references: &[String],
     session: &mut Session,
-    mut act: impl AsyncFnMut(&mut Session, &str) -> Result<(), Report>,
+    mut action: impl AsyncFnMut(&mut Session, &str) -> Result<(), Report>,
 ) -> Result<(), Report> {
-    let mut refused = Vec::new();
+    let mut errors = Vec::new();
     for reference in references {
-        keep(&mut refused, act(session, reference).await)?;
+        keep(&mut errors, action(session, reference).await)?;
     }
-    combine_errors(refused)
+    combine_errors(errors)
 }
 
-/// Collects a failure, so that the command continues with the next object. Only an interruption and a closed output end
-/// the command immediately.
-pub fn keep(refused: &mut Vec<Report>, outcome: Result<(), Report>) -> Result<(), Report> {
-    match outcome {
-        Err(report) if report.exit == Exit::Interrupted || report.quiet => Err(report),
-        outcome => {
-            refused.extend(outcome.err());
-            Ok(())
-        }
+/// Adds the error of `outcome` to `errors`, so that the command can continue with the next object. Only an
+/// interruption or a closed output is returned instead, because it ends the command immediately.
+// RENAME: collect_error
+pub fn keep(errors: &mut Vec<Report>, outcome: Result<(), Report>) -> Result<(), Report> {
+    let Err(error) = outcome else { return Ok(()) };
+    if error.exit == Exit::Interrupted || error.quiet {
+        return Err(error);
     }
+    errors.push(error);
+    Ok(())
 }
 
-pub fn combine_errors(refused: Vec<Report>) -> Result<(), Report> {
-    if refused.is_empty() { Ok(()) } else { Err(Report::joined(refused)) }
+pub fn combine_errors(errors: Vec<Report>) -> Result<(), Report> {
+    if errors.is_empty() { Ok(()) } else { Err(Report::joined(errors)) }
 }

@@ -1,7 +1,7 @@
-//! Remembers what the files that a command has read contained. The console runs a command once for its plan and once
-//! for its change, and must not send a file that was edited in between.
+//! Records a digest of each file that a command reads. The console runs a command once for its plan and once for its
+//! change, and must not send a file that was edited in between.
 //!
-//! The record belongs to the thread, so that it covers every reader without being passed to each. The console starts a
+//! The record is thread-local, so that it covers every read without being passed around. The console starts a new
 //! thread for each run.
 
 use std::cell::RefCell;
@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// Random, so that a digest does not help to guess a value.
+/// The key of the digests. It is random, so that a digest does not help to guess a secret value.
 static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 thread_local! {
@@ -23,30 +23,38 @@ thread_local! {
 pub struct FilesRead(BTreeMap<PathBuf, u64>);
 
 impl FilesRead {
-    /// A file that had other content when it was read for `later`.
+    /// Returns a file whose content differs between this record and the `later` one.
+    // RENAME: find_changed
     pub fn edited_before(&self, later: &Self) -> Option<&Path> {
-        let mut files = self.0.iter();
-        let (path, _) = files.find(|(path, digest)| later.0.get(*path).is_some_and(|other| other != *digest))?;
-        Some(path)
+        for (path, digest) in &self.0 {
+            if later.0.get(path).is_some_and(|later_digest| later_digest != digest) {
+                return Some(path);
+            }
+        }
+        None
     }
 }
 
-/// Begins the record of this thread.
+/// Starts a new record of the files that this thread reads.
+// RENAME: start_recording
 pub fn record() {
     RECORD.set(Some(FilesRead::default()));
 }
 
-/// Empty unless this thread keeps a record.
+/// Returns the files that this thread has read since it called [`record`], or none if it never did.
+// RENAME: recorded
 pub fn so_far() -> FilesRead {
     RECORD.with_borrow(Clone::clone).unwrap_or_default()
 }
 
-/// Fails if this thread has read other content from the file before.
+/// Adds a file to this thread's record. Fails if the file had different content when it was read before.
+// RENAME: record_read
 pub(crate) fn note(path: &Path, content: &[u8]) -> io::Result<()> {
     RECORD.with_borrow_mut(|record| {
         let Some(FilesRead(digests)) = record else { return Ok(()) };
         let digest = KEY.hash_one(content);
-        if *digests.entry(path.to_owned()).or_insert(digest) == digest {
+        let first_digest = *digests.entry(path.to_owned()).or_insert(digest);
+        if first_digest == digest {
             return Ok(());
         }
         Err(io::Error::other("it was changed while the command was running"))

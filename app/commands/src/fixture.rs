@@ -14,7 +14,7 @@ pub fn nodes(names: &[(&str, &str)]) -> ClusterView {
     testing::view().with_all(names.iter().map(|&(id, hostname)| testing::node(id, hostname))).build()
 }
 
-/// An output, and the recorder of what it gets.
+/// Returns an output for a command, and the recorder that captures everything that is written to it.
 pub fn output() -> (Output, Rc<Recorder>) {
     let recorder = Rc::new(Recorder::new(Stage::Run(None), |_| {}));
     (Output { format: Format::Table, advice: Advice::default(), frontend: recorder.clone() }, recorder)

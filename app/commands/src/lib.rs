@@ -7,13 +7,13 @@
 //! | [`nouns`] | the commands, each with its arguments and help, and the parser of all of them |
 //! | [`command`], [`arguments`] | the row that describes a command, and the options that several share |
 //! | [`output`] | what a command reports to its front end: plans, outcomes, notes, tables and JSON |
-//! | [`session`], [`batch`] | its calls and the approval of its plan; the same for several objects |
-//! | [`verdict`], [`follow`] | the progress, result and warnings of a change; waits for them |
-//! | [`connection`], [`daemon_paths`] | which cluster is meant, and a client of it |
+//! | [`session`], [`batch`] | a command's API calls and the approval of its plan; commands on several objects |
+//! | [`verdict`], [`follow`] | the progress, result and warnings of a change; waiting for that result |
+//! | [`connection`], [`daemon_paths`] | selecting a cluster and connecting to it |
 //! | [`inspect`], `filter`, `tasks`, [`go_template`] | descriptions of single objects, and rows of lists |
-//! | [`time`], [`advice`], [`obstacle`] | times; command lines in advice; what to type if an object is in the way |
-//! | [`input`], [`secret_value`], [`limited_read`], [`backup_file`] | values that come in, and backups that go out |
-//! | [`files_read`], [`trailing_words`] | keep an edited file or a misplaced `--plan` from making an unplanned change |
+//! | [`time`], [`advice`], [`obstacle`] | times; suggested command lines; hints for missing or conflicting objects |
+//! | [`input`], [`secret_value`], [`limited_read`], [`backup_file`] | reading and checking values; writing backups |
+//! | [`files_read`], [`trailing_words`] | guards against an edited file or a misplaced `--plan` |
 //! | [`manual`] | the pages of the manual |
 #![allow(unreachable_pub)] // in a private module, `pub` means "for the other modules"
 

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use crate::files_read;
 
-/// Reads a file, or standard input for `-`: at most one byte more than the limit.
+/// Reads a file, or standard input for `-`. Reads at most `limit + 1` bytes, so that the caller can detect an excess.
 pub fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     if path.as_os_str() == "-" {
         return take(io::stdin().lock(), limit);
@@ -18,6 +18,8 @@ pub fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     Ok(bytes)
 }
 
+/// Reads at most `limit + 1` bytes into memory that is wiped on drop.
+// RENAME: read_from
 pub fn take(reader: impl Read, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     reader.take(limit as u64 + 1).read_to_end(&mut bytes)?;

@@ -1,4 +1,4 @@
-//! Checks the value of a secret, however it has come in.
+//! Checks and describes a secret value, whether it comes from a file, a variable or a form.
 
 use std::fmt;
 
@@ -10,10 +10,11 @@ use zeroize::Zeroizing;
 
 pub use wardroom_sources::trimmed;
 
-/// The smallest length that is refused, 500 KiB as in Docker.
+/// A value must be shorter than this, which is Docker's limit of 500 KiB.
 pub const TOO_LONG: usize = 512_000;
 
-/// Refuses what is no value, however it has come in.
+/// Turns bytes into a value, unless they are empty, too long or only whitespace. Errors name `origin` as their source.
+// RENAME: validate
 pub fn checked(mut bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<SecretBytes, Report> {
     check_size(&bytes, origin)?;
     let value = SecretBytes::new(std::mem::take(&mut *bytes));
@@ -37,7 +38,7 @@ fn check_size(bytes: &[u8], origin: &str) -> Result<(), Report> {
     Ok(())
 }
 
-/// What Windows and some editors add to a text. It breaks logins, and only `--trim` removes it.
+/// Something that Windows or an editor adds to a text. It makes a password fail, and is removed only with `--trim`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Addition {
     ByteOrderMark,
@@ -55,36 +56,43 @@ impl fmt::Display for Addition {
     }
 }
 
+/// Returns what an editor has probably added to the value.
 pub fn additions(value: &[u8]) -> Vec<Addition> {
-    let encoded = match encoding(value) {
-        Encoding::Plain => None,
-        Encoding::MarkedUtf8 => Some(Addition::ByteOrderMark),
-        Encoding::Utf16 => Some(Addition::Utf16),
-    };
-    // A line end belongs to PEM, and is a byte like any other in a binary value.
-    let is_added = value.ends_with(b"\n") && !value.trim_ascii_end().ends_with(b"-----") && !is_binary(value);
-    encoded.into_iter().chain(is_added.then_some(Addition::Newline)).collect()
+    let mut additions = Vec::new();
+    match encoding(value) {
+        Encoding::Plain => {}
+        Encoding::MarkedUtf8 => additions.push(Addition::ByteOrderMark),
+        Encoding::Utf16 => additions.push(Addition::Utf16),
+    }
+    // A final newline is part of the PEM format, and is an ordinary byte in a binary value.
+    let is_pem = value.trim_ascii_end().ends_with(b"-----");
+    if value.ends_with(b"\n") && !is_pem && !is_binary(value) {
+        additions.push(Addition::Newline);
+    }
+    additions
 }
 
-/// Whether the bytes are no text, in UTF-8 or in an older encoding.
+/// Whether the bytes are neither UTF-8 nor text in a legacy encoding such as Latin-1.
 fn is_binary(bytes: &[u8]) -> bool {
-    let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
-    std::str::from_utf8(bytes).is_err() && bytes.iter().any(is_control)
+    std::str::from_utf8(bytes).is_err()
+        && bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
 }
 
-/// The note about a value that only stands for a secret. The cluster decides whether it may replace another.
+/// Returns a note if the value looks like a placeholder instead of a real secret. The managers decide whether such a
+/// value may replace an existing one.
 pub fn placeholder_note(value: &[u8]) -> Option<String> {
     Placeholder::of(value).map(|placeholder| format!("the value {placeholder}"))
 }
 
-/// Why programs will not accept the certificate in a value.
+/// Returns the reasons why programs will reject the certificate in a value, if it contains one.
 pub fn certificate_warnings(value: &[u8], now_ms: i64) -> Vec<String> {
     ForeignCertificate::problems(value, now_ms).iter().map(|problem| format!("the value {problem}")).collect()
 }
 
-/// What is not obvious about the date that the managers read from a value.
+/// Returns a note if the expiry date that the managers read from a certificate is not the one that the user may expect.
+// RENAME: expiry_note
 pub fn date_note(value: &[u8]) -> Option<String> {
-    // Version 3 of PKCS #12 follows the length.
+    // A PKCS #12 file starts with an ASN.1 sequence, its length, and the version number 3.
     let is_pkcs12 = matches!(value, [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..]);
     match ForeignCertificate::of(value) {
         None if is_pkcs12 => {
@@ -110,8 +118,8 @@ pub fn describe(value: &[u8], now_ms: i64) -> String {
     if let Some(ForeignCertificate { names, not_after_ms, .. }) = ForeignCertificate::of(value) {
         let name = names.first().map(|name| format!(" for {name}")).unwrap_or_default();
         let key = if has_key { " with its key" } else { "" };
-        let ends = if not_after_ms > now_ms { "expires" } else { "expired" };
-        return format!("certificate{name}{key}, {lines_text}, {ends} {}", time::relative(now_ms, not_after_ms));
+        let verb = if not_after_ms > now_ms { "expires" } else { "expired" };
+        return format!("certificate{name}{key}, {lines_text}, {verb} {}", time::relative(now_ms, not_after_ms));
     }
     match std::str::from_utf8(value) {
         Err(_) => format!("{size}, not text"),
@@ -122,5 +130,5 @@ pub fn describe(value: &[u8], now_ms: i64) -> String {
     }
 }
 
-/// The end of the first and the last line of a key in PEM.
+/// The text with which the BEGIN and END lines of any private key in PEM format end.
 const PRIVATE_KEY: &[u8] = b"PRIVATE KEY-----";

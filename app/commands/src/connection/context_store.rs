@@ -1,8 +1,8 @@
 //! Stores contexts in `contexts.json`; refuses a file that other users can write.
 //!
-//! The file is in the configuration folder, with mode 0600 in a folder of mode 0700, and the bundles are next to it. It
+//! The file has mode 0600, and is stored with the bundles in the configuration directory, which has mode 0700. It
 //! determines which certificates are trusted, so other users must not be able to write it. Each change replaces the
-//! whole file, and keeps fields that this version does not know.
+//! whole file, and preserves fields that this version does not know.
 
 use std::ffi::OsString;
 use std::fs::{DirBuilder, File};
@@ -19,10 +19,10 @@ use wardroom_report::{Exit, Report, sanitize};
 
 use crate::obstacle::{Surroundings, next_step};
 
-/// The name that stands for the cluster of this machine instead of a context.
+/// The reserved context name that selects the cluster of this machine.
 pub const DEFAULT: &str = "default";
 const FILE: &str = "contexts.json";
-/// A file with a newer format is not changed.
+/// The format of the file that this version writes. A file with a newer format is refused.
 const FORMAT: u64 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct Context {
     pub bundle: Option<PathBuf>,
 }
 
-/// The contents of the file, with fields that this version does not know.
+/// The contents of `contexts.json`. Fields that this version does not know are preserved in `others`.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 struct Document {
@@ -45,30 +45,41 @@ struct Document {
     others: Map<String, Value>,
 }
 
+/// The saved contexts of this user.
 #[derive(Debug)]
 pub struct Contexts {
-    folder: PathBuf,
+    dir: PathBuf,
     document: Document,
     /// Bundles of removed contexts. They are deleted after the file is written.
     orphans: Vec<PathBuf>,
 }
 
-/// `$XDG_CONFIG_HOME/wardroom`, or `~/.config/wardroom`; `None` if neither variable is set.
+/// Returns the configuration directory, `$XDG_CONFIG_HOME/wardroom` or `~/.config/wardroom`, or `None` if neither
+/// variable is set. `variable` reads the environment.
+// RENAME: config_dir
 pub fn folder(variable: &dyn Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
-    let absolute = |name: &str| variable(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    absolute("XDG_CONFIG_HOME")
-        .or_else(|| absolute("HOME").map(|home| home.join(".config")))
-        .map(|config| config.join("wardroom"))
+    let config_home = match absolute_path(variable("XDG_CONFIG_HOME")) {
+        Some(config_home) => config_home,
+        None => absolute_path(variable("HOME"))?.join(".config"),
+    };
+    Some(config_home.join("wardroom"))
 }
 
-/// Accepts letters, digits and `._+-`, beginning with a letter or digit, because the name is also used as a file name.
+/// Converts the value of an environment variable to a path. A relative path is ignored, as the XDG specification says.
+pub(super) fn absolute_path(value: Option<OsString>) -> Option<PathBuf> {
+    let path = PathBuf::from(value?);
+    if path.is_absolute() { Some(path) } else { None }
+}
+
+/// Checks the name of a new context. It is also used as a file name, so it may contain only letters, digits and `._+-`,
+/// and must start with a letter or digit.
 pub fn check_name(name: &str) -> Result<(), Report> {
-    let inner = |byte: u8| byte.is_ascii_alphanumeric() || b"._+-".contains(&byte);
-    let begins = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
     if name == DEFAULT {
         return Err(Report::usage("\"default\" is reserved for this machine's cluster").hint("choose another name"));
     }
-    if begins && name.len() <= 64 && name.bytes().all(inner) {
+    let has_valid_start = name.starts_with(|first: char| first.is_ascii_alphanumeric());
+    let has_valid_characters = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._+-".contains(&byte));
+    if has_valid_start && has_valid_characters && name.len() <= 64 {
         return Ok(());
     }
     Err(Report::usage(format!("context name {:?} is invalid", sanitize(name)))
@@ -77,21 +88,24 @@ pub fn check_name(name: &str) -> Result<(), Report> {
 
 impl Contexts {
     /// Reads the contexts. A missing file means that there are none.
-    pub fn load(folder: &Path) -> Result<Self, Report> {
-        let path = folder.join(FILE);
+    pub fn load(dir: &Path) -> Result<Self, Report> {
+        let path = dir.join(FILE);
         let document = match private_file::read(&path)? {
             Some(bytes) => {
-                private_file::check_folder(folder)?;
+                private_file::check_folder(dir)?;
                 parse(&path, &bytes)?
             }
             None => Document::default(),
         };
-        Ok(Self { folder: folder.to_owned(), document, orphans: Vec::new() })
+        Ok(Self { dir: dir.to_owned(), document, orphans: Vec::new() })
     }
 
-    /// The current context, unless the cluster of this machine is selected.
+    /// Returns the name of the current context, or `None` if the cluster of this machine is selected.
     pub fn current(&self) -> Option<&str> {
-        self.document.current.as_deref().filter(|name| *name != DEFAULT && !name.is_empty())
+        match self.document.current.as_deref()? {
+            DEFAULT | "" => None,
+            name => Some(name),
+        }
     }
 
     /// The names in the order in which the contexts were created.
@@ -100,34 +114,35 @@ impl Contexts {
     }
 
     pub fn get(&self, name: &str) -> Result<Context, Report> {
-        let entry = self.document.contexts.get(name).ok_or_else(|| self.missing(name))?;
-        let damaged = |what: &str| {
-            Report::failure(format!("context {}: {what} in {}", sanitize(name), self.folder.join(FILE).display())).hint(
-                format!(
-                    "create it again: `wardroom context rm --force {}`, then `wardroom context create`",
-                    sanitize(name)
-                ),
-            )
+        let entry = self.document.contexts.get(name).ok_or_else(|| self.not_found_error(name))?;
+        let Some(host) = entry.get("host").and_then(Value::as_str) else {
+            return Err(self.invalid_entry_error(name, "no host"));
         };
-        let text = entry.get("host").and_then(Value::as_str).ok_or_else(|| damaged("no host"))?;
-        let host = Host::parse(text).map_err(|error| damaged(&error.to_string()))?;
+        let host = Host::parse(host).map_err(|error| self.invalid_entry_error(name, &error.to_string()))?;
         let bundle = match entry.get("bundle").and_then(Value::as_str) {
-            // Accepts only a file in the same folder, so that the entry cannot refer to any other file.
+            // The bundle must be in the configuration directory, so that an entry cannot refer to any other file.
             Some(file) if file.contains('/') || file.starts_with('.') => {
-                return Err(damaged("the bundle is in another directory"));
+                return Err(self.invalid_entry_error(name, "the bundle is in another directory"));
             }
-            Some(file) => Some(self.folder.join(file)),
-            None if matches!(host, Host::Managers(_)) => return Err(damaged("no bundle")),
+            Some(file) => Some(self.dir.join(file)),
+            None if matches!(host, Host::Managers(_)) => return Err(self.invalid_entry_error(name, "no bundle")),
             None => None,
         };
         Ok(Context { name: name.to_owned(), host, bundle })
     }
 
-    fn missing(&self, name: &str) -> Report {
+    fn invalid_entry_error(&self, name: &str, problem: &str) -> Report {
+        let name = sanitize(name);
+        Report::failure(format!("context {name}: {problem} in {}", self.dir.join(FILE).display()))
+            .hint(format!("create it again: `wardroom context rm --force {name}`, then `wardroom context create`"))
+    }
+
+    fn not_found_error(&self, name: &str) -> Report {
         let report = Report::new(Exit::NotFound, format!("context \"{}\" does not exist", sanitize(name)));
         report.hint(self.next_step(name, Condition::Missing))
     }
 
+    /// Returns the hint for an error about a context that is missing or exists already.
     fn next_step(&self, name: &str, condition: Condition) -> String {
         let names = self.names().into_iter().map(str::to_owned).collect();
         let obstacle = Obstacle { kind: ObjectKind::Context, name: sanitize(name).into_owned(), condition };
@@ -144,45 +159,52 @@ impl Contexts {
         let mut entry = json!({ "host": host.to_string() });
         if let Some(bundle) = bundle {
             let file = bundle_name(name);
-            let kept = bundle.write(&self.folder.join(&file), true);
-            kept.map_err(|error| Report::failure(error.to_string()).hint("check the directory, then try again"))?;
+            bundle
+                .write(&self.dir.join(&file), true)
+                .map_err(|error| Report::failure(error.to_string()).hint("check the directory, then try again"))?;
             entry["bundle"] = file.into();
         }
         self.document.contexts.insert(name.to_owned(), entry);
         Ok(())
     }
 
+    /// Makes a context the current one. The name [`DEFAULT`] selects the cluster of this machine.
     pub fn select(&mut self, name: &str) -> Result<(), Report> {
-        if name != DEFAULT {
-            self.get(name)?;
+        if name == DEFAULT {
+            self.document.current = None;
+            return Ok(());
         }
-        self.document.current = Some(name.to_owned()).filter(|name| name != DEFAULT);
+        self.get(name)?;
+        self.document.current = Some(name.to_owned());
         Ok(())
     }
 
+    /// Removes a context, and deselects it if it is the current one. Its bundle is deleted when the change is saved.
     pub fn remove(&mut self, name: &str) -> Result<(), Report> {
-        self.document.contexts.shift_remove(name).ok_or_else(|| self.missing(name))?;
+        self.document.contexts.shift_remove(name).ok_or_else(|| self.not_found_error(name))?;
         self.document.current.take_if(|current| current == name);
-        self.orphans.push(self.folder.join(bundle_name(name)));
+        self.orphans.push(self.dir.join(bundle_name(name)));
         Ok(())
     }
 }
 
-/// Reads, changes and writes the contexts, while other programs wait. Nothing is written if `change` fails.
-pub fn change<T>(folder: &Path, change: impl FnOnce(&mut Contexts) -> Result<T, Report>) -> Result<T, Report> {
-    let create = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-    create.map_err(|error| cannot_write(folder, &error))?;
-    private_file::close_if_empty(folder).map_err(|error| cannot_write(folder, &error))?;
-    private_file::check_folder(folder)?;
-    let lock = File::open(folder).map_err(|error| cannot_write(folder, &error))?;
-    flock(&lock, FlockOperation::LockExclusive).map_err(|error| cannot_write(folder, &error.into()))?;
-    let mut contexts = Contexts::load(folder)?;
+/// Loads the contexts, applies `change` and saves the result, all under a lock on the directory. Nothing is saved if
+/// `change` fails.
+pub fn change<T>(dir: &Path, change: impl FnOnce(&mut Contexts) -> Result<T, Report>) -> Result<T, Report> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| cannot_write(dir, &error))?;
+    private_file::close_if_empty(dir).map_err(|error| cannot_write(dir, &error))?;
+    private_file::check_folder(dir)?;
+
+    let lock = File::open(dir).map_err(|error| cannot_write(dir, &error))?;
+    flock(&lock, FlockOperation::LockExclusive).map_err(|error| cannot_write(dir, &error.into()))?;
+    let mut contexts = Contexts::load(dir)?;
     let result = change(&mut contexts)?;
+
     contexts.document.format = FORMAT;
     let mut text = serde_json::to_vec_pretty(&contexts.document)
         .map_err(|error| Report::failure(format!("cannot encode the contexts: {error}")))?;
     text.push(b'\n');
-    let path = folder.join(FILE);
+    let path = dir.join(FILE);
     durable_file::replace(&path, &text, 0o600).map_err(|error| cannot_write(&path, &error))?;
     for bundle in contexts.orphans {
         durable_file::remove(&bundle).map_err(|error| cannot_write(&bundle, &error))?;
@@ -195,18 +217,20 @@ fn bundle_name(context: &str) -> String {
 }
 
 fn parse(path: &Path, bytes: &[u8]) -> Result<Document, Report> {
-    let damaged = |what: String| {
-        Report::failure(format!("{} cannot be used: {what}", path.display()))
-            .hint("correct the file, or move it away and create the contexts again")
-    };
-    let document: Document = serde_json::from_slice(bytes)
-        .map_err(|error| damaged(format!("it is not valid JSON for this version of wardroom: {error}")))?;
-    match document.format {
-        ..=FORMAT => Ok(document),
-        newer => {
-            Err(damaged(format!("it has format {newer}, but this version of wardroom supports only format {FORMAT}")))
-        }
+    let document: Document = serde_json::from_slice(bytes).map_err(|error| {
+        unusable_file_error(path, &format!("it is not valid JSON for this version of wardroom: {error}"))
+    })?;
+    if document.format > FORMAT {
+        let format = document.format;
+        let problem = format!("it has format {format}, but this version of wardroom supports only format {FORMAT}");
+        return Err(unusable_file_error(path, &problem));
     }
+    Ok(document)
+}
+
+fn unusable_file_error(path: &Path, problem: &str) -> Report {
+    Report::failure(format!("{} cannot be used: {problem}", path.display()))
+        .hint("correct the file, or move it away and create the contexts again")
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Chooses the cluster that a command talks to, from options, environment, contexts and local sockets.
 //!
 //! The first of these that is set applies: `--host`, `--context`, `WARDROOM_HOST`, `WARDROOM_CONTEXT`, the current
-//! context. Without any, it is the daemon of this machine, if this user may use its socket, or else the user's embedded
-//! cluster. A daemon that is down still counts, unless the user's own cluster runs. A running demo is only named
-//! in the error, so that no real secret goes into it by surprise.
+//! context. If none is set, wardroom uses the daemon of this machine if this user may use its socket, and otherwise the
+//! user's embedded cluster. A daemon that is down is still chosen, unless the embedded cluster is running. A running
+//! demo is never chosen, only mentioned in the error, so that nobody stores a real secret in it by accident.
 
 use std::ffi::OsString;
 use std::fs::{self, DirEntry};
@@ -17,7 +17,7 @@ use wardroom_ca::Role;
 use wardroom_report::Report;
 use wardroom_view::Capabilities;
 
-use super::context_store::{self, Contexts};
+use super::context_store::{self, Contexts, absolute_path};
 use super::remote;
 use crate::advice::quoted;
 use crate::arguments::Selection;
@@ -27,14 +27,18 @@ const HOST: &str = "WARDROOM_HOST";
 const CONTEXT: &str = "WARDROOM_CONTEXT";
 const BUNDLE: &str = "WARDROOM_BUNDLE";
 
+/// A function that reads an environment variable. Tests pass their own instead of [`environment`].
+// RENAME: EnvLookup
 pub type Variable<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 pub fn environment(name: &str) -> Option<OsString> {
     std::env::var_os(name)
 }
 
+/// The address of a cluster, and how it was selected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterEndpoint {
+    // RENAME: kind
     pub place: EndpointKind,
     /// The name of the context that selected the cluster, if any.
     pub context: Option<String>,
@@ -47,18 +51,19 @@ pub enum EndpointKind {
     /// Managers on other machines, and the operator bundle that authenticates this user.
     Managers { addresses: Vec<String>, bundle: PathBuf },
     /// The embedded cluster of this user in this directory. It may not be running.
+    // RENAME: Embedded
     Own(PathBuf),
     /// A Docker Swarm, reached through the engine of one of its managers.
     Swarm(EngineHost),
 }
 
-/// `wardroom://a:2377 (context prod)`, or `unix:///run/wardroom/wardroom.sock`.
+/// Formats the endpoint as a URL with its context, such as `wardroom://a:2377 (context prod)`.
 impl fmt::Display for ClusterEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.place {
             EndpointKind::Socket(path) => write!(f, "unix://{}", path.display())?,
             EndpointKind::Managers { addresses, .. } => write!(f, "wardroom://{}", addresses.join(","))?,
-            EndpointKind::Own(folder) => write!(f, "unix://{}", folder.join(SOCKET).display())?,
+            EndpointKind::Own(dir) => write!(f, "unix://{}", dir.join(SOCKET).display())?,
             EndpointKind::Swarm(engine) => write!(f, "{engine}")?,
         }
         match &self.context {
@@ -69,6 +74,7 @@ impl fmt::Display for ClusterEndpoint {
 }
 
 impl ClusterEndpoint {
+    /// Chooses the cluster for a command, in the order that the module's documentation describes.
     pub fn choose(selection: &Selection, variable: Variable<'_>) -> Result<Self, Report> {
         Self::choose_with_daemon(selection, variable, Path::new(DAEMON_SOCKET), Path::new(DAEMON_STATE))
     }
@@ -77,18 +83,24 @@ impl ClusterEndpoint {
     fn choose_with_daemon(
         selection: &Selection,
         variable: Variable<'_>,
-        daemon: &Path,
-        state: &Path,
+        daemon_socket: &Path,
+        state_dir: &Path,
     ) -> Result<Self, Report> {
         if let Some(target) = Self::selected(selection, variable)? {
             return Ok(target);
         }
-        let own = own_cluster_dir(variable);
-        let own_runs = || own.as_ref().is_ok_and(|folder| is_listening(&folder.join(SOCKET)));
-        if is_listening(daemon) || (is_down(daemon, state) && !own_runs()) {
-            return Ok(Self::at(EndpointKind::Socket(daemon.to_owned())));
+        let embedded_dir = own_cluster_dir(variable);
+        let daemon = Self::at(EndpointKind::Socket(daemon_socket.to_owned()));
+        if is_listening(daemon_socket) {
+            return Ok(daemon);
         }
-        Ok(Self::at(EndpointKind::Own(own?)))
+        if is_daemon_down(daemon_socket, state_dir) {
+            let is_embedded_running = embedded_dir.as_ref().is_ok_and(|dir| is_listening(&dir.join(SOCKET)));
+            if !is_embedded_running {
+                return Ok(daemon);
+            }
+        }
+        Ok(Self::at(EndpointKind::Own(embedded_dir?)))
     }
 
     /// Chooses the daemon for a command that only the daemon of a machine can execute.
@@ -105,8 +117,8 @@ impl ClusterEndpoint {
         }
     }
 
-    /// Chooses the cluster whose managers on this machine are locked or unlocked. Unlock keys are sent only over the
-    /// managers' own socket.
+    /// Chooses the cluster for `swarm lock` and `swarm unlock`. Remote clusters are refused, because an unlock key is
+    /// sent only over a manager's local socket.
     pub fn local(selection: &Selection, variable: Variable<'_>) -> Result<Self, Report> {
         let target = Self::choose(selection, variable)?;
         match target.place {
@@ -125,7 +137,7 @@ impl ClusterEndpoint {
     pub fn client(&self) -> Result<Client, Report> {
         match &self.place {
             EndpointKind::Socket(path)
-                if path == Path::new(DAEMON_SOCKET) && is_down(path, Path::new(DAEMON_STATE)) =>
+                if path == Path::new(DAEMON_SOCKET) && is_daemon_down(path, Path::new(DAEMON_STATE)) =>
             {
                 Err(Report::failure("this machine belongs to a cluster, but its daemon is down").hint(
                     "start the daemon with `systemctl start wardroom`, or the way you started it before; `journalctl \
@@ -140,41 +152,19 @@ impl ClusterEndpoint {
                 tokio::spawn(wardroom_docker::serve(engine, incoming));
                 Ok(client.with_deadline(wardroom_docker::CALL_TIMEOUT))
             }
-            EndpointKind::Own(folder) => {
-                let socket = folder.join(SOCKET);
-                let demos = running_demos(&std::env::temp_dir());
-                if !demos.is_empty() && !is_listening(&socket) {
-                    return Err(only_demos_run(&demos));
-                }
-                if socket.exists() {
-                    return Ok(Client::unix(socket));
-                }
-                if UnixStream::connect(DAEMON_SOCKET)
-                    .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
-                {
-                    return Err(Report::failure(
-                        "your local cluster is not running, and you have no permission to use this machine's daemon",
-                    )
-                    .hint(
-                        "to start your local cluster, run `wardroom` in another terminal; to use the daemon, use sudo, \
-                         or add the user to the group `wardroom` and log in again",
-                    ));
-                }
-                Err(Report::failure("no cluster is running here").hint(
-                    "start a cluster with `wardroom` or `wardroom demo`, create one on this machine with `wardroom \
-                     daemon` and `wardroom swarm init`, or select another one with --host, --context NAME or \
-                     WARDROOM_HOST (unix://PATH, or docker:///var/run/docker.sock for this machine's Docker Swarm)",
-                ))
-            }
+            EndpointKind::Own(dir) => embedded_client(dir),
         }
     }
 
-    /// The options that select this cluster.
+    /// Returns the command-line options that would select this cluster.
     pub fn selection(&self) -> Selection {
         if self.context.is_some() {
             return Selection { context: self.context.clone(), ..Selection::default() };
         }
-        let bundle = if let EndpointKind::Managers { bundle, .. } = &self.place { Some(bundle.clone()) } else { None };
+        let bundle = match &self.place {
+            EndpointKind::Managers { bundle, .. } => Some(bundle.clone()),
+            _ => None,
+        };
         Selection { host: Some(self.to_string()), context: None, bundle }
     }
 
@@ -186,6 +176,7 @@ impl ClusterEndpoint {
         }
     }
 
+    /// Returns a client of the Docker Engine at this endpoint. Fails unless the endpoint is a Docker Swarm.
     pub fn engine(&self) -> Result<wardroom_engine::Engine, Report> {
         let EndpointKind::Swarm(host) = &self.place else {
             return Err(Report::usage(format!("{self} is not a Docker Swarm"))
@@ -196,59 +187,100 @@ impl ClusterEndpoint {
         })
     }
 
+    /// Returns the cluster of the context with this name. For `default`, it chooses as if no option were given.
+    // RENAME: from_context_name
     pub fn of_name(name: &str, variable: Variable<'_>) -> Result<Self, Report> {
-        of_context(name, variable)?.map_or_else(|| Self::choose(&Selection::default(), variable), Ok)
+        match context_endpoint(name, variable)? {
+            Some(endpoint) => Ok(endpoint),
+            None => Self::choose(&Selection::default(), variable),
+        }
     }
 
-    /// The operator's id and role, from the certificate. `None` on a socket, and if the bundle cannot be read;
-    /// [`Self::client`] reports that error.
+    /// Returns the operator's id and role from the certificate in the bundle. Returns `None` if the endpoint needs no
+    /// bundle, or if the bundle cannot be read, which [`Self::client`] reports.
     pub fn operator(&self) -> Option<(String, Role)> {
         let EndpointKind::Managers { bundle, .. } = &self.place else {
             return None;
         };
-        let identity = remote::identity(&remote::read(bundle).ok()?, bundle).ok()?.identity();
+        let contents = remote::read(bundle).ok()?;
+        let identity = remote::identity(&contents, bundle).ok()?.identity();
         Some((identity.node_id, identity.role))
     }
 
-    fn at(place: EndpointKind) -> Self {
-        Self { place, context: None }
+    fn at(kind: EndpointKind) -> Self {
+        Self { place: kind, context: None }
     }
 
     /// The cluster that options, environment or the current context select, if any does.
     fn selected(selection: &Selection, variable: Variable<'_>) -> Result<Option<Self>, Report> {
-        // An empty variable counts as not set, as in Docker.
-        let text =
-            |name: &str| variable(name).filter(|text| !text.is_empty()).map(|text| text.to_string_lossy().into_owned());
-        let bundle =
-            selection.bundle.clone().or_else(|| variable(BUNDLE).filter(|path| !path.is_empty()).map(PathBuf::from));
+        let bundle = match &selection.bundle {
+            Some(bundle) => Some(bundle.clone()),
+            None => non_empty(variable(BUNDLE)).map(PathBuf::from),
+        };
         if let Some(host) = &selection.host {
-            return named(host, bundle).map(Some);
+            return host_endpoint(host, bundle).map(Some);
         }
-        let host = text(HOST);
-        if selection.bundle.is_some() && host.is_none() {
+
+        let host_variable = non_empty(variable(HOST));
+        if selection.bundle.is_some() && host_variable.is_none() {
             return Err(Report::usage("--bundle requires --host").hint("add --host wardroom://HOST:PORT"));
         }
         if let Some(name) = &selection.context {
-            return of_context(name, variable);
+            return context_endpoint(name, variable);
         }
-        if let Some(host) = host {
-            return named(&host, bundle).map(Some);
+        if let Some(host) = host_variable {
+            return host_endpoint(&host.to_string_lossy(), bundle).map(Some);
         }
-        if let Some(name) = text(CONTEXT) {
-            return of_context(&name, variable);
+        if let Some(name) = non_empty(variable(CONTEXT)) {
+            return context_endpoint(&name.to_string_lossy(), variable);
         }
-        let Some(folder) = context_store::folder(variable) else {
+
+        let Some(dir) = context_store::folder(variable) else {
             return Ok(None);
         };
-        match Contexts::load(&folder)?.current() {
-            Some(name) => of_context(name, variable),
+        match Contexts::load(&dir)?.current() {
+            Some(name) => context_endpoint(name, variable),
             None => Ok(None),
         }
     }
 }
 
-fn named(host: &str, bundle: Option<PathBuf>) -> Result<ClusterEndpoint, Report> {
-    let place = match Host::parse(host).map_err(|error| Report::usage(error.to_string()))? {
+/// Treats an empty environment variable as not set, as Docker does.
+fn non_empty(value: Option<OsString>) -> Option<OsString> {
+    let value = value?;
+    if value.is_empty() { None } else { Some(value) }
+}
+
+/// Returns a client of the embedded cluster in this directory, or an error that says how to start or select a cluster.
+fn embedded_client(dir: &Path) -> Result<Client, Report> {
+    let socket = dir.join(SOCKET);
+    let demos = running_demos(&std::env::temp_dir());
+    if !demos.is_empty() && !is_listening(&socket) {
+        return Err(only_demos_error(&demos));
+    }
+    if socket.exists() {
+        return Ok(Client::unix(socket));
+    }
+
+    if UnixStream::connect(DAEMON_SOCKET).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
+        return Err(Report::failure(
+            "your local cluster is not running, and you have no permission to use this machine's daemon",
+        )
+        .hint(
+            "to start your local cluster, run `wardroom` in another terminal; to use the daemon, use sudo, \
+             or add the user to the group `wardroom` and log in again",
+        ));
+    }
+    Err(Report::failure("no cluster is running here").hint(
+        "start a cluster with `wardroom` or `wardroom demo`, create one on this machine with `wardroom \
+         daemon` and `wardroom swarm init`, or select another one with --host, --context NAME or \
+         WARDROOM_HOST (unix://PATH, or docker:///var/run/docker.sock for this machine's Docker Swarm)",
+    ))
+}
+
+/// Parses a value of `--host` into an endpoint. Managers on other machines also require a bundle.
+fn host_endpoint(host: &str, bundle: Option<PathBuf>) -> Result<ClusterEndpoint, Report> {
+    let kind = match Host::parse(host).map_err(|error| Report::usage(error.to_string()))? {
         Host::Socket(path) => EndpointKind::Socket(path),
         Host::Engine(engine) => EndpointKind::Swarm(engine),
         Host::Managers(addresses) => {
@@ -262,39 +294,46 @@ fn named(host: &str, bundle: Option<PathBuf>) -> Result<ClusterEndpoint, Report>
             EndpointKind::Managers { addresses, bundle }
         }
     };
-    Ok(ClusterEndpoint::at(place))
+    Ok(ClusterEndpoint::at(kind))
 }
 
-/// The cluster of a context; `None` for the cluster of this machine.
-fn of_context(name: &str, variable: Variable<'_>) -> Result<Option<ClusterEndpoint>, Report> {
+/// Returns the endpoint of a saved context, or `None` for the name `default`, which means this machine's cluster.
+fn context_endpoint(name: &str, variable: Variable<'_>) -> Result<Option<ClusterEndpoint>, Report> {
     if name == context_store::DEFAULT {
         return Ok(None);
     }
-    let folder = context_store::folder(variable).ok_or_else(no_config_dir)?;
-    let context = Contexts::load(&folder)?.get(name)?;
-    let cluster = named(&context.host.to_string(), context.bundle)?;
+    let dir = context_store::folder(variable).ok_or_else(no_config_dir)?;
+    let context = Contexts::load(&dir)?.get(name)?;
+    let cluster = host_endpoint(&context.host.to_string(), context.bundle)?;
     Ok(Some(ClusterEndpoint { context: Some(context.name), ..cluster }))
 }
 
+// RENAME: no_config_dir_error
 pub fn no_config_dir() -> Report {
     Report::failure("neither XDG_CONFIG_HOME nor HOME is set, so there is no directory for contexts")
         .hint("set one of these variables")
 }
 
-/// The sockets of this user's demos in the directory for temporary files. Anybody can create a folder with such a name
-/// there, so those of other users do not count.
+/// Returns the sockets of the demos that this user is running in the directory for temporary files.
 pub fn running_demos(temp_dir: &Path) -> Vec<PathBuf> {
-    let is_own_demo = |entry: &DirEntry| {
-        entry.file_name().to_string_lossy().starts_with("wardroom-")
-            && entry.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw())
-    };
-    let demos = fs::read_dir(temp_dir).into_iter().flatten().filter_map(Result::ok).filter(is_own_demo);
-    let mut sockets: Vec<PathBuf> = demos.map(|demo| demo.path().join(SOCKET)).filter(|it| is_listening(it)).collect();
+    let Ok(entries) = fs::read_dir(temp_dir) else { return Vec::new() };
+    let mut sockets: Vec<PathBuf> = entries
+        .filter_map(Result::ok)
+        .filter(is_demo_of_this_user)
+        .map(|demo| demo.path().join(SOCKET))
+        .filter(|socket| is_listening(socket))
+        .collect();
     sockets.sort();
     sockets
 }
 
-fn only_demos_run(sockets: &[PathBuf]) -> Report {
+/// Checks the owner as well as the name, because any user can create a directory that is named like a demo's.
+fn is_demo_of_this_user(entry: &DirEntry) -> bool {
+    entry.file_name().to_string_lossy().starts_with("wardroom-")
+        && entry.metadata().is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw())
+}
+
+fn only_demos_error(sockets: &[PathBuf]) -> Report {
     let hosts: Vec<String> =
         sockets.iter().map(|socket| format!("--host {}", quoted(&format!("unix://{}", socket.display())))).collect();
     Report::failure("no cluster is running here except a temporary demo, which is not for real secrets").hint(format!(
@@ -308,23 +347,23 @@ fn is_listening(socket: &Path) -> bool {
     UnixStream::connect(socket).is_ok()
 }
 
-/// Whether this machine has a daemon that does not run: it has left its socket, or its state. Then no new cluster must
-/// take its place.
-fn is_down(socket: &Path, state: &Path) -> bool {
+/// Whether this machine has a daemon that is not running, as shown by a dead socket or by a membership file in the
+/// state directory. In that case, wardroom must not start a new cluster instead.
+fn is_daemon_down(socket: &Path, state_dir: &Path) -> bool {
     match UnixStream::connect(socket) {
         Ok(_) => false,
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => true,
-        Err(error) => error.kind() == io::ErrorKind::NotFound && state.join(MEMBERSHIP).exists(),
+        Err(error) => error.kind() == io::ErrorKind::NotFound && state_dir.join(MEMBERSHIP).exists(),
     }
 }
 
 /// The directory of the user's embedded cluster: `$XDG_STATE_HOME/wardroom`, or `~/.local/state/wardroom`.
+// RENAME: embedded_cluster_dir
 pub fn own_cluster_dir(variable: Variable<'_>) -> Result<PathBuf, Report> {
-    let absolute = |name: &str| variable(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    if let Some(state) = absolute("XDG_STATE_HOME") {
-        return Ok(state.join("wardroom"));
+    if let Some(state_home) = absolute_path(variable("XDG_STATE_HOME")) {
+        return Ok(state_home.join("wardroom"));
     }
-    if let Some(home) = absolute("HOME") {
+    if let Some(home) = absolute_path(variable("HOME")) {
         return Ok(home.join(Path::new(".local/state/wardroom")));
     }
     Err(Report::failure("neither XDG_STATE_HOME nor HOME is set, so there is no directory for the cluster")

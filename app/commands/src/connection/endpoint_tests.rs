@@ -5,13 +5,13 @@ use wardroom_report::Exit;
 
 use super::*;
 
-/// Chooses on a machine that has the folder of a daemon only if the test makes it.
-fn choose_in(folder: &Path, selection: &Selection, pairs: &[(&str, &str)]) -> Result<ClusterEndpoint, Report> {
+/// Chooses an endpoint on a machine whose daemon, if the test creates one, has its files in `dir`.
+fn choose_in(dir: &Path, selection: &Selection, pairs: &[(&str, &str)]) -> Result<ClusterEndpoint, Report> {
     let variable = |name: &str| {
         let found = pairs.iter().find(|(key, _)| *key == name);
         found.map(|(_, value)| OsString::from(value))
     };
-    ClusterEndpoint::choose_with_daemon(selection, &variable, &folder.join("w.sock"), &folder.join("state"))
+    ClusterEndpoint::choose_with_daemon(selection, &variable, &dir.join("w.sock"), &dir.join("state"))
 }
 
 fn choose(selection: &Selection, pairs: &[(&str, &str)]) -> Result<ClusterEndpoint, Report> {
@@ -46,8 +46,8 @@ fn the_error_for_an_invalid_host_shows_valid_ones() {
 fn options_override_variables_and_variables_override_the_current_context() {
     let config = tempfile::tempdir().unwrap();
     let text = config.path().to_str().unwrap();
-    let folder = config.path().join("wardroom");
-    context_store::change(&folder, |contexts| {
+    let dir = config.path().join("wardroom");
+    context_store::change(&dir, |contexts| {
         for name in ["flag", "variable", "current"] {
             contexts.add(name, &Host::parse(&format!("unix:///{name}")).unwrap(), None)?;
         }
@@ -96,29 +96,29 @@ fn daemon_commands_are_refused_for_clusters_on_other_machines() {
 
 #[test]
 fn a_daemon_that_has_left_its_socket_or_its_state_is_down() {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("w.sock");
-    let state = folder.path().join("state");
-    assert!(!is_down(&socket, &state), "there was never a daemon");
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("w.sock");
+    let state = dir.path().join("state");
+    assert!(!is_daemon_down(&socket, &state), "there was never a daemon");
     let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
-    assert!(!is_down(&socket, &state));
+    assert!(!is_daemon_down(&socket, &state));
     drop(listener);
-    assert!(is_down(&socket, &state), "a killed daemon leaves its socket");
+    assert!(is_daemon_down(&socket, &state), "a killed daemon leaves its socket");
     std::fs::remove_file(&socket).unwrap();
     std::fs::create_dir(&state).unwrap();
     std::fs::write(state.join(MEMBERSHIP), "{}").unwrap();
-    assert!(is_down(&socket, &state), "after a restart of the machine only the state is left");
-    let home = folder.path().to_str().unwrap();
-    let chosen = choose_in(folder.path(), &Selection::default(), &[("HOME", home)]).unwrap();
+    assert!(is_daemon_down(&socket, &state), "after a restart of the machine only the state is left");
+    let home = dir.path().to_str().unwrap();
+    let chosen = choose_in(dir.path(), &Selection::default(), &[("HOME", home)]).unwrap();
     assert_eq!(chosen.place, EndpointKind::Socket(socket), "no new cluster takes its place");
 }
 
 #[test]
 fn only_demos_that_listen_are_named() {
     let temp_dir = tempfile::tempdir().unwrap();
-    let listen = |folder: &str| {
-        fs::create_dir(temp_dir.path().join(folder)).unwrap();
-        std::os::unix::net::UnixListener::bind(temp_dir.path().join(folder).join(SOCKET)).unwrap()
+    let listen = |dir: &str| {
+        fs::create_dir(temp_dir.path().join(dir)).unwrap();
+        std::os::unix::net::UnixListener::bind(temp_dir.path().join(dir).join(SOCKET)).unwrap()
     };
     let _listeners = [listen("wardroom-running"), listen("other")];
     drop(listen("wardroom-killed"));

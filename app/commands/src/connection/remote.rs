@@ -19,8 +19,8 @@ use crate::time;
 
 /// The time after which the next manager is tried in parallel.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(700);
-/// The time for all managers together. A call waits slightly longer for its connection, so that the error can list
-/// every manager.
+/// The time limit for all connection attempts together. A call waits slightly longer for its connection, so that its
+/// error can report the failure of every manager.
 const DEADLINE: Duration = Duration::from_millis(4500);
 
 /// Returns a client of the first manager that answers. Connects on first use; must be called within a runtime.
@@ -34,21 +34,26 @@ pub fn client(managers: &[String], bundle: &Path) -> Result<Client, Report> {
         let managers = Arc::clone(&managers);
         let name = Arc::clone(&name);
         async move {
-            let connected = first(&tls, &managers).await;
-            connected.map_err(|failures| explain(&name, &tls, &failures))
+            let result = connect_to_any(&tls, &managers).await;
+            result.map_err(|failures| combine_failures(&name, &tls, &failures))
         }
     }))
 }
 
 /// Reads a bundle from a file that only its owner can read.
+// RENAME: read_bundle
 pub fn read(path: &Path) -> Result<Bundle, Report> {
     Bundle::read(path).map_err(|error| {
-        let cause = std::error::Error::source(&error).map(|cause| format!(" ({cause})"));
-        Report::failure(format!("{error}{}", cause.unwrap_or_default()))
-            .hint("an administrator creates a bundle with `wardroom operator add`")
+        let message = match std::error::Error::source(&error) {
+            Some(cause) => format!("{error} ({cause})"),
+            None => error.to_string(),
+        };
+        Report::failure(message).hint("an administrator creates a bundle with `wardroom operator add`")
     })
 }
 
+/// Builds the operator's TLS configuration from a bundle. `path` is only used in the error.
+// RENAME: tls_identity
 pub fn identity(bundle: &Bundle, path: &Path) -> Result<NodeTls, Report> {
     NodeTls::new(&bundle.roots_pem, &bundle.certificate_pem, &bundle.key, Arc::new(SystemClock)).map_err(|error| {
         Report::failure(format!("{} cannot be used: {error}", path.display()))
@@ -62,30 +67,30 @@ struct Failure {
     error: HandshakeError,
 }
 
-/// Tries the managers in turn. The next one starts as soon as another has failed or has not answered for
-/// [`ATTEMPT_DELAY`].
-async fn first(tls: &NodeTls, managers: &[String]) -> Result<BufReader<BoxStream>, Vec<Failure>> {
-    let mut waiting = managers.iter();
+/// Returns the first connection that succeeds, or the failures of all managers. The managers are tried in order, and
+/// the next attempt starts as soon as an earlier one has failed or has taken [`ATTEMPT_DELAY`].
+async fn connect_to_any(tls: &NodeTls, managers: &[String]) -> Result<BufReader<BoxStream>, Vec<Failure>> {
+    let mut untried_managers = managers.iter();
     let mut attempts = FuturesUnordered::new();
     let mut failures = Vec::new();
     let deadline = Instant::now() + DEADLINE;
     loop {
-        if let Some(manager) = waiting.next() {
+        if let Some(manager) = untried_managers.next() {
             attempts.push(async move {
-                let connected = timeout_at(deadline, connect(tls, manager)).await;
-                (manager, connected.unwrap_or(Err(HandshakeError::Timeout)))
+                let result = timeout_at(deadline, connect(tls, manager)).await;
+                (manager, result.unwrap_or(Err(HandshakeError::Timeout)))
             });
         } else if attempts.is_empty() {
             return Err(failures);
         }
-        let more = waiting.len() > 0;
+        let has_untried = untried_managers.len() > 0;
         tokio::select! {
             biased;
-            Some((manager, answer)) = attempts.next() => match answer {
+            Some((manager, result)) = attempts.next() => match result {
                 Ok(stream) => return Ok(stream),
                 Err(error) => failures.push(Failure { manager: manager.clone(), error }),
             },
-            () = tokio::time::sleep(ATTEMPT_DELAY), if more => {}
+            () = tokio::time::sleep(ATTEMPT_DELAY), if has_untried => {}
         }
     }
 }
@@ -94,32 +99,41 @@ async fn connect(tls: &NodeTls, manager: &str) -> Result<BufReader<BoxStream>, H
     let stream = TcpNet.connect(manager).await?;
     let stream: BoxStream = Box::new(tls.connect(stream, ExpectPeer::AnyManager).await?);
     let mut stream = BufReader::new(stream);
-    // In TLS 1.3, a manager reports a refused certificate in its first bytes. If it accepts the certificate, it sends
-    // its HTTP/2 settings first.
+    // In TLS 1.3, the handshake succeeds even if the manager refuses the certificate. Only the manager's first bytes
+    // show the result: either an alert, or its HTTP/2 settings.
     if stream.fill_buf().await?.is_empty() {
         return Err(HandshakeError::Stream(io::ErrorKind::UnexpectedEof.into()));
     }
     Ok(stream)
 }
 
-/// The causes of all failures, with a hint for the most serious one.
-fn explain(address: &str, tls: &NodeTls, failures: &[Failure]) -> ConnectFailure {
-    let diagnose = |failure: &Failure| diagnosis(&failure.error, tls.facts().not_after_ms);
-    // An expired certificate is refused by all managers, so it is reported only once.
+/// Combines the causes of all failures into one error, with the hint for the most serious failure.
+fn combine_failures(address: &str, tls: &NodeTls, failures: &[Failure]) -> ConnectFailure {
+    let not_after_ms = tls.facts().not_after_ms;
     let cause = match failures {
-        [only] | [only @ Failure { error: HandshakeError::OwnExpired, .. }, ..] => diagnose(only).cause,
-        all => {
-            let each = all.iter().map(|failure| format!("{}: {}", failure.manager, diagnose(failure).cause));
-            each.collect::<Vec<_>>().join("; ")
+        // An expired certificate fails with all managers alike, so it is reported only once.
+        [only] | [only @ Failure { error: HandshakeError::OwnExpired, .. }, ..] => {
+            diagnose(&only.error, not_after_ms).cause
+        }
+        _ => {
+            let causes: Vec<String> = failures
+                .iter()
+                .map(|failure| format!("{}: {}", failure.manager, diagnose(&failure.error, not_after_ms).cause))
+                .collect();
+            causes.join("; ")
         }
     };
-    let most_serious = failures.iter().map(diagnose).max_by_key(|diagnosis| diagnosis.stage);
-    let hint = most_serious.map_or("specify the address of a manager", |diagnosis| diagnosis.hint).to_owned();
+
+    let diagnoses = failures.iter().map(|failure| diagnose(&failure.error, not_after_ms));
+    let hint = match diagnoses.max_by_key(|diagnosis| diagnosis.stage) {
+        Some(most_serious) => most_serious.hint.to_owned(),
+        None => "specify the address of a manager".to_owned(),
+    };
     let is_denied = failures.iter().any(|failure| matches!(failure.error, HandshakeError::ToldRefused));
     ConnectFailure { address: address.to_owned(), cause, hint, is_denied }
 }
 
-/// What has failed, from the least to the most serious.
+/// The stage at which a connection has failed, ordered from the least to the most serious.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Connection,
@@ -138,14 +152,15 @@ struct Diagnosis {
 const EXPIRED: &str = "check this machine's clock; if it is correct, ask an administrator to renew the operator";
 const NO_MANAGER: &str = "check that the address is a manager's TLS port";
 
-fn diagnosis(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
+/// Describes a failed connection attempt. `not_after_ms` is the expiry date of the operator's certificate.
+fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
     match error {
         HandshakeError::OwnExpired => Diagnosis {
             stage: Stage::Validity,
             cause: format!("your certificate expired at {}", time::rfc3339(not_after_ms)),
             hint: EXPIRED,
         },
-        // TLS has one alert for both causes. By this machine's clock, the certificate has not expired.
+        // TLS uses the same alert for "expired" and "not valid yet". By this machine's clock it has not expired.
         HandshakeError::RefusedAsExpired => Diagnosis {
             stage: Stage::Validity,
             cause: "according to the manager's clock, your certificate is not valid yet or has expired".to_owned(),

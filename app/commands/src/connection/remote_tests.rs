@@ -60,8 +60,8 @@ async fn refused_port() -> String {
 }
 
 async fn why(tls: &NodeTls, managers: &[String]) -> ConnectFailure {
-    let failures = first(tls, managers).await.err().expect("no manager should answer");
-    explain("wardroom://x", tls, &failures)
+    let failures = connect_to_any(tls, managers).await.err().expect("no manager should answer");
+    combine_failures("wardroom://x", tls, &failures)
 }
 
 #[tokio::test]
@@ -73,7 +73,7 @@ async fn the_first_manager_that_answers_is_used() {
         unreachable.local_addr().unwrap().to_string(),
         serve(cluster.tls("m1", Role::Manager, Duration::ZERO)).await,
     ];
-    let stream = first(&cluster.operator(), &managers).await.ok().unwrap();
+    let stream = connect_to_any(&cluster.operator(), &managers).await.ok().unwrap();
     assert_eq!(stream.buffer(), b"hello");
 }
 
@@ -107,7 +107,7 @@ async fn the_managers_reason_for_refusing_a_certificate_is_reported() {
 #[test]
 fn a_refused_operator_gets_its_own_error() {
     let refused = Failure { manager: "m1".into(), error: HandshakeError::ToldRefused };
-    let failure = explain("m1", &Cluster::new(1).operator(), &[refused]);
+    let failure = combine_failures("m1", &Cluster::new(1).operator(), &[refused]);
     assert!(failure.cause.contains("does not accept this certificate: this operator was removed"), "{failure}");
     assert_eq!(Report::from(wardroom_api::CallError::from(failure)).exit, wardroom_report::Exit::Permission);
 }

@@ -9,7 +9,7 @@ use super::Input;
 use crate::output::Output;
 use crate::secret_value::{Addition, additions, placeholder_note};
 
-/// The smallest length of a config's data that is refused, 1,000 KiB as in Docker.
+/// The data of a config must be shorter than this, which is Docker's limit of 1,000 KiB.
 const TOO_LONG: usize = 1_024_000;
 
 /// Reads the data of a config. It is not secret, and can be larger than a secret.

@@ -4,75 +4,92 @@
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-/// The prefix of one kind of code, and the number of characters after it.
+/// The format of one kind of code: an unlock key, a share or a join token.
 pub struct Code {
-    begins: &'static [u8],
-    follow: usize,
+    prefix: &'static [u8],
+    /// The number of characters after the prefix.
+    body_length: usize,
 }
 
-pub const UNLOCK: &[Code] = &[Code { begins: b"SWMKEY-1-", follow: 43 }, Code { begins: b"SWMSHARE-1-", follow: 67 }];
-pub const JOIN_TOKEN: &[Code] = &[Code { begins: b"SWMTKN-1-", follow: 76 }];
+pub const UNLOCK: &[Code] =
+    &[Code { prefix: b"SWMKEY-1-", body_length: 43 }, Code { prefix: b"SWMSHARE-1-", body_length: 67 }];
+pub const JOIN_TOKEN: &[Code] = &[Code { prefix: b"SWMTKN-1-", body_length: 76 }];
 
 #[derive(Default)]
 pub struct Extracted {
     pub codes: Vec<SecretBytes>,
-    /// Where a code begins that the text does not complete.
+    /// The start of the last code, if the text ends in the middle of it.
     pub unfinished_at: Option<usize>,
 }
 
-/// Finds all codes of these kinds, in their order. Line ends, blanks and byte order marks within a code are skipped,
-/// because editors and mail programs insert them.
+/// Finds all codes of these kinds, in the order in which they appear. Line breaks, spaces and byte order marks within a
+/// code are skipped, because editors and mail programs insert them.
 pub fn find(text: &[u8], kinds: &[Code]) -> Extracted {
-    let mut found = Extracted::default();
-    let mut at = 0;
-    while at < text.len() {
-        let matched = kinds.iter().map(|kind| read(&text[at..], kind));
-        let rank = |one: &Match| (matches!(one, Match::Whole(..)), matches!(one, Match::Unfinished));
-        match matched.max_by_key(rank) {
-            Some(Match::Whole(code, length)) => {
-                found.codes.push(code);
-                at += length;
+    let mut extracted = Extracted::default();
+    let mut position = 0;
+    while position < text.len() {
+        let matches = kinds.iter().map(|kind| match_at_start(&text[position..], kind));
+        match matches.max_by_key(Match::rank) {
+            Some(Match::Complete { code, bytes_read }) => {
+                extracted.codes.push(code);
+                position += bytes_read;
             }
             Some(Match::Unfinished) => {
-                found.unfinished_at = Some(at);
-                return found;
+                extracted.unfinished_at = Some(position);
+                break;
             }
-            _ => at += 1,
+            Some(Match::Mismatch) | None => position += 1,
         }
     }
-    found
+    extracted
 }
 
 enum Match {
-    Whole(SecretBytes, usize),
+    Complete {
+        code: SecretBytes,
+        bytes_read: usize,
+    },
+    /// The prefix matches, but the text ends before the code does.
     Unfinished,
-    Other,
+    Mismatch,
 }
 
-fn read(text: &[u8], kind: &Code) -> Match {
-    let length = kind.begins.len() + kind.follow;
-    let mut code = Zeroizing::new(Vec::new());
-    if text.first() != kind.begins.first() {
-        return Match::Other;
+impl Match {
+    /// Ranks the matches of several kinds at one position. The highest one is used.
+    fn rank(&self) -> u8 {
+        match self {
+            Self::Complete { .. } => 2,
+            Self::Unfinished => 1,
+            Self::Mismatch => 0,
+        }
     }
-    for (at, &byte) in text.iter().enumerate() {
-        let is_between = byte.is_ascii_whitespace() || byte == 0 || !byte.is_ascii();
-        if is_between {
+}
+
+/// Tries to read a code of this kind at the start of the text.
+fn match_at_start(text: &[u8], kind: &Code) -> Match {
+    if text.first() != kind.prefix.first() {
+        return Match::Mismatch;
+    }
+    let length = kind.prefix.len() + kind.body_length;
+    let mut code = Zeroizing::new(Vec::new());
+    for (index, &byte) in text.iter().enumerate() {
+        let is_filler = byte.is_ascii_whitespace() || byte == 0 || !byte.is_ascii();
+        if is_filler {
             continue;
         }
-        let fits = match kind.begins.get(code.len()) {
+        let is_valid = match kind.prefix.get(code.len()) {
             Some(&expected) => byte == expected,
             None => byte.is_ascii_alphanumeric() || b"+/-_".contains(&byte),
         };
-        if !fits {
-            return Match::Other;
+        if !is_valid {
+            return Match::Mismatch;
         }
         code.push(byte);
         if code.len() == length {
-            return Match::Whole(SecretBytes::new(std::mem::take(&mut *code)), at + 1);
+            return Match::Complete { code: SecretBytes::new(std::mem::take(&mut *code)), bytes_read: index + 1 };
         }
     }
-    if code.len() >= kind.begins.len() { Match::Unfinished } else { Match::Other }
+    if code.len() >= kind.prefix.len() { Match::Unfinished } else { Match::Mismatch }
 }
 
 #[cfg(test)]

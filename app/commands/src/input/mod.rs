@@ -19,13 +19,13 @@ use crate::limited_read;
 pub enum Input {
     /// The standard input of this process.
     Standard,
-    /// The hidden field of a form in the console, whose terminal no command may read. `None` if the form has no such
-    /// field, or while the plan is made.
+    /// The content of the hidden field of a console form, because a command must not read from the console's terminal.
+    /// `None` if the form has no such field, or while the plan is being made.
     Form(Option<Confidential>),
 }
 
 impl Input {
-    /// Reads a file, or this input for `-`: at most one byte more than the limit.
+    /// Reads a file, or this input for `-`. Reads at most `limit + 1` bytes, so that the caller can detect an excess.
     pub fn read(&self, path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
         match self {
             Self::Form(Some(typed)) if is_dash(path) => limited_read::take(typed.bytes.as_slice(), limit),
@@ -42,7 +42,7 @@ impl Input {
         matches!(self, Self::Standard) && io::stdin().is_terminal()
     }
 
-    /// Whether the path stands for something that a person has yet to type. Nobody types a value for a plan.
+    /// Whether the path is `-` and the user has yet to type the input. Nobody is asked to type a value for a plan.
     pub fn is_typed_later(&self, path: &Path) -> bool {
         is_dash(path) && (self.is_terminal() || matches!(self, Self::Form(None)))
     }

@@ -14,29 +14,29 @@ use super::Input;
 /// The longest line that can be typed on a terminal.
 const LINE_BYTES_MAX: usize = 1024;
 
-/// Reads a file, or standard input for `-`, and removes the line end. More than `limit` bytes are refused.
+/// Reads a file, or standard input for `-`, and removes the trailing newline. More than `limit` bytes are an error.
 pub fn from_file(path: &Path, limit: usize, input: &Input) -> Result<SecretBytes, Report> {
     let is_stdin = path.as_os_str() == "-";
-    let shown = if is_stdin { "standard input".to_owned() } else { super::secret_value::shown(path) };
+    let origin = if is_stdin { "standard input".to_owned() } else { super::secret_value::display_path(path) };
     if is_stdin && input.is_terminal() {
         return Err(Report::usage("standard input is a terminal, which would show the typed text")
             .hint("pipe the text in, specify a file, or omit the option to be prompted"));
     }
-    let unreadable = |error: io::Error| {
-        Report::failure(format!("cannot read {shown}: {error}")).hint("check the path and its permissions")
-    };
-    let bytes = input.read(path, limit).map_err(unreadable)?;
+
+    let bytes = input.read(path, limit).map_err(|error| {
+        Report::failure(format!("cannot read {origin}: {error}")).hint("check the path and its permissions")
+    })?;
     if bytes.len() > limit {
         return Err(
-            Report::usage(format!("{shown} contains more than {limit} bytes")).hint("check that it is the right file")
+            Report::usage(format!("{origin} contains more than {limit} bytes")).hint("check that it is the right file")
         );
     }
     let text = saved_text(&bytes)
-        .ok_or_else(|| Report::failure(format!("{shown} contains invalid UTF-16")).hint("save it as UTF-8"))?;
+        .ok_or_else(|| Report::failure(format!("{origin} contains invalid UTF-16")).hint("save it as UTF-8"))?;
     Ok(wardroom_sources::trimmed(&text))
 }
 
-/// Prompts for one line on the terminal; `hint` is the hint if there is no terminal. Pasted text with several lines,
+/// Prompts for one line on the terminal, without echo. `hint` is added to any error. Pasted text with several lines,
 /// such as a key, is refused, because its first line alone is useless.
 pub fn ask(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes, Report> {
     match input {
@@ -44,43 +44,51 @@ pub fn ask(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes, Repor
         Input::Form(Some(typed)) => return Ok(SecretBytes::new(typed.bytes.clone())),
         Input::Form(None) => return Err(Report::usage("this command prompts for hidden input").hint(hint)),
     }
-    let (typed, has_more) = typed(prompt, hint)?;
-    if has_more {
+    let answer = prompt_on_terminal(prompt, hint)?;
+    if answer.has_more_lines {
         return Err(Report::usage("only one line is accepted here, but several were pasted").hint(hint));
     }
-    typed.ok_or_else(|| Report::failure("cancelled; nothing was changed").hint(hint))
+    answer.line.ok_or_else(|| Report::failure("cancelled; nothing was changed").hint(hint))
 }
 
 /// Like [`ask`], but returns `None` for control-D or control-C, which end the input if several lines are expected.
 pub fn ask_or_end(prompt: &str, hint: &str) -> Result<Option<SecretBytes>, Report> {
-    typed(prompt, hint).map(|(typed, _)| typed)
+    Ok(prompt_on_terminal(prompt, hint)?.line)
 }
 
-/// Also returns whether more text was pasted after the line.
-fn typed(prompt: &str, hint: &str) -> Result<(Option<SecretBytes>, bool), Report> {
-    let stdin = io::stdin();
-    if !stdin.is_terminal() || !io::stderr().is_terminal() {
+/// What the user has entered at a prompt.
+struct Answer {
+    /// `None` if the user has cancelled the prompt.
+    line: Option<SecretBytes>,
+    /// Whether more text was pasted after the line. That text has been discarded.
+    has_more_lines: bool,
+}
+
+/// Writes the prompt to standard error, and reads one line from the terminal without echo.
+fn prompt_on_terminal(prompt: &str, hint: &str) -> Result<Answer, Report> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Err(Report::usage("cannot prompt for input: standard input is not a terminal").hint(hint));
     }
-    let terminal = |error: io::Error| Report::failure(format!("cannot use the terminal: {error}")).hint(hint);
-    let mut notes = io::stderr();
-    let (typed, has_more) = {
-        // Echo is turned off before the prompt appears, so that an early answer is neither shown nor lost.
-        let unreachable = NoEcho::begin().map_err(terminal)?;
-        notes.write_all(prompt.as_bytes()).map_err(terminal)?;
-        notes.flush().map_err(terminal)?;
-        let line = read_line();
-        (line, unreachable.take_rest())
-    };
-    writeln!(notes).map_err(terminal)?;
-    match typed.map_err(terminal)? {
-        Typed::Line(line) => Ok((Some(line), has_more)),
-        Typed::Cancelled => Ok((None, false)),
+    let terminal_error = |error: io::Error| Report::failure(format!("cannot use the terminal: {error}")).hint(hint);
+    let mut stderr = io::stderr();
+
+    // Echo is turned off before the prompt appears, so that an early answer is neither shown nor lost.
+    let no_echo = NoEcho::begin().map_err(terminal_error)?;
+    stderr.write_all(prompt.as_bytes()).map_err(terminal_error)?;
+    stderr.flush().map_err(terminal_error)?;
+    let typed = read_line();
+    let has_more_lines = no_echo.discard_pending_input();
+    drop(no_echo);
+
+    writeln!(stderr).map_err(terminal_error)?;
+    match typed.map_err(terminal_error)? {
+        Typed::Line(line) => Ok(Answer { line: Some(line), has_more_lines }),
+        Typed::Cancelled => Ok(Answer { line: None, has_more_lines: false }),
         Typed::TooLong => Err(Report::usage(format!("the line is longer than {LINE_BYTES_MAX} bytes")).hint(hint)),
     }
 }
 
-/// Prompts twice, for values that a typing error would lose.
+/// Prompts twice and compares the answers, because the user cannot see a typing error in hidden input.
 pub fn ask_twice(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes, Report> {
     let first = ask(prompt, hint, input)?;
     if first.is_empty() {
@@ -93,48 +101,49 @@ pub fn ask_twice(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes,
     Err(Report::usage("the two entries do not match").hint("run the command again"))
 }
 
-/// A terminal without echo that passes all keys to this program, also control-C, which would otherwise end it in
-/// between. Dropping it restores the previous settings.
+/// Turns off the terminal's echo until it is dropped. It also passes control-C to this program as a normal key, because
+/// the signal would end the program before it has restored the terminal.
 struct NoEcho {
-    before: Termios,
-    unreachable: Termios,
+    original_settings: Termios,
+    no_echo_settings: Termios,
 }
 
 impl NoEcho {
     fn begin() -> io::Result<Self> {
-        let before = tcgetattr(io::stdin())?;
-        let mut unreachable = before.clone();
-        unreachable.local_modes -= LocalModes::ECHO | LocalModes::ECHONL | LocalModes::ICANON | LocalModes::ISIG;
-        unreachable.special_codes[SpecialCodeIndex::VMIN] = 1;
-        unreachable.special_codes[SpecialCodeIndex::VTIME] = 0;
-        tcsetattr(io::stdin(), OptionalActions::Flush, &unreachable)?;
-        Ok(Self { before, unreachable })
+        let original_settings = tcgetattr(io::stdin())?;
+        let mut settings = original_settings.clone();
+        settings.local_modes -= LocalModes::ECHO | LocalModes::ECHONL | LocalModes::ICANON | LocalModes::ISIG;
+        settings.special_codes[SpecialCodeIndex::VMIN] = 1;
+        settings.special_codes[SpecialCodeIndex::VTIME] = 0;
+        tcsetattr(io::stdin(), OptionalActions::Flush, &settings)?;
+        Ok(Self { original_settings, no_echo_settings: settings })
     }
 
     /// Discards text that was pasted after the line, because the shell would run it and store it in its history.
     /// Returns whether the text was more than white space.
-    fn take_rest(&self) -> bool {
-        // A read returns after 0.1 s without a key.
-        let mut soon = self.unreachable.clone();
-        soon.special_codes[SpecialCodeIndex::VMIN] = 0;
-        soon.special_codes[SpecialCodeIndex::VTIME] = 1;
-        let mut rest = [0_u8; 256];
-        let mut has_more = false;
-        if tcsetattr(io::stdin(), OptionalActions::Now, &soon).is_err() {
+    fn discard_pending_input(&self) -> bool {
+        // With these settings, a read returns nothing after 0.1 s without input.
+        let mut settings = self.no_echo_settings.clone();
+        settings.special_codes[SpecialCodeIndex::VMIN] = 0;
+        settings.special_codes[SpecialCodeIndex::VTIME] = 1;
+        if tcsetattr(io::stdin(), OptionalActions::Now, &settings).is_err() {
             return false;
         }
-        while let Ok(count @ 1..) = rustix::io::read(io::stdin(), &mut rest) {
-            has_more |= !rest[..count].trim_ascii().is_empty();
-            rest.zeroize();
+
+        let mut buffer = [0_u8; 256];
+        let mut has_text = false;
+        while let Ok(count @ 1..) = rustix::io::read(io::stdin(), &mut buffer) {
+            has_text |= !buffer[..count].trim_ascii().is_empty();
+            buffer.zeroize();
         }
-        has_more
+        has_text
     }
 }
 
 impl Drop for NoEcho {
     fn drop(&mut self) {
         // Ignore errors: the terminal may be closed.
-        let _ = tcsetattr(io::stdin(), OptionalActions::Flush, &self.before);
+        let _ = tcsetattr(io::stdin(), OptionalActions::Flush, &self.original_settings);
     }
 }
 
@@ -144,34 +153,36 @@ enum Typed {
     TooLong,
 }
 
-/// Reads single bytes without the buffer of the standard library, because that buffer is not wiped.
+/// Reads a line from standard input byte by byte. It bypasses the standard library's buffer, which is never wiped.
 fn read_line() -> io::Result<Typed> {
     let mut line = Line::default();
     let mut byte = [0u8];
     loop {
-        let ended = match rustix::io::read(io::stdin(), &mut byte) {
+        let result = match rustix::io::read(io::stdin(), &mut byte) {
             Ok(0) => Some(Typed::Cancelled),
-            Ok(_) => line.take(byte[0]),
+            Ok(_) => line.handle_byte(byte[0]),
             Err(rustix::io::Errno::INTR) => None,
             Err(error) => return Err(error.into()),
         };
         byte.zeroize();
-        if let Some(typed) = ended {
+        if let Some(typed) = result {
             return Ok(typed);
         }
     }
 }
 
+/// A line that is being typed.
 #[derive(Default)]
 struct Line(Zeroizing<Vec<u8>>);
 
 impl Line {
-    fn take(&mut self, byte: u8) -> Option<Typed> {
+    /// Applies one typed byte to the line. Returns the result if the byte ends the input.
+    fn handle_byte(&mut self, byte: u8) -> Option<Typed> {
         match byte {
             b'\r' | b'\n' => return Some(Typed::Line(SecretBytes::new(std::mem::take(&mut *self.0)))),
             0x03 | 0x04 => return Some(Typed::Cancelled), // control-C, control-D
             0x15 => self.0.zeroize(),                     // control-U
-            0x08 | 0x7f => self.erase_character(),
+            0x08 | 0x7f => self.erase_character(),        // backspace, delete
             _ if self.0.len() == LINE_BYTES_MAX => return Some(Typed::TooLong),
             byte => self.0.push(byte),
         }
@@ -181,7 +192,8 @@ impl Line {
     /// Removes the last character, which may have several bytes.
     fn erase_character(&mut self) {
         while let Some(byte) = self.0.pop() {
-            if byte & 0xc0 != 0x80 {
+            let is_utf8_continuation = byte & 0xc0 == 0x80;
+            if !is_utf8_continuation {
                 return;
             }
         }
@@ -199,7 +211,7 @@ mod tests {
     fn typed(keys: &str) -> Option<String> {
         let mut line = Line::default();
         for byte in keys.bytes() {
-            match line.take(byte) {
+            match line.handle_byte(byte) {
                 Some(Typed::Line(line)) => return String::from_utf8(line.expose().to_vec()).ok(),
                 Some(_) => return None,
                 None => {}

@@ -22,6 +22,7 @@ use crate::time;
 const NO_ARGUMENT: &str =
     "check the path; a value cannot be passed as an argument, so use a file, or - for standard input";
 
+/// Reads the value that the arguments of a command specify, and prints notes about likely mistakes in it.
 pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value, Report> {
     if let Some(length) = source.generate {
         return Ok(v1::Value::generated(length));
@@ -39,11 +40,16 @@ pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value
         }
         return Ok(v1::Value::from_bytes(typed.expose().to_vec()));
     }
-    let (bytes, origin) = open(path, input)?;
+
+    let (bytes, origin) = read_file(path, input)?;
     let value = checked(bytes, &origin)?;
-    // The form has warned of them while the value was typed.
-    if !matches!(input, Input::Form(_)) || path.as_os_str() != "-" {
-        for note in addition_notes(value.expose(), source.trim).into_iter().chain(placeholder_note(value.expose())) {
+    // A console form has already shown these notes while the value was typed.
+    let is_from_form = matches!(input, Input::Form(_)) && path.as_os_str() == "-";
+    if !is_from_form {
+        for note in addition_notes(value.expose(), source.trim) {
+            output.note(&note);
+        }
+        if let Some(note) = placeholder_note(value.expose()) {
             output.note(&note);
         }
     }
@@ -51,62 +57,68 @@ pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value
     Ok(v1::Value::from_bytes(value.expose().to_vec()))
 }
 
-/// Warns of a certificate that programs will not accept, and says what becomes of its date.
+/// If the value contains a certificate, warns of problems with it and explains how its expiry date is treated.
 pub fn note_certificate(value: &v1::Value, capabilities: Capabilities, output: &Output) {
     let Some(v1::value::Source::Bytes(bytes)) = &value.source else { return };
     for warning in certificate_warnings(bytes, time::now_ms()) {
-        output.warn(&format!("{}", sanitize(&warning)));
+        output.warn(&sanitize(&warning));
     }
     if capabilities.has_expiry_dates {
         if let Some(note) = date_note(bytes) {
-            output.note(&format!("{}", sanitize(&note)));
+            output.note(&sanitize(&note));
         }
     } else if ForeignCertificate::of(bytes).is_some() {
-        let lack = wardroom_api::not_on_docker_swarm("expiry dates");
-        output.note(&format!("you will not be warned before this certificate expires: {lack}"));
+        let reason = wardroom_api::not_on_docker_swarm("expiry dates");
+        output.note(&format!("you will not be warned before this certificate expires: {reason}"));
     }
 }
 
 /// Reads a file unchanged. Also returns what [`additions`] finds in it.
+// RENAME: from_file
 pub fn of_file(path: &Path, input: &Input) -> Result<(v1::Value, Vec<Addition>), Report> {
-    let (bytes, shown) = open(path, input)?;
-    whole(bytes, &shown)
+    let (bytes, origin) = read_file(path, input)?;
+    value_with_additions(bytes, &origin)
 }
 
 /// Reads an environment variable that a compose file names.
+// RENAME: from_variable
 pub fn of_variable(name: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
     let value = std::env::var_os(name).ok_or_else(|| {
         Report::failure(format!("the variable {name} is not set"))
             .hint("export the variable, or put the value in a file")
     })?;
-    whole(Zeroizing::new(value.into_encoded_bytes()), name)
+    value_with_additions(Zeroizing::new(value.into_encoded_bytes()), name)
 }
 
-fn whole(bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
+/// Checks the bytes and returns them unchanged as a value, with what [`additions`] finds in them.
+fn value_with_additions(bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
     let value = checked(bytes, origin)?;
     Ok((v1::Value::from_bytes(value.expose().to_vec()), additions(value.expose())))
 }
 
-fn open(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String), Report> {
-    let shown = if path.as_os_str() == "-" { "STDIN".to_owned() } else { shown(path) };
-    match input.read(path, TOO_LONG) {
-        Ok(bytes) => Ok((bytes, shown)),
-        Err(error) => Err(match error.kind() {
-            io::ErrorKind::NotFound => {
-                Report::failure(format!("open {shown}: no such file or directory")).hint(NO_ARGUMENT)
-            }
-            io::ErrorKind::IsADirectory => {
-                Report::failure(format!("read {shown}: is a directory")).hint("specify a file that contains the value")
-            }
-            _ => Report::failure(format!("error reading from {shown}: {error}"))
-                .hint("check the file's permissions, then run the command again"),
-        }),
+/// Reads a file, or the input for `-`. Returns the bytes and the name under which messages refer to the file.
+fn read_file(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String), Report> {
+    let origin = if path.as_os_str() == "-" { "STDIN".to_owned() } else { display_path(path) };
+    let bytes = input.read(path, TOO_LONG).map_err(|error| read_error(&origin, &error))?;
+    Ok((bytes, origin))
+}
+
+fn read_error(origin: &str, error: &io::Error) -> Report {
+    match error.kind() {
+        io::ErrorKind::NotFound => {
+            Report::failure(format!("open {origin}: no such file or directory")).hint(NO_ARGUMENT)
+        }
+        io::ErrorKind::IsADirectory => {
+            Report::failure(format!("read {origin}: is a directory")).hint("specify a file that contains the value")
+        }
+        _ => Report::failure(format!("error reading from {origin}: {error}"))
+            .hint("check the file's permissions, then run the command again"),
     }
 }
 
-/// The path for error messages. A word that does not look like a path is hidden, because it may be a value that was
-/// typed in the wrong place.
-pub(super) fn shown(path: &Path) -> String {
+/// Formats a path for an error message. An argument that does not look like a path is hidden, because it may be a
+/// secret value that was typed instead of a file name.
+pub(super) fn display_path(path: &Path) -> String {
     let text = path.to_string_lossy();
     let has_extension = path.extension().is_some_and(|extension| extension.len() <= 5);
     let is_in_directory = path.parent().is_some_and(|parent| parent != Path::new("/") && parent.is_dir());
@@ -119,17 +131,18 @@ pub(super) fn shown(path: &Path) -> String {
     }
 }
 
+/// Returns a note for each newline or encoding that an editor has added to the value. `trim` is the option `--trim`.
 fn addition_notes(value: &[u8], trim: bool) -> Vec<String> {
-    let kept = format!("(stored as is, {} bytes); use --trim to", value.len());
+    let trim_advice = format!("(stored as is, {} bytes); use --trim to", value.len());
     let mut notes = Vec::new();
     for addition in additions(value) {
         match addition {
             Addition::Newline if trim => {}
-            Addition::Newline => notes.push(format!("{addition} {kept} strip it")),
+            Addition::Newline => notes.push(format!("{addition} {trim_advice} strip it")),
             _ if trim && saved_text(value).is_some() => {
                 notes.push(format!("{addition}; it was converted to plain UTF-8"));
             }
-            _ => notes.push(format!("{addition} {kept} convert it to plain UTF-8")),
+            _ => notes.push(format!("{addition} {trim_advice} convert it to plain UTF-8")),
         }
     }
     notes
@@ -146,10 +159,10 @@ mod tests {
     #[test]
     fn an_argument_that_may_be_a_value_is_not_shown() {
         for value in ["hunter2", "Zq8v/T2mBx4Kd==", "/q8vT2mBx4Kd"] {
-            assert!(shown(Path::new(value)).contains("hidden"), "{value}");
+            assert!(display_path(Path::new(value)).contains("hidden"), "{value}");
         }
         for path in ["key.pem", "keys/missing", "/etc/Missing", "./Missing"] {
-            assert_eq!(shown(Path::new(path)), path);
+            assert_eq!(display_path(Path::new(path)), path);
         }
     }
 

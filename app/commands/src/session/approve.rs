@@ -11,14 +11,15 @@ use wardroom_view::copies;
 use super::{Calls, Session};
 use crate::output::{Ask, Plan, ReviewedCluster};
 
-/// The objects that the text of a rotation's plan needs.
+/// The kinds of objects that are needed to describe the plan of a rotation.
 const ROTATION_KINDS: &[Kind] =
     &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::FileRecord, Kind::Rotation];
 
-/// The copies of values, the backups and the audit records. The view has only the secrets that need attention.
+/// The data from which a plan determines where a value will remain: its copies, the backups and the audit records.
 pub struct Evidence {
+    /// The cluster, with only those secrets that need attention.
     pub view: ClusterView,
-    /// The error says why they cannot be read, which must not prevent a revocation.
+    /// The audit records, or why they cannot be read. Such an error must not prevent a revocation.
     pub records: Result<Vec<v1::AuditRecord>, Report>,
 }
 
@@ -32,23 +33,23 @@ impl Session {
         self.output.frontend.needs_plan(ask)
     }
 
-    /// Whether somebody will read the plan. The console makes it a second time, only to compare its basis.
+    /// Whether the user will see the plan. That is not so in the console's second run, which only compares its basis.
     pub fn shows_plan(&self, ask: Ask) -> Result<bool, Report> {
         Ok(self.needs_plan(ask)? && (self.only_plans() || !self.output.frontend.follows_changes()))
     }
 
-    /// Fails before any work if a change that always needs a confirmation cannot get one.
+    /// Fails if the user cannot be prompted for a required confirmation. Commands call this before they do any work.
     pub fn check_confirmable(&self) -> Result<(), Report> {
         self.needs_plan(Ask::Always).map(drop)
     }
 
-    /// Whether the command only makes a plan, and the path stands for something that a person would have to type.
+    /// Whether the command only makes a plan, and the path stands for input that the user would have to type.
     pub fn is_typed_later(&self, path: &Path) -> bool {
         self.only_plans() && self.input.is_typed_later(path)
     }
 
-    /// Returns whether to make the change that consists of these calls. They are rehearsed and `plan` is awaited only
-    /// if somebody will see it.
+    /// Returns whether to make the change that consists of these calls. If the front end needs a plan, the managers
+    /// rehearse the calls, and `plan` is then awaited and reviewed. Otherwise the change is approved at once.
     pub async fn approve(
         &self,
         ask: Ask,
@@ -60,16 +61,18 @@ impl Session {
         }
         let plan = Box::pin(plan);
         let plan = match self.rehearse(calls).await {
-            Ok(false) => plan.await?,
-            Ok(true) => {
+            Ok(is_fully_checked) => {
                 let mut plan = plan.await?;
-                plan.accept();
+                if is_fully_checked {
+                    plan.accept();
+                }
                 plan
             }
-            // The plan may refuse for the same reason, and say more: what is in the way, or a similar name.
+            // If the plan refuses the change for the same reason, prefer it to the managers' error. It has more detail,
+            // such as what is in the way or a similar name.
             Err(refusal) if matches!(refusal.exit, Exit::Conflict | Exit::NotFound) => match plan.await {
                 Ok(plan) if !plan.effects.runnable && refusal.exit == Exit::Conflict => plan,
-                Err(own) if own.exit == refusal.exit => return Err(own),
+                Err(plan_error) if plan_error.exit == refusal.exit => return Err(plan_error),
                 _ => return Err(refusal),
             },
             Err(refusal) => return Err(refusal),
@@ -77,13 +80,13 @@ impl Session {
         self.review(plan).await
     }
 
-    /// Like [`Self::approve`], for a command that has the managers check its many calls itself.
+    /// Like [`Self::approve`], but without a rehearsal, for a command that has the managers check its calls itself.
     pub async fn approve_plan(&self, ask: Ask, plan: Plan) -> Result<bool, Report> {
         self.approve(ask, Calls::default().partial(), async { Ok(plan) }).await
     }
 
-    /// Like [`Self::approve`], for a request whose effects the leader plans. Binds the request to them, so that the
-    /// leader refuses it if they are outdated.
+    /// Like [`Self::approve`], for a request whose effects the leader computes. The basis of that plan is stored in the
+    /// request, so that the leader refuses the request if the plan has become outdated.
     pub async fn approve_request<M>(&self, ask: Ask, request: &mut M, mut plan: Plan) -> Result<bool, Report>
     where
         M: Method<Answer: Written>,
@@ -113,6 +116,7 @@ impl Session {
         Ok(answer.outcome().plan.unwrap_or_default())
     }
 
+    /// Passes the plan to the front end with what is needed to display it. Returns whether to make the change.
     async fn review(&self, mut plan: Plan) -> Result<bool, Report> {
         let frontend = &self.output.frontend;
         if plan.kind == Kind::Cluster && plan.name.is_empty() {
@@ -124,42 +128,46 @@ impl Session {
         frontend.review(plan, &ReviewedCluster { name: self.target.to_string(), view: &view }, &self.output)
     }
 
-    /// Like [`Self::view`]. While nothing is changed, the plans of many objects share one answer.
+    /// Like [`Self::view`], but cached while the command only makes plans, so that many plans share one view.
     pub async fn view_for_plan(&self, kinds: &[Kind]) -> Result<Rc<ClusterView>, Report> {
         let view = match self.plan_view.take() {
-            Some((known, view)) if known == kinds && self.only_plans() => view,
+            Some((cached_kinds, view)) if cached_kinds == kinds && self.only_plans() => view,
             _ => Rc::new(self.view(kinds).await?),
         };
         self.plan_view.set(Some((kinds.to_vec(), Rc::clone(&view))));
         Ok(view)
     }
 
-    /// Reads what a plan needs to tell where a value will remain, or takes what [`Self::keep_evidence`] has kept.
+    /// Takes the evidence that [`Self::keep_evidence`] has cached, or else reads it from the cluster.
     pub async fn take_evidence(&self) -> Result<Box<Evidence>, Report> {
-        if let Some(kept) = self.evidence.take() {
-            return Ok(kept);
+        if let Some(cached) = self.evidence.take() {
+            return Ok(cached);
         }
         let view = self.summary(&[copies::KINDS, &[Kind::Monitoring]].concat()).await?;
         let records = self.audit_records(v1::AuditFilter::default()).await.map(|(_, records)| records);
         Ok(Box::new(Evidence { view, records }))
     }
 
-    /// While nothing is changed, the plans of many objects share one answer.
+    /// Caches the evidence for the next object's plan. It does so only while planning, because a change outdates it.
+    // RENAME: cache_evidence
     pub fn keep_evidence(&self, evidence: Box<Evidence>) {
         if self.only_plans() {
             self.evidence.set(Some(evidence));
         }
     }
 
-    /// Refuses new secrets that the managers would refuse for their names, without creating any.
+    /// Fails if the managers would refuse to create secrets with these names. Nothing is created.
     pub async fn check_new_secrets(&self, names: impl IntoIterator<Item = &str>) -> Result<(), Report> {
-        let secret = |name: &str| v1::PlannedSecret { name: name.to_owned(), size: 1, ..Default::default() };
-        let secrets = names.into_iter().map(secret).collect();
-        self.check_objects(v1::CheckDeploymentRequest { secrets, services: Vec::new() }).await.map(drop)
+        let secrets = names
+            .into_iter()
+            .map(|name| v1::PlannedSecret { name: name.to_owned(), size: 1, ..Default::default() })
+            .collect();
+        self.check_objects(v1::CheckDeploymentRequest { secrets, services: Vec::new() }).await?;
+        Ok(())
     }
 
-    /// Has the managers check objects without storing them. Returns whether they did: a Docker Swarm and an older
-    /// manager cannot.
+    /// Has the managers check objects without storing them. Returns whether they were checked, which a Docker Swarm and
+    /// managers of an earlier release cannot do.
     pub async fn check_objects(&self, objects: v1::CheckDeploymentRequest) -> Result<bool, Report> {
         if !self.target.capabilities().checks_plans || (objects.secrets.is_empty() && objects.services.is_empty()) {
             return Ok(false);

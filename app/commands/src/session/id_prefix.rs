@@ -1,4 +1,4 @@
-//! Says which object the prefix of an id has selected, and refuses a prefix that is too short for a change.
+//! Tells the user which object an id prefix has selected, and refuses a prefix that is too short for a change.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -20,6 +20,7 @@ pub struct SelectedObject<'a> {
 }
 
 impl<'a> SelectedObject<'a> {
+    /// Fails if the object was selected by an id prefix that is too short to be safe for a change.
     pub fn check_for_change(&self) -> Result<(), Report> {
         let Self { noun, reference, id, name } = self;
         if !is_short_prefix(reference, id, name) {
@@ -31,19 +32,21 @@ impl<'a> SelectedObject<'a> {
         )))
     }
 
-    /// What the answer calls the object: what the user has typed, unless that is only a part of its id.
+    /// Returns the name for the output: the reference as the user typed it, or the object's name for an id prefix.
+    // RENAME: display_name
     pub fn shown(&self) -> &'a str {
         if is_id_prefix(self.reference, self.id, self.name) { self.name } else { self.reference }
     }
 }
 
-/// Whether the reference could select an object for a change by a part of its id.
+/// Whether the reference has the form of an id prefix that is long enough for a change.
+// RENAME: could_be_prefix
 pub fn is_possible(reference: &str) -> bool {
-    let is_of_id = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    (ID_PREFIX_MIN..ID_LENGTH).contains(&reference.len()) && reference.bytes().all(is_of_id)
+    (ID_PREFIX_MIN..ID_LENGTH).contains(&reference.len())
+        && reference.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
 }
 
-/// The references that a command has looked up, so that it explains each one only once.
+/// The noun and the reference of each object that a command has looked up, so that it explains each prefix only once.
 #[derive(Default)]
 pub struct ExplainedPrefixes(Mutex<BTreeSet<(String, String)>>);
 
@@ -52,6 +55,7 @@ impl ExplainedPrefixes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&(noun.to_owned(), reference.to_owned()))
     }
 
+    /// Remembers the reference. If it is new and is an id prefix, prints a note with the name of the object.
     pub fn note(&self, selected: &SelectedObject<'_>, output: &Output) {
         let SelectedObject { noun, reference, id, name } = *selected;
         let key = (noun.to_owned(), reference.to_owned());

@@ -25,8 +25,8 @@ use crate::connection::endpoint::ClusterEndpoint;
 use crate::input::Input;
 use crate::output::Output;
 
-/// The most objects in one answer. Neither side then needs memory for a long list at once.
-const PAGE: u32 = 5_000;
+/// The most objects in one response, so that neither side has to hold a long list in memory at once.
+const PAGE_SIZE: u32 = 5_000;
 
 /// The deadline of calls that create, join or leave a cluster.
 pub const LONG_DEADLINE: Duration = Duration::from_secs(60);
@@ -38,6 +38,7 @@ enum Purpose {
     Change,
 }
 
+/// Everything that a command needs to run on a cluster: the connection, the input and the output.
 pub struct Session {
     pub client: Client,
     pub input: Input,
@@ -49,15 +50,16 @@ pub struct Session {
     prefixes: ExplainedPrefixes,
     /// Whether a call of this command has made a change.
     has_changed: Arc<AtomicBool>,
-    /// The last answer of [`Self::view_for_plan`], with its kinds.
+    /// The view that [`Self::view_for_plan`] has cached, with the kinds of objects that it contains.
     plan_view: Cell<Option<(Vec<Kind>, Rc<ClusterView>)>>,
+    /// The evidence that [`Self::keep_evidence`] has cached.
     evidence: Cell<Option<Box<approve::Evidence>>>,
-    /// Whether the manager can rehearse calls, once that is known.
+    /// Whether the manager can rehearse calls. `None` until it has been asked.
     rehearses: Cell<Option<bool>>,
 }
 
 impl Session {
-    /// Connects on first use.
+    /// Creates a session that reads standard input. The connection is opened by the first call.
     pub fn connect(target: ClusterEndpoint, output: Output) -> Result<Self, Report> {
         Ok(Self::new(target.client()?, target, Input::Standard, output))
     }
@@ -78,7 +80,7 @@ impl Session {
         }
     }
 
-    /// Whether a call has made a change since this was last asked.
+    /// Returns whether a call has made a change, and resets that flag.
     pub fn take_has_changed(&self) -> bool {
         self.has_changed.swap(false, Ordering::Relaxed)
     }
@@ -88,7 +90,8 @@ impl Session {
         !detach && !self.output.frontend.follows_changes()
     }
 
-    /// Makes a call. After a change, no error says that nothing was changed.
+    /// Makes an API call. A change is refused while the command only makes a plan. Once a call has made a change, later
+    /// errors no longer claim that nothing was changed.
     pub fn call<M: Method>(&self, mut message: M) -> CallFuture<M::Answer> {
         let is_change = message.is_change();
         if is_change && self.only_plans() {
@@ -96,9 +99,9 @@ impl Session {
             return Box::pin(std::future::ready(Err(CallError::Internal(text))));
         }
         let has_changed = Arc::clone(&self.has_changed);
-        Box::pin(self.client.call(message).map(move |answer| {
-            let follows_change = has_changed.fetch_or(is_change && answer.is_ok(), Ordering::Relaxed);
-            if follows_change { answer.map_err(CallError::after_change) } else { answer }
+        Box::pin(self.client.call(message).map(move |response| {
+            let had_changed_before = has_changed.fetch_or(is_change && response.is_ok(), Ordering::Relaxed);
+            if had_changed_before { response.map_err(CallError::after_change) } else { response }
         }))
     }
 
@@ -108,33 +111,36 @@ impl Session {
         self.explained(self.call(message).await, kind, reference).await
     }
 
-    /// Names the object that a change is about to select by a part of its id. The change itself reports every failure.
+    /// If the reference is an id prefix, prints a note with the name of the object that it selects. Errors are ignored,
+    /// because the change that follows reports them.
     pub async fn note_id_prefix(&self, kind: Kind, reference: &str) {
         if kind == Kind::Cluster || !id_prefix::is_possible(reference) || self.prefixes.has(noun(kind), reference) {
             return;
         }
         let references = vec![reference.to_owned()];
         let request = v1::ListRequest { kind: kind.into(), references, stale: true, ..Default::default() };
-        if let Some(found) = self.call(request).await.ok().and_then(|answer| answer.objects.into_iter().next()) {
-            let (id, name) = id_and_name(found);
+        let Ok(response) = self.call(request).await else { return };
+        if let Some(object) = response.objects.into_iter().next() {
+            let (id, name) = id_and_name(object);
             self.prefixes.note(&SelectedObject { noun: noun(kind), reference, id: &id, name: &name }, &self.output);
         }
     }
 
-    /// Names the secrets that new grants select by a part of their ids.
+    /// Prints a note for each new grant that selects its secret by an id prefix.
     pub async fn note_granted(&self, grants: &[v1::Grant]) {
-        // Each look-up is a call, and the managers refuse a service with more grants.
+        // Each lookup costs a call, and the managers refuse a service with more grants than this anyway.
         const GRANTS_MAX: usize = 1_000;
         for grant in grants.iter().take(GRANTS_MAX).filter(|grant| grant.secret_id.is_empty()) {
             self.note_id_prefix(Kind::Secret, &grant.secret_name).await;
         }
     }
 
+    /// Makes a call that only a machine's daemon can serve, with a long deadline.
     pub async fn call_daemon<M: Method>(&self, message: M) -> Result<M::Answer, Report> {
         self.client.call_within(LONG_DEADLINE, message).await.map_err(|error| self.no_daemon(error))
     }
 
-    /// Makes one call to the lock of the managers behind this socket.
+    /// Makes a call that locks or unlocks the managers on this machine, or reads their lock state.
     pub async fn call_lock<M: Method>(&self, message: M) -> Result<M::Answer, Report> {
         self.client.call_within(LONG_DEADLINE, message).await.map_err(|error| {
             if !matches!(error, CallError::UnknownCall(_)) {
@@ -145,8 +151,9 @@ impl Session {
         })
     }
 
-    /// Explains the error if the socket belongs to an embedded cluster, which has no daemon that could create or leave
-    /// a cluster.
+    /// Converts the error of a call to the daemon. If the call is unknown, the socket belongs to an embedded cluster,
+    /// which has no daemon.
+    // RENAME: daemon_error
     pub fn no_daemon(&self, error: CallError) -> Report {
         if !matches!(error, CallError::UnknownCall(_)) {
             return error.into();
@@ -155,87 +162,94 @@ impl Session {
             .hint("start `wardroom daemon`, and select its socket with --host if it is not the default")
     }
 
-    /// The objects that the request selects, and the Raft index of the answer. Sets the kind of the request.
+    /// Returns the Raft index of the response and the objects of type `T` that the request selects.
     pub async fn list<T: ClusterObject>(&self, mut request: v1::ListRequest) -> Result<(u64, Vec<T>), CallError> {
         request.kind = T::KIND.into();
-        let answer = self.objects(request).await?;
-        Ok((answer.index, answer.objects.into_iter().filter_map(T::of).collect()))
+        let response = self.objects(request).await?;
+        Ok((response.index, response.objects.into_iter().filter_map(T::of).collect()))
     }
 
-    /// The objects of any kind that the request selects.
+    /// Requests all pages of a list, and combines them into one response.
     pub async fn objects(&self, request: v1::ListRequest) -> Result<v1::ListResponse, CallError> {
         let mut pages = Pages::new(request);
-        let mut all = v1::ListResponse::default();
+        let mut combined = v1::ListResponse::default();
         while let Some(page) = pages.next(self).await? {
-            all.index = page.index;
-            all.objects.extend(page.objects);
-            all.left_out = page.left_out;
+            combined.index = page.index;
+            combined.objects.extend(page.objects);
+            combined.left_out = page.left_out;
         }
-        Ok(all)
+        Ok(combined)
     }
 
-    async fn all<T: ClusterObject>(&self) -> Result<Vec<T>, Report> {
-        Ok(self.list(v1::ListRequest::default()).await?.1)
+    async fn list_all<T: ClusterObject>(&self) -> Result<Vec<T>, Report> {
+        let (_index, objects) = self.list(v1::ListRequest::default()).await?;
+        Ok(objects)
     }
 
-    /// The object that the reference names, for a command that only shows it.
+    /// Returns the object that the reference names, for a command that only shows it.
     pub async fn look_up<T: ClusterObject>(&self, reference: &str) -> Result<T, Report> {
-        self.one(reference, Purpose::Show).await
+        self.resolve(reference, Purpose::Show).await
     }
 
-    /// The object that the reference names, for a command that may change it.
+    /// Returns the object that the reference names, for a command that may change it.
     async fn select<T: ClusterObject>(&self, reference: &str) -> Result<T, Report> {
-        self.one(reference, Purpose::Change).await
+        self.resolve(reference, Purpose::Change).await
     }
 
-    /// If there is no such object, the error suggests the most similar name.
-    async fn one<T: ClusterObject>(&self, reference: &str, purpose: Purpose) -> Result<T, Report> {
+    /// Returns the object with this name, id or id prefix. If there is none, the error suggests the most similar name.
+    async fn resolve<T: ClusterObject>(&self, reference: &str, purpose: Purpose) -> Result<T, Report> {
         let references = vec![reference.to_owned()];
         let request = v1::ListRequest { kind: T::KIND.into(), references, ..Default::default() };
-        let found = self.objects(request).await.and_then(|answer| {
-            let found = answer.objects.into_iter().next();
-            let found = found.and_then(|object| Some((id_and_name(object.clone()), T::of(object)?)));
-            found.ok_or_else(|| CallError::NotFound(format!("{} {reference} not found", noun(T::KIND))))
-        });
-        let ((id, name), object) = self.explained(found, T::KIND, reference).await?;
-        let selected = SelectedObject { noun: noun(T::KIND), reference, id: &id, name: &name };
-        if purpose == Purpose::Change {
-            selected.check_for_change()?;
+        let response = self.explained(self.objects(request).await, T::KIND, reference).await?;
+        if let Some(wire_object) = response.objects.into_iter().next()
+            && let Some(object) = T::of(wire_object.clone())
+        {
+            let (id, name) = id_and_name(wire_object);
+            let selected = SelectedObject { noun: noun(T::KIND), reference, id: &id, name: &name };
+            if purpose == Purpose::Change {
+                selected.check_for_change()?;
+            }
+            self.prefixes.note(&selected, &self.output);
+            return Ok(object);
         }
-        self.prefixes.note(&selected, &self.output);
-        Ok(object)
+        Err(self.explain(not_found_error(T::KIND, reference), T::KIND, reference).await)
     }
 
+    /// Like [`Self::look_up`], but prints no note and adds no hint to the error.
     pub async fn find<T: ClusterObject>(&self, reference: &str) -> Result<T, CallError> {
         let request = v1::ListRequest { references: vec![reference.to_owned()], ..Default::default() };
-        let found = self.list(request).await?.1.into_iter().next();
-        found.ok_or_else(|| CallError::NotFound(format!("{} {reference} not found", noun(T::KIND))))
+        let (_index, objects) = self.list(request).await?;
+        objects.into_iter().next().ok_or_else(|| not_found_error(T::KIND, reference))
     }
 
-    /// The objects of these kinds in the connected manager's replica.
+    /// Returns a view of all objects of these kinds. `Kind::Cluster` must come before `Monitoring` and `Teams`.
     pub async fn view(&self, kinds: &[Kind]) -> Result<ClusterView, Report> {
         self.read_view(kinds, false).await
     }
 
-    /// The objects of these kinds, but only the secrets that may need attention.
+    /// Like [`Self::view`], but with only those secrets that may need attention.
     pub async fn summary(&self, kinds: &[Kind]) -> Result<ClusterView, Report> {
         self.read_view(kinds, true).await
     }
 
     async fn read_view(&self, kinds: &[Kind], summary: bool) -> Result<ClusterView, Report> {
         let mut snapshot = v1::Snapshot::default();
-        let mut format = 0;
+        let mut cluster_format = 0;
         for &kind in kinds {
-            // An earlier manager would refuse the kind. The cluster must come before it.
-            if matches!(kind, Kind::Monitoring | Kind::Teams) && format < MONITORING_FORMAT {
+            // Managers with an older format would refuse these kinds. The format is known once the cluster was read.
+            if matches!(kind, Kind::Monitoring | Kind::Teams) && cluster_format < MONITORING_FORMAT {
                 continue;
             }
-            let answer = self.objects(v1::ListRequest { kind: kind.into(), summary, ..Default::default() }).await?;
-            if let Some(object::Kind::Cluster(cluster)) = answer.objects.first().and_then(|it| it.kind.as_ref()) {
-                format = cluster.format;
+            let response = self.objects(v1::ListRequest { kind: kind.into(), summary, ..Default::default() }).await?;
+            if let Some(first) = response.objects.first()
+                && let Some(object::Kind::Cluster(cluster)) = &first.kind
+            {
+                cluster_format = cluster.format;
             }
-            snapshot.objects.extend(answer.objects);
-            snapshot.left_out = snapshot.left_out.or(answer.left_out);
+            snapshot.objects.extend(response.objects);
+            if snapshot.left_out.is_none() {
+                snapshot.left_out = response.left_out;
+            }
         }
         Ok(ClusterView::of(snapshot))
     }
@@ -254,13 +268,13 @@ impl Session {
 
     /// The cluster object, with its settings.
     pub async fn cluster(&self) -> Result<v1::Cluster, Report> {
-        self.all().await?.pop().ok_or_else(|| {
+        self.list_all().await?.pop().ok_or_else(|| {
             Report::failure("the cluster has not been initialized yet")
                 .hint("wait until it has a leader, then try again")
         })
     }
 
-    /// The record of findings, alerts and backups. `feature` names what a cluster without one lacks.
+    /// Returns the cluster's findings, alerts and backups. If the cluster has no monitoring, the error names `feature`.
     pub async fn monitoring(&self, feature: &str) -> Result<v1::Monitoring, Report> {
         Ok(self.view_with(feature, &[Kind::Cluster, Kind::Monitoring]).await?.monitoring.unwrap_or_default())
     }
@@ -269,9 +283,10 @@ impl Session {
         Report::new(Exit::Conflict, wardroom_api::not_on_docker_swarm(feature))
     }
 
-    /// A view that begins with the cluster. Fails unless that has a `feature` of format 6.
+    /// Like [`Self::view`], but fails unless the cluster supports monitoring and teams.
+    /// The error names `feature`. `kinds` must start with `Kind::Cluster`.
+    // RENAME: view_requiring
     pub async fn view_with(&self, feature: &str, kinds: &[Kind]) -> Result<ClusterView, Report> {
-        // The features of format 6 are monitoring and teams of operators.
         let capabilities = self.target.capabilities();
         if !capabilities.has_monitoring || !capabilities.has_operators {
             return Err(Self::not_on_docker_swarm(feature));
@@ -284,7 +299,7 @@ impl Session {
         Ok(view)
     }
 
-    /// All audit records that the cluster keeps and the filter takes, oldest first, with the cluster at their index.
+    /// Returns the audit records that match the filter, oldest first, and the cluster object at the same Raft index.
     pub async fn audit_records(&self, filter: v1::AuditFilter) -> Result<(v1::Cluster, Vec<v1::AuditRecord>), Report> {
         let audit = Some(filter);
         let request = v1::ListRequest { kind: Kind::Audit.into(), earlier_changes: true, audit, ..Default::default() };
@@ -292,7 +307,7 @@ impl Session {
         let mut records = Vec::new();
         for object in self.objects(request).await?.objects {
             match object.kind {
-                Some(v1::object::Kind::Cluster(found)) => cluster = Some(*found),
+                Some(v1::object::Kind::Cluster(cluster_object)) => cluster = Some(*cluster_object),
                 Some(v1::object::Kind::Audit(record)) => records.push(record),
                 _ => {}
             }
@@ -306,38 +321,40 @@ impl Session {
     }
 
     pub async fn operators(&self) -> Result<Vec<v1::Operator>, Report> {
-        self.all().await
+        self.list_all().await
     }
 
     pub async fn nodes(&self) -> Result<Vec<v1::Node>, Report> {
-        self.all().await
+        self.list_all().await
     }
 
     pub async fn secrets(&self) -> Result<Vec<v1::Secret>, Report> {
-        self.all().await
+        self.list_all().await
     }
 
-    /// The secrets whose names begin like this in any case, such as all configs.
+    /// Returns the secrets whose names start with `prefix`, ignoring case. Configs, for example, share a prefix.
+    // RENAME: secrets_with_prefix
     pub async fn secrets_below(&self, prefix: &str) -> Result<Vec<v1::Secret>, Report> {
         let request = v1::ListRequest { name_prefix: prefix.to_owned(), ..Default::default() };
-        let mut secrets: Vec<v1::Secret> = self.list(request).await?.1;
+        let (_index, mut secrets) = self.list::<v1::Secret>(request).await?;
         // Earlier managers and a Docker Swarm ignore the prefix.
         secrets.retain(|secret| secret.name.to_lowercase().starts_with(&prefix.to_lowercase()));
         Ok(secrets)
     }
 
     pub async fn services(&self) -> Result<Vec<v1::Service>, Report> {
-        self.all().await
+        self.list_all().await
     }
 
     pub async fn status(&self) -> Result<v1::StatusResponse, Report> {
         Ok(self.call(v1::StatusRequest {}).await?)
     }
 
-    /// Adds a hint to an answer that is an error: see [`Self::explain`].
-    pub async fn explained<T>(&self, answer: Result<T, CallError>, kind: Kind, reference: &str) -> Result<T, Report> {
-        match answer {
-            Ok(answer) => Ok(answer),
+    /// Passes a successful result through, and converts an error with [`Self::explain`].
+    // RENAME: explain_result
+    pub async fn explained<T>(&self, result: Result<T, CallError>, kind: Kind, reference: &str) -> Result<T, Report> {
+        match result {
+            Ok(response) => Ok(response),
             Err(error) => Err(self.explain(error, kind, reference).await),
         }
     }
@@ -345,19 +362,20 @@ impl Session {
     /// Converts a call's error into a report. If the reference matched nothing, the hint suggests the most similar
     /// name.
     pub async fn explain(&self, error: CallError, kind: Kind, reference: &str) -> Report {
-        // A value that is missing at its source has no similar name here.
-        let missing = error.kind() == CallKind::NotFound
+        // Similar names in the cluster do not help if the value is missing at an external source.
+        let is_missing_in_cluster = error.kind() == CallKind::NotFound
             && !matches!(error.cause(), Some(Cause::AtSource | Cause::SourceNotFound));
         let report = Report::from(error);
-        if !missing {
+        if !is_missing_in_cluster {
             return report;
         }
+
         let mut pages = Pages::new(v1::ListRequest { kind: kind.into(), ..Default::default() });
         let mut names: Vec<String> = Vec::new();
         while let Ok(Some(page)) = pages.next(self).await {
             names.extend(page.objects.into_iter().filter_map(name));
         }
-        // Then something else is missing, such as a version.
+        // If the object exists, the error is about something else, such as one of its versions.
         if names.iter().any(|name| name == reference) {
             return report;
         }
@@ -369,6 +387,7 @@ impl Session {
     }
 }
 
+/// Requests a list page by page.
 pub struct Pages {
     request: v1::ListRequest,
     is_complete: bool,
@@ -376,9 +395,10 @@ pub struct Pages {
 
 impl Pages {
     pub fn new(request: v1::ListRequest) -> Self {
-        Self { request: v1::ListRequest { limit: PAGE, ..request }, is_complete: false }
+        Self { request: v1::ListRequest { limit: PAGE_SIZE, ..request }, is_complete: false }
     }
 
+    /// Requests the next page, or returns `None` after the last one.
     pub async fn next(&mut self, session: &Session) -> Result<Option<v1::ListResponse>, CallError> {
         if self.is_complete {
             return Ok(None);
@@ -392,6 +412,11 @@ impl Pages {
     }
 }
 
+fn not_found_error(kind: Kind, reference: &str) -> CallError {
+    CallError::NotFound(format!("{} {reference} not found", noun(kind)))
+}
+
+/// Returns the noun by which messages and commands refer to objects of this kind.
 fn noun(kind: Kind) -> &'static str {
     match kind {
         Kind::Service => "service",
@@ -402,9 +427,12 @@ fn noun(kind: Kind) -> &'static str {
 }
 
 fn id_and_name(object: v1::Object) -> (String, String) {
-    (object.key().map(|key| key.id).unwrap_or_default(), name(object).unwrap_or_default())
+    let id = object.key().map(|key| key.id).unwrap_or_default();
+    (id, name(object).unwrap_or_default())
 }
 
+/// Returns the name of a secret, a service, a node or an operator, and `None` for other objects.
+// RENAME: object_name
 pub fn name(object: v1::Object) -> Option<String> {
     match object.kind? {
         object::Kind::Secret(secret) => Some(secret.name),
@@ -422,9 +450,9 @@ pub struct ServiceOrTask {
 }
 
 impl ServiceOrTask {
-    /// The service that the reference names, or else the task, as in Docker.
+    /// Resolves the reference as a service, or else as a task, as Docker does.
     pub async fn of(reference: &str, session: &Session) -> Result<Self, Report> {
-        let missing = match session.find::<v1::Service>(reference).await {
+        let service_not_found = match session.find::<v1::Service>(reference).await {
             Ok(service) => return Ok(Self { service_id: service.id, task_id: None }),
             Err(error) if error.kind() == CallKind::NotFound => error,
             Err(error) => return Err(error.into()),
@@ -432,7 +460,7 @@ impl ServiceOrTask {
         match session.find::<v1::Task>(reference).await {
             Ok(task) => Ok(Self { service_id: task.service_id, task_id: Some(task.id) }),
             Err(error) if error.kind() == CallKind::NotFound => {
-                Err(session.explain(missing, Kind::Service, reference).await)
+                Err(session.explain(service_not_found, Kind::Service, reference).await)
             }
             Err(error) => Err(error.into()),
         }

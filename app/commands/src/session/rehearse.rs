@@ -23,13 +23,13 @@ impl Calls {
         self.calls.push(v1::RehearsedCall::of(request));
     }
 
-    /// For a command that does more than these calls, or sends something that is not known yet.
+    /// Marks the calls as incomplete: the command will do more, or will send data that is not known yet.
     #[must_use]
     pub fn partial(self) -> Self {
         Self { is_partial: true, ..self }
     }
 
-    /// The creation of a secret. A value that is yet to be typed gets a stand-in.
+    /// Returns the call that creates a secret. If the value has yet to be typed, a generated one takes its place.
     pub fn creating(request: &v1::CreateSecretRequest) -> Self {
         if request.value.is_some() {
             return Self::of(request);
@@ -39,7 +39,8 @@ impl Calls {
 }
 
 impl Session {
-    /// Fails as the calls would. Returns whether the whole change was checked: an earlier manager checks nothing.
+    /// Has a manager check the calls without executing them, and fails with the error that they would get. Returns
+    /// whether the whole change was checked. Managers of an earlier release check nothing.
     pub async fn rehearse(&self, calls: Calls) -> Result<bool, Report> {
         let Calls { calls, is_partial } = calls;
         if calls.is_empty() {
@@ -51,6 +52,7 @@ impl Session {
         if self.rehearses.get() == Some(false) {
             return Ok(false);
         }
-        Ok(self.call(v1::RehearseRequest { calls }).await?.complete && !is_partial)
+        let response = self.call(v1::RehearseRequest { calls }).await?;
+        Ok(response.complete && !is_partial)
     }
 }
