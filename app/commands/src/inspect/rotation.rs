@@ -29,6 +29,6 @@ pub fn document(rotation: &v1::Rotation) -> Value {
 fn service_progress_json(progress: &v1::RotationProgress) -> Value {
     object!(progress =>
         service: progress.service_name,
-        service_id, tasks, verified, settled,
+        service_id, tasks, proven: progress.verified, settled,
     )
 }
