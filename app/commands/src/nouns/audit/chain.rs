@@ -1,6 +1,8 @@
-//! Verifies audit records in this process, and describes how far they reach. Each record contains the hash of the
-//! previous one, and the newest matches the head that the cluster reports. Earlier changes by operators outlive the
-//! records around them, so they have a chain of their own.
+//! Verifies the hash chain of the audit log on the client, and describes which period the log covers.
+//!
+//! Each record contains the hash of the previous one, and the hash of the newest record is the head that the cluster
+//! reports. The cluster deletes old records, but keeps changes by operators for longer. These earlier changes have gaps
+//! between them, so they are linked by a second chain.
 
 use sha2::{Digest, Sha256};
 use wardroom_api::v1::{AuditRecord, Cluster};
@@ -10,108 +12,133 @@ use wardroom_spec::enum_names::count;
 
 use crate::time;
 
+/// The number of characters of a hash that the summary shows.
 const SHORT_HASH: usize = 12;
 
-/// The records that a cluster has kept, and the cluster's hashes at about the same index.
+/// The audit records that a cluster still stores, with the hashes that are needed to verify them.
 pub struct Records {
+    /// Contains the heads of both chains. It may be slightly newer than the records.
     pub cluster: Cluster,
     /// Changes by operators that are older than `newest`.
     pub earlier: Vec<AuditRecord>,
-    /// Without gaps.
+    /// The most recent records. Their sequence numbers have no gaps.
     pub newest: Vec<AuditRecord>,
 }
 
 impl Records {
-    /// `all` are sorted. The cluster keeps a fixed number of newest records, so their first sequence is known.
-    pub fn new(cluster: Cluster, mut all: Vec<AuditRecord>) -> Self {
-        let first = match u64::from(cluster.audit_kept) {
+    /// Splits `records`, which must be sorted by sequence number, into the newest records and the earlier changes.
+    pub fn new(cluster: Cluster, mut records: Vec<AuditRecord>) -> Self {
+        let first_newest = match u64::from(cluster.audit_kept) {
             0 => 0,
-            kept => cluster.audit_length.saturating_sub(kept) + 1,
+            limit => cluster.audit_length.saturating_sub(limit) + 1,
         };
-        let newest = all.split_off(all.partition_point(|record| record.sequence < first));
-        Self { cluster, earlier: all, newest }
+        let newest = records.split_off(records.partition_point(|record| record.sequence < first_newest));
+        Self { cluster, earlier: records, newest }
     }
 
+    /// Fails if the hashes show that a record was changed or lost.
     pub fn check(&self) -> Result<(), Report> {
         for pair in self.newest.windows(2) {
             check_link(&pair[0], &pair[1])?;
         }
-        // The cluster may have been read after the records, so its head can be newer than the last record.
-        if let Some(last) = self.newest.last() {
-            let at_head = self.cluster.audit_length == last.sequence;
-            if self.cluster.audit_length < last.sequence || (at_head && self.cluster.audit_head != last.hash) {
-                return Err(broken(last.sequence, "its hash differs from the cluster's head"));
-            }
-        }
-        // A Docker Swarm and earlier versions compute other hashes.
+        self.check_head()?;
+
+        // A Docker Swarm and older managers report no limit. They compute their hashes differently, so the remaining
+        // checks do not apply to them.
         if self.cluster.audit_kept == 0 {
             return Ok(());
         }
-        let altered = |record: &&AuditRecord| hash(record) != record.hash;
-        if let Some(record) = self.earlier.iter().chain(&self.newest).find(altered) {
-            return Err(broken(record.sequence, "its content does not match its hash"));
+        for record in self.earlier.iter().chain(&self.newest) {
+            if record_hash(record) != record.hash {
+                return Err(broken_chain_error(record.sequence, "its content does not match its hash"));
+            }
         }
-        let after = |before: String, record: &AuditRecord| {
-            hex(&Sha256::new()
-                .chain_update("earlier change 1")
-                .chain_update(bytes(&before))
-                .chain_update(bytes(&record.hash))
-                .finalize())
-        };
-        let head = self.earlier.iter().fold(self.cluster.earlier_changes_base.clone(), after);
-        if head != self.cluster.earlier_changes_head {
-            let sequence = self.earlier.last().map_or(0, |record| record.sequence);
-            return Err(broken(sequence, "the list of earlier changes is incomplete"));
+        self.check_earlier_changes()
+    }
+
+    /// Compares the last record with the cluster's head. The cluster may have been read after the records, so a newer
+    /// head is not an error.
+    fn check_head(&self) -> Result<(), Report> {
+        let Some(last) = self.newest.last() else { return Ok(()) };
+        let is_beyond_head = last.sequence > self.cluster.audit_length;
+        let differs_from_head = last.sequence == self.cluster.audit_length && last.hash != self.cluster.audit_head;
+        if is_beyond_head || differs_from_head {
+            return Err(broken_chain_error(last.sequence, "its hash differs from the cluster's head"));
         }
         Ok(())
     }
 
-    /// `chain: unbroken, 23912 to 33911, head 0a1b2c...`
+    /// Recomputes the chain of the earlier changes, and compares the result with the head that the cluster reports.
+    fn check_earlier_changes(&self) -> Result<(), Report> {
+        let mut head = self.cluster.earlier_changes_base.clone();
+        for record in &self.earlier {
+            let mut hasher = Sha256::new_with_prefix("earlier change 1");
+            hasher.update(decode_hex(&head));
+            hasher.update(decode_hex(&record.hash));
+            head = hex(&hasher.finalize());
+        }
+        if head != self.cluster.earlier_changes_head {
+            let sequence = self.earlier.last().map_or(0, |record| record.sequence);
+            return Err(broken_chain_error(sequence, "the list of earlier changes is incomplete"));
+        }
+        Ok(())
+    }
+
+    /// Describes a chain that has passed [`Self::check`], for example `chain: unbroken, 23912 to 33911, head 0a1b2c`.
     pub fn summary(&self) -> String {
-        let Some((first, last)) = self.newest.first().zip(self.newest.last()) else {
+        let (Some(first), Some(last)) = (self.newest.first(), self.newest.last()) else {
             return "chain: empty".to_owned();
         };
         let head = last.hash.get(..SHORT_HASH).unwrap_or(&last.hash);
         format!("chain: unbroken, {} to {}, head {head}", first.sequence, last.sequence)
     }
 
-    /// How far the records reach, what the limit is, and how to keep them for longer. `None` if the limit is unknown.
-    pub fn reach(&self) -> Option<String> {
-        let kept = self.cluster.audit_kept;
-        let first = self.newest.first().filter(|_| kept > 0)?;
-        let limit = format!("the cluster keeps the newest {kept} records, plus {kept} earlier changes by operators");
+    /// Describes since when the records are complete, how many the cluster keeps, and how to keep more. Returns `None`
+    /// if there are no records, or if the cluster does not report its limit.
+    pub fn retention_note(&self) -> Option<String> {
+        let max = self.cluster.audit_kept;
+        if max == 0 {
+            return None;
+        }
+        let first = self.newest.first()?;
+        let limit = format!("the cluster keeps the newest {max} records, plus {max} earlier changes by operators");
         let fix = "to keep all records, use `wardroom audit forward`";
         if first.sequence == 1 {
             return Some(format!("records: complete since the cluster was created; {limit}; {fix}"));
         }
-        let earlier = self.earlier.first().map_or_else(String::new, |oldest| {
-            format!(", plus {} since {}", count(self.earlier.len(), "earlier change"), time::rfc3339(oldest.at_ms))
-        });
+
+        let earlier = match self.earlier.first() {
+            Some(oldest) => {
+                format!(", plus {} since {}", count(self.earlier.len(), "earlier change"), time::rfc3339(oldest.at_ms))
+            }
+            None => String::new(),
+        };
         let since = time::rfc3339(first.at_ms);
         Some(format!("records: complete since {since}{earlier}; older records were deleted, because {limit}; {fix}"))
     }
 }
 
+/// Fails unless `record` directly follows `before` in the chain.
 pub fn check_link(before: &AuditRecord, record: &AuditRecord) -> Result<(), Report> {
     if record.sequence != before.sequence + 1 {
-        return Err(broken(before.sequence + 1, "records are missing"));
+        return Err(broken_chain_error(before.sequence + 1, "records are missing"));
     }
     if record.previous != before.hash {
-        return Err(broken(record.sequence, "it does not contain the hash of the previous record"));
+        return Err(broken_chain_error(record.sequence, "it does not contain the hash of the previous record"));
     }
     Ok(())
 }
 
-fn broken(sequence: u64, reason: &str) -> Report {
+fn broken_chain_error(sequence: u64, reason: &str) -> Report {
     Report::failure(format!("the audit log's hash chain is broken at record {sequence}: {reason}"))
         .hint("records were changed or lost; run the command against another manager (--host), and save both outputs")
 }
 
-/// The hash that a manager computes for a record: over the previous one and every field, with the length before each
-/// text.
-fn hash(record: &AuditRecord) -> String {
+/// Computes the hash of a record as a manager does. It covers the previous record's hash and all other fields. Each
+/// text is preceded by its length.
+fn record_hash(record: &AuditRecord) -> String {
     let mut hasher = Sha256::new_with_prefix("wardroom audit 1");
-    hasher.update(bytes(&record.previous));
+    hasher.update(decode_hex(&record.previous));
     hasher.update(record.sequence.to_be_bytes());
     hasher.update(record.index.to_be_bytes());
     hasher.update(record.at_ms.to_be_bytes());
@@ -123,10 +150,15 @@ fn hash(record: &AuditRecord) -> String {
     hex(&hasher.finalize())
 }
 
-/// Text that is not hexadecimal gives other bytes, so that no hash matches.
-fn bytes(hex: &str) -> Vec<u8> {
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    hex.as_bytes().chunks(2).map(|pair| byte(pair).unwrap_or(0)).collect()
+/// Decodes hexadecimal text. An invalid pair of digits is decoded as 0 instead of causing an error; the caller then
+/// reports a hash that does not match.
+fn decode_hex(text: &str) -> Vec<u8> {
+    text.as_bytes().chunks(2).map(|digits| parse_hex_byte(digits).unwrap_or(0)).collect()
+}
+
+fn parse_hex_byte(digits: &[u8]) -> Option<u8> {
+    let digits = std::str::from_utf8(digits).ok()?;
+    u8::from_str_radix(digits, 16).ok()
 }
 
 #[cfg(test)]
@@ -141,7 +173,7 @@ mod tests {
             let previous = records.last().map_or_else(|| "00".repeat(32), |record| record.hash.clone());
             let object = format!("s{sequence}");
             let mut record = AuditRecord { sequence, object, previous, ..AuditRecord::default() };
-            record.hash = hash(&record);
+            record.hash = record_hash(&record);
             records.push(record);
         }
         records
@@ -177,28 +209,32 @@ mod tests {
         assert!(check(&chain(3), &cluster(2)).is_err());
         let mut changed = chain(3);
         changed[1].object = "other".into();
-        let own = Cluster { audit_kept: 10, ..cluster(3) };
-        assert!(check(&changed, &own).unwrap_err().contains("record 2: its content"));
-        assert_eq!(check(&chain(3), &own), Ok(()));
+        let with_limit = Cluster { audit_kept: 10, ..cluster(3) };
+        assert!(check(&changed, &with_limit).unwrap_err().contains("record 2: its content"));
+        assert_eq!(check(&chain(3), &with_limit), Ok(()));
     }
 
     #[test]
     fn earlier_changes_have_a_chain_of_their_own() {
         let mut records = chain(8);
         let after = |before: &str, record: &AuditRecord| {
-            let text = [b"earlier change 1".to_vec(), bytes(before), bytes(&record.hash)].concat();
+            let text = [b"earlier change 1".to_vec(), decode_hex(before), decode_hex(&record.hash)].concat();
             hex(&Sha256::digest(text))
         };
         let base = "00".repeat(32);
         let head = after(&after(&base, &records[1]), &records[3]);
-        let own = Cluster { audit_kept: 3, earlier_changes_base: base, earlier_changes_head: head, ..cluster(8) };
+        let with_limit =
+            Cluster { audit_kept: 3, earlier_changes_base: base, earlier_changes_head: head, ..cluster(8) };
         records.retain(|record| [2, 4, 6, 7, 8].contains(&record.sequence));
-        let kept = Records::new(own.clone(), records.clone());
-        assert_eq!((kept.earlier.len(), kept.newest.len()), (2, 3));
-        kept.check().unwrap();
-        let reach = kept.reach().unwrap();
-        assert!(reach.contains("2 earlier changes since") && reach.contains("`wardroom audit forward`"), "{reach}");
+        let log = Records::new(with_limit.clone(), records.clone());
+        assert_eq!((log.earlier.len(), log.newest.len()), (2, 3));
+        log.check().unwrap();
+        let retention_note = log.retention_note().unwrap();
+        assert!(
+            retention_note.contains("2 earlier changes since") && retention_note.contains("`wardroom audit forward`"),
+            "{retention_note}"
+        );
         records.remove(0);
-        assert!(check(&records, &own).unwrap_err().contains("the list of earlier changes is incomplete"));
+        assert!(check(&records, &with_limit).unwrap_err().contains("the list of earlier changes is incomplete"));
     }
 }

@@ -36,9 +36,9 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Audit, session: &mut Session) -> Result<(), Report> {
     match command {
-        Audit::Ls(it) => list(it, session).await,
+        Audit::Ls(arguments) => list(arguments, session).await,
         Audit::Verify => verify(session).await,
-        Audit::Forward(it) => Box::pin(forward::run(it, session)).await,
+        Audit::Forward(arguments) => Box::pin(forward::run(arguments, session)).await,
     }
 }
 
@@ -52,67 +52,77 @@ pub struct AuditLs {
     pub filters: Vec<String>,
 }
 
-/// The records that the user asks for.
+/// The records that the user has selected with `--filter`.
 struct Selection {
     filter: requests::Terms,
-    /// For the hostnames of actors.
+    /// The cluster's nodes. A filter names a node by its hostname, but a record contains only its id.
     nodes: Vec<v1::Node>,
 }
 
 impl Selection {
-    async fn of(terms: &[String], session: &Session) -> Result<Self, Report> {
+    async fn parse(terms: &[String], session: &Session) -> Result<Self, Report> {
         let mut filter = requests::Terms::default();
         for term in terms {
-            let added = filter.add(term, time::now_ms());
-            added.map_err(|error| Report::usage(sanitize(&error.to_string())))?;
+            filter.add(term, time::now_ms()).map_err(|error| Report::usage(sanitize(&error.to_string())))?;
         }
         let nodes = if filter.is_empty() { Vec::new() } else { session.nodes().await? };
         Ok(Self { filter, nodes })
     }
 
-    fn takes(&self, record: &v1::AuditRecord) -> bool {
-        self.filter.takes(record, |id| Some(self.nodes.iter().find(|node| node.id == id)?.hostname.as_str()))
+    fn matches(&self, record: &v1::AuditRecord) -> bool {
+        self.filter.takes(record, |node_id| self.hostname(node_id))
+    }
+
+    fn hostname(&self, node_id: &str) -> Option<&str> {
+        let node = self.nodes.iter().find(|node| node.id == node_id)?;
+        Some(&node.hostname)
     }
 }
 
 pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Report> {
-    let selection = Selection::of(&arguments.filters, session).await?;
+    let selection = Selection::parse(&arguments.filters, session).await?;
     if arguments.follow {
-        let (index, records) = records(session).await?;
+        let (index, records) = newest_records(session).await?;
         return follow(index, records, &selection, session).await;
     }
     if !selection.filter.is_empty() {
         return list_selected(&selection, session).await;
     }
-    let kept = kept(session).await?;
-    let chain = kept.check();
+
+    // The records are printed even if their chain is broken. The command fails afterwards.
+    let log = read_log(session).await?;
+    let verification = log.check();
     if session.output.format == Format::Jsonl {
-        let all = kept.earlier.iter().chain(&kept.newest);
-        all.map(record_json).try_for_each(|record| session.output.json_line(&record))?;
+        for record in log.earlier.iter().chain(&log.newest) {
+            session.output.json_line(&record_json(record))?;
+        }
     } else if session.output.is_json() {
-        let state = if chain.is_ok() { "unbroken" } else { "broken" };
+        let state = if verification.is_ok() { "unbroken" } else { "broken" };
         session.output.json(&json!({
             "chain": state,
-            "head": kept.cluster.audit_head,
-            "earlier_changes": kept.earlier.iter().map(record_json).collect::<Value>(),
-            "records": kept.newest.iter().map(record_json).collect::<Value>(),
+            "head": log.cluster.audit_head,
+            "earlier_changes": log.earlier.iter().map(record_json).collect::<Value>(),
+            "records": log.newest.iter().map(record_json).collect::<Value>(),
         }))?;
     } else {
-        session.output.table(&table(kept.earlier.iter().chain(&kept.newest)))?;
+        session.output.table(&table(log.earlier.iter().chain(&log.newest)))?;
     }
-    chain?;
+    verification?;
+
     if !session.output.is_json() {
-        session.output.info(&kept.summary());
-        kept.reach().iter().for_each(|reach| session.output.info(reach));
+        session.output.info(&log.summary());
+        if let Some(note) = log.retention_note() {
+            session.output.info(&note);
+        }
     }
     Ok(())
 }
 
-/// Lists the records that the manager has selected. They have gaps, so their chain cannot be verified.
+/// Lists the records that match the filter. They have gaps, so their chain cannot be verified.
 async fn list_selected(selection: &Selection, session: &mut Session) -> Result<(), Report> {
     let (cluster, mut records) = session.audit_records(selection.filter.request()).await?;
-    // A manager of an earlier version ignores the filter.
-    records.retain(|record| selection.takes(record));
+    // The request cannot express every filter, and older managers ignore it.
+    records.retain(|record| selection.matches(record));
     if session.output.format == Format::Jsonl {
         return records.iter().try_for_each(|record| session.output.json_line(&record_json(record)));
     }
@@ -121,42 +131,47 @@ async fn list_selected(selection: &Selection, session: &mut Session) -> Result<(
         return session.output.json(&json!({ "chain": "not checked", "head": cluster.audit_head, "records": records }));
     }
     session.output.table(&table(records.iter()))?;
-    let found = wardroom_view::format::count(records.len(), "record");
+    let record_count = wardroom_view::format::count(records.len(), "record");
     session.output.info(&format!(
-        "{found}; the hash chain is not verified when a filter is used, so run `wardroom audit verify` to verify it"
+        "{record_count}; the hash chain is not verified when a filter is used, so run `wardroom audit verify` to \
+         verify it"
     ));
     Ok(())
 }
 
 pub async fn verify(session: &mut Session) -> Result<(), Report> {
-    let kept = kept(session).await?;
-    kept.check()?;
+    let log = read_log(session).await?;
+    log.check()?;
     if session.output.is_json() {
-        let first = kept.newest.first();
-        let last = kept.newest.last();
+        let first = log.newest.first();
+        let last = log.newest.last();
         return session.output.json(&json!({
             "chain": "unbroken",
-            "records": kept.newest.len(),
+            "records": log.newest.len(),
             "first_sequence": first.map_or(0, |record| record.sequence),
             "last_sequence": last.map_or(0, |record| record.sequence),
             "head": last.map_or("", |record| &record.hash),
             "since": first.map(|record| time::rfc3339(record.at_ms)),
-            "earlier_changes": kept.earlier.len(),
-            "earlier_since": kept.earlier.first().map(|record| time::rfc3339(record.at_ms)),
-            "kept": kept.cluster.audit_kept,
+            "earlier_changes": log.earlier.len(),
+            "earlier_since": log.earlier.first().map(|record| time::rfc3339(record.at_ms)),
+            "kept": log.cluster.audit_kept,
         }));
     }
-    session.output.line(&kept.summary())?;
-    kept.reach().iter().try_for_each(|reach| session.output.line(reach))
+    session.output.line(&log.summary())?;
+    if let Some(note) = log.retention_note() {
+        session.output.line(&note)?;
+    }
+    Ok(())
 }
 
-async fn kept(session: &Session) -> Result<Records, Report> {
+/// Reads all records that the cluster stores, including the earlier changes by operators.
+async fn read_log(session: &Session) -> Result<Records, Report> {
     let (cluster, records) = session.audit_records(v1::AuditFilter::default()).await?;
     Ok(Records::new(cluster, records))
 }
 
-/// The newest records, without gaps.
-pub async fn records(session: &Session) -> Result<(u64, Vec<v1::AuditRecord>), Report> {
+/// Returns the Raft index of the answer, and the cluster's newest records in order and without gaps.
+pub async fn newest_records(session: &Session) -> Result<(u64, Vec<v1::AuditRecord>), Report> {
     let (index, mut records): (_, Vec<v1::AuditRecord>) = session.list(v1::ListRequest::default()).await?;
     records.sort_by_key(|record| record.sequence);
     Ok((index, records))
@@ -197,18 +212,18 @@ fn print_next(
         check_link(before, &record)?;
     }
     let record = last.insert(record);
-    if !selection.takes(record) {
+    if !selection.matches(record) {
         return Ok(());
     }
     if session.output.is_json() {
         return session.output.json_line(&record_json(record));
     }
-    session.output.line(&line(record))?;
+    session.output.line(&format_line(record))?;
     session.output.flush()
 }
 
-/// A single line. Without a table, because the width of later records is unknown.
-fn line(record: &v1::AuditRecord) -> String {
+/// Formats a record for `--follow`. The columns have fixed widths, because later records are not known yet.
+fn format_line(record: &v1::AuditRecord) -> String {
     let text = format!(
         "{:>6}  {}  {:<16}  {:<18}  {:<24}  {:<6}  {}",
         record.sequence,
@@ -256,7 +271,7 @@ mod tests {
             object: "x\u{1b}".into(),
             ..Default::default()
         };
-        let line = line(&record);
+        let line = format_line(&record);
         assert!(line.contains("x\u{fffd}"));
         assert_eq!(line.trim_end(), line);
     }

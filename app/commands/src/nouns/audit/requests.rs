@@ -1,4 +1,4 @@
-//! Reads the terms that filter audit records, as `audit ls --filter` and the console's `/` take them.
+//! Parses the terms that filter audit records, for `audit ls --filter` and for the console's `/` key.
 
 use jiff::Timestamp;
 use jiff::civil::Date;
@@ -19,31 +19,38 @@ pub enum TermError {
     NoName(&'static str),
 }
 
-/// The records that terms select. A key that is given twice selects both, as in Docker's filters.
+/// A filter for audit records. If a key is used more than once, a record may match any of its values, as in Docker.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Terms {
     who: Vec<String>,
     objects: Vec<String>,
-    /// When each begins. Days are those of UTC.
+    /// The start of each selected day, in UTC.
     days_ms: Vec<i64>,
     since_ms: Option<i64>,
     refused: bool,
 }
 
 impl Terms {
-    /// A day alone, such as `yesterday`, stands for `day=yesterday`.
+    /// Adds one term, such as `who=ada` or `refused`. A day without a key, such as `yesterday`, means `day=yesterday`.
     pub fn add(&mut self, term: &str, now_ms: i64) -> Result<(), TermError> {
-        let name = |key, name: &str| if name.is_empty() { Err(TermError::NoName(key)) } else { Ok(name.to_owned()) };
         match term.split_once('=') {
-            Some(("who", who)) => self.who.push(name("who", who)?),
-            Some(("object", object)) => self.objects.push(name("object", object)?),
+            Some(("who", "")) => return Err(TermError::NoName("who")),
+            Some(("who", who)) => self.who.push(who.to_owned()),
+            Some(("object", "")) => return Err(TermError::NoName("object")),
+            Some(("object", object)) => self.objects.push(object.to_owned()),
             Some(("since", time)) => {
-                let since_ms = instant(time, now_ms).ok_or_else(|| TermError::Time(time.to_owned()))?;
+                let since_ms = parse_time(time, now_ms).ok_or_else(|| TermError::Time(time.to_owned()))?;
                 self.since_ms = Some(since_ms.min(self.since_ms.unwrap_or(since_ms)));
             }
+            Some(("day", day)) => {
+                let day_ms = parse_day(day, now_ms).ok_or_else(|| TermError::Day(day.to_owned()))?;
+                self.days_ms.push(day_ms);
+            }
             None if term == "refused" => self.refused = true,
-            Some(("day", text)) => self.days_ms.push(day(text, now_ms).ok_or_else(|| TermError::Day(text.to_owned()))?),
-            _ => self.days_ms.push(day(term, now_ms).ok_or_else(|| TermError::Unknown(term.to_owned()))?),
+            _ => {
+                let day_ms = parse_day(term, now_ms).ok_or_else(|| TermError::Unknown(term.to_owned()))?;
+                self.days_ms.push(day_ms);
+            }
         }
         Ok(())
     }
@@ -52,16 +59,22 @@ impl Terms {
         *self == Self::default()
     }
 
-    /// What a manager can select, which may be more.
+    /// Returns the filter to send to a manager. It cannot express several names or separate days, so the manager may
+    /// return more records than these terms select.
     pub fn request(&self) -> AuditFilter {
         let who = if let [only] = self.who.as_slice() { only.clone() } else { String::new() };
         let object = if let [only] = self.objects.as_slice() { only.clone() } else { String::new() };
-        let since_ms = self.days_ms.iter().copied().min().max(self.since_ms).unwrap_or(0);
-        let before_ms = self.days_ms.iter().max().map_or(0, |day_ms| day_ms + DAY);
+        let first_day_ms = self.days_ms.iter().copied().min();
+        let since_ms = first_day_ms.max(self.since_ms).unwrap_or(0);
+        let before_ms = match self.days_ms.iter().max() {
+            Some(last_day_ms) => last_day_ms + DAY,
+            None => 0,
+        };
         AuditFilter { who, since_ms, before_ms, refused: self.refused, object }
     }
 
-    /// `hostname` finds the name of a node, because its records contain only its id.
+    /// Whether the record matches the filter. `hostname` looks up a node's hostname, because records contain only ids.
+    // RENAME: matches
     pub fn takes<'a>(&self, record: &AuditRecord, hostname: impl Fn(&str) -> Option<&'a str>) -> bool {
         (self.who.is_empty() || self.who.iter().any(|who| record.is_by(who, &hostname)))
             && (self.objects.is_empty() || self.objects.iter().any(|name| record.is_about(name)))
@@ -71,18 +84,27 @@ impl Terms {
     }
 }
 
-fn instant(text: &str, now_ms: i64) -> Option<i64> {
-    let ago = || duration::parse(text).ok().map(|ago| now_ms.saturating_sub_unsigned(duration::millis(ago)));
-    let exact = || text.parse().ok().map(Timestamp::as_millisecond);
-    ago().or_else(exact).or_else(|| day(text, now_ms))
+/// Parses a duration before now, an exact time or a day, and returns it in milliseconds since the epoch.
+fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
+    if let Ok(ago) = duration::parse(text) {
+        return Some(now_ms.saturating_sub_unsigned(duration::millis(ago)));
+    }
+    if let Ok(timestamp) = text.parse::<Timestamp>() {
+        return Some(timestamp.as_millisecond());
+    }
+    parse_day(text, now_ms)
 }
 
-/// When the day begins.
-fn day(text: &str, now_ms: i64) -> Option<i64> {
+/// Parses a date, `today` or `yesterday`, and returns the start of that day in UTC.
+fn parse_day(text: &str, now_ms: i64) -> Option<i64> {
     match text {
         "today" => Some(midnight(now_ms)),
         "yesterday" => Some(midnight(now_ms) - DAY),
-        date => Some(date.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp().as_millisecond()),
+        _ => {
+            let date: Date = text.parse().ok()?;
+            let start = date.to_zoned(TimeZone::UTC).ok()?;
+            Some(start.timestamp().as_millisecond())
+        }
     }
 }
 

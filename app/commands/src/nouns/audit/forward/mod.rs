@@ -1,6 +1,8 @@
-//! `wardroom audit forward`: sends each audit record to a file, syslog or webhook. A failure never blocks the cluster.
-//! Records that could not be sent are reported, and sent later. A record that the receiver will never accept is stored
-//! in a file instead. The cluster learns how far the records were sent, so that it notices when that stops.
+//! `wardroom audit forward`: sends each audit record to a file, syslog or webhook.
+//!
+//! A failure never blocks the cluster. Records that could not be sent are reported, and sent later. A record that the
+//! receiver will never accept is stored in a file instead. The forwarder reports its progress to the cluster, so that
+//! the cluster can raise an alert if forwarding stops.
 
 mod progress;
 mod sink;
@@ -19,7 +21,7 @@ use wardroom_report::{Exit, Report, sanitize};
 
 use self::progress::Progress;
 use self::sink::Sink;
-use super::records;
+use super::newest_records;
 use crate::follow::wait::next_message;
 use crate::session::Session;
 
@@ -44,7 +46,7 @@ pub struct AuditForward {
     pub name: Option<String>,
 }
 
-/// The number of records that the cluster keeps.
+/// The forwarder stops reading new records while this many are waiting. The cluster keeps the same number of records.
 const UNSENT_MAX: usize = 10_000;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(FIRST_PAUSE, Duration::from_secs(60));
@@ -54,47 +56,34 @@ const RESTART_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Report> {
     let sink = Sink::of(forward)?;
-    let position = match (&forward.position, &sink) {
-        (Some(path), _) => path.clone(),
-        (None, Sink::File(path, _)) => PathBuf::from(format!("{}.position", path.display())),
-        (None, _) => {
-            return Err(Report::usage("--position is required")
-                .hint("add --position FILE; if the file does not exist yet, all records are sent"));
-        }
+    let position_file = position_file(forward, &sink)?;
+    let unsent = UnsentRecords::after(read_position(&position_file)?);
+    let name = match &forward.name {
+        Some(name) => name.clone(),
+        None => format!("{}/{}", wardroom_api::hostname().unwrap_or_default(), sink.kind()),
     };
-    let unsent = UnsentRecords::after(read_position(&position)?);
-    let name = forward
-        .name
-        .clone()
-        .unwrap_or_else(|| format!("{}/{}", wardroom_api::hostname().unwrap_or_default(), sink.kind()));
     let mut forwarder = Forwarder {
         progress: Progress::start(session, name, unsent.last.sequence),
-        to: &forward.to,
+        destination: &forward.to,
         sink,
-        refused: Sink::File(PathBuf::from(format!("{}.refused", position.display())), None),
+        refused: Sink::File(PathBuf::from(format!("{}.refused", position_file.display())), None),
         unsent,
-        position,
-        sent: None,
-        accepted: None,
+        position_file,
+        unsaved_position: None,
+        last_accepted_at: None,
         backoff: BACKOFF,
         retry_at: Instant::now(),
     };
+
     let mut feed = catch_up(&mut forwarder.unsent, session).await?;
     loop {
         tokio::select! {
             message = next_message(&mut feed, &session.output), if forwarder.unsent.records.len() < UNSENT_MAX => {
                 let mut view = ClusterView::default();
                 view.apply(&message?);
-                if !forwarder.unsent.add_next(view.audit.into_values()) {
-                    feed = match catch_up(&mut forwarder.unsent, session).await {
-                        Ok(feed) => feed,
-                        Err(report) => {
-                            session.output.note(&format!("{}; retrying", report.message));
-                            tokio::time::sleep(FIRST_PAUSE).await;
-                            // The new feed begins with a snapshot, which leads to another attempt.
-                            WatchFeed::new(session.client.clone(), &[Kind::Audit], false)
-                        }
-                    };
+                let has_gap = !forwarder.unsent.add_consecutive(view.audit.into_values());
+                if has_gap {
+                    feed = fill_gap(&mut forwarder.unsent, session).await;
                 }
             }
             () = tokio::time::sleep_until(forwarder.retry_at), if forwarder.has_work() => {
@@ -104,98 +93,124 @@ pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Re
     }
 }
 
-/// Sends the records in order, and stores how far it got.
+/// Returns the file in which the forwarder saves its position. It has a default only if the destination is a file.
+fn position_file(forward: &AuditForward, sink: &Sink) -> Result<PathBuf, Report> {
+    match (&forward.position, sink) {
+        (Some(path), _) => Ok(path.clone()),
+        (None, Sink::File(path, _)) => Ok(PathBuf::from(format!("{}.position", path.display()))),
+        (None, _) => Err(Report::usage("--position is required")
+            .hint("add --position FILE; if the file does not exist yet, all records are sent")),
+    }
+}
+
+/// Sends the records in order, and saves its position after each one.
 struct Forwarder<'a> {
-    to: &'a str,
+    /// The destination as the user has typed it, for messages.
+    destination: &'a str,
     progress: Progress,
     sink: Sink,
-    /// Gets the records that the receiver will never accept.
+    /// The file for the records that the receiver will never accept.
     refused: Sink,
     unsent: UnsentRecords,
-    position: PathBuf,
-    /// The position of the last sent record until it is stored. The next record is sent only after that.
-    sent: Option<Position>,
+    position_file: PathBuf,
+    /// The position of a record that was sent, while that position is not saved yet. The next record waits for that.
+    unsaved_position: Option<Position>,
     /// When the receiver last accepted a record.
-    accepted: Option<Instant>,
+    last_accepted_at: Option<Instant>,
     backoff: Backoff,
     retry_at: Instant,
 }
 
 impl Forwarder<'_> {
     fn has_work(&self) -> bool {
-        self.sent.is_some() || !self.unsent.records.is_empty()
+        self.unsaved_position.is_some() || !self.unsent.records.is_empty()
     }
 
     /// Sends the next record and stores its position. After a failure, the same step is repeated later. Fails only if
     /// the receiver refuses all records.
     async fn send_next(&mut self, session: &mut Session) -> Result<(), Report> {
-        let to = self.to;
-        if self.sent.is_none()
-            && let Some(record) = self.unsent.records.front()
-        {
-            let sent = tokio::time::timeout(SEND_TIMEOUT, self.sink.send(record)).await;
-            let failure = match sent.unwrap_or_else(|_elapsed| Err(ErrorKind::TimedOut.into())) {
-                Ok(()) => {
-                    self.accepted = Some(Instant::now());
-                    None
-                }
-                Err(error) if error.kind() == ErrorKind::InvalidData => {
-                    let number = record.sequence;
-                    let position = self.position.display();
-                    match self.refused.send(record).await {
-                        Ok(()) => {
-                            let kept = format!("which was saved in {position}.refused: {error}");
-                            notify(&format!("{to} refused record {number}, {kept}"), session);
-                            None
-                        }
-                        Err(unwritten) => Some(format!(
-                            "cannot write {position}.refused, so forwarding has stopped: {unwritten}; {to} refused \
-                             record {number}: {error}"
-                        )),
-                    }
-                }
-                Err(error) if error.kind() == ErrorKind::PermissionDenied && !self.may_be_restarting() => {
-                    let hint = "correct the address, its permissions or --key-file; the next run continues after the \
-                                last accepted record";
-                    return Err(Report::new(Exit::Permission, format!("{to} refuses all records: {error}")).hint(hint));
-                }
-                Err(error) => {
-                    let count = self.unsent.records.len();
-                    Some(format!("cannot send to {to}, {count} records are waiting: {error}"))
-                }
-            };
-            if let Some(failure) = failure {
-                notify(&failure, session);
-                self.wait();
+        let destination = self.destination;
+        if self.unsaved_position.is_none() {
+            if let Attempt::Retry(reason) = self.send_oldest(session).await? {
+                self.retry_later(&reason, session);
                 return Ok(());
             }
-            self.sent = self.unsent.records.pop_front().as_ref().map(Position::of);
+            self.unsaved_position = self.unsent.records.pop_front().as_ref().map(Position::of);
         }
-        if let Some(sent) = &self.sent
-            && let Err(error) = write_position(&self.position, sent)
-        {
-            let position = self.position.display();
-            notify(&format!("cannot write {position}, so forwarding has stopped: {error}"), session);
-            self.wait();
-            return Ok(());
+
+        if let Some(position) = &self.unsaved_position {
+            if let Err(error) = write_position(&self.position_file, position) {
+                let file = self.position_file.display();
+                let reason = format!("cannot write {file}, so forwarding has stopped: {error}");
+                self.retry_later(&reason, session);
+                return Ok(());
+            }
+            self.progress.update(position.sequence);
+            self.unsaved_position = None;
         }
-        if let Some(sent) = self.sent.take() {
-            self.progress.note(sent.sequence);
-        }
-        if self.backoff != BACKOFF {
-            notify(&format!("resumed sending records to {to}"), session);
+
+        let was_failing = self.backoff != BACKOFF;
+        if was_failing {
+            notify(&format!("resumed sending records to {destination}"), session);
         }
         self.backoff.reset();
         Ok(())
     }
 
-    fn may_be_restarting(&self) -> bool {
-        self.accepted.is_some_and(|at| at.elapsed() < RESTART_WINDOW)
+    /// Tries once to send the oldest waiting record, without removing it from the queue. If the receiver will never
+    /// accept this record, saves it in the file of refused records. Fails if the receiver refuses all records.
+    async fn send_oldest(&mut self, session: &mut Session) -> Result<Attempt, Report> {
+        let Some(record) = self.unsent.records.front() else { return Ok(Attempt::Done) };
+        let error = match tokio::time::timeout(SEND_TIMEOUT, self.sink.send(record)).await {
+            Ok(Ok(())) => {
+                self.last_accepted_at = Some(Instant::now());
+                return Ok(Attempt::Done);
+            }
+            Ok(Err(error)) => error,
+            Err(_elapsed) => ErrorKind::TimedOut.into(),
+        };
+
+        let destination = self.destination;
+        if error.kind() == ErrorKind::InvalidData {
+            let number = record.sequence;
+            let file = self.position_file.display();
+            if let Err(write_error) = self.refused.send(record).await {
+                return Ok(Attempt::Retry(format!(
+                    "cannot write {file}.refused, so forwarding has stopped: {write_error}; {destination} refused \
+                     record {number}: {error}"
+                )));
+            }
+            let detail = format!("which was saved in {file}.refused: {error}");
+            notify(&format!("{destination} refused record {number}, {detail}"), session);
+            return Ok(Attempt::Done);
+        }
+        if error.kind() == ErrorKind::PermissionDenied && !self.may_be_restarting() {
+            let hint = "correct the address, its permissions or --key-file; the next run continues after the \
+                        last accepted record";
+            return Err(Report::new(Exit::Permission, format!("{destination} refuses all records: {error}")).hint(hint));
+        }
+        let count = self.unsent.records.len();
+        Ok(Attempt::Retry(format!("cannot send to {destination}, {count} records are waiting: {error}")))
     }
 
-    fn wait(&mut self) {
+    /// Whether the receiver has accepted a record so recently that a refusal may be caused by its restart.
+    fn may_be_restarting(&self) -> bool {
+        self.last_accepted_at.is_some_and(|at| at.elapsed() < RESTART_WINDOW)
+    }
+
+    /// Reports a failure, and schedules the next attempt.
+    fn retry_later(&mut self, reason: &str, session: &mut Session) {
+        notify(reason, session);
         self.retry_at = Instant::now() + self.backoff.fail();
     }
+}
+
+/// The result of an attempt to send a record.
+enum Attempt {
+    /// The receiver has accepted the record, or it was saved in the file of refused records.
+    Done,
+    /// The record must be sent again later, for this reason.
+    Retry(String),
 }
 
 /// A position in the chain. The number alone is not enough, because a restored cluster uses the same numbers for other
@@ -203,7 +218,7 @@ impl Forwarder<'_> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Position {
     sequence: u64,
-    /// Empty if an earlier version has stored only the number.
+    /// Empty if the position was saved by an older release, which stored only the number.
     hash: String,
 }
 
@@ -212,11 +227,12 @@ impl Position {
         Self { sequence: record.sequence, hash: record.hash.clone() }
     }
 
-    fn is(&self, sequence: u64, hash: &str) -> bool {
+    fn matches(&self, sequence: u64, hash: &str) -> bool {
         self.sequence == sequence && (self.hash.is_empty() || self.hash == hash)
     }
 }
 
+/// The queue of records that wait to be sent.
 #[derive(Debug, Default)]
 struct UnsentRecords {
     records: VecDeque<AuditRecord>,
@@ -225,6 +241,7 @@ struct UnsentRecords {
 }
 
 impl UnsentRecords {
+    /// Creates an empty queue that continues after the record at `last`.
     fn after(last: Position) -> Self {
         Self { last, ..Self::default() }
     }
@@ -236,9 +253,9 @@ impl UnsentRecords {
 
     /// Adds records as long as each follows the previous one. Returns false at a gap; the missing records must then be
     /// requested.
-    fn add_next(&mut self, records: impl Iterator<Item = AuditRecord>) -> bool {
+    fn add_consecutive(&mut self, records: impl Iterator<Item = AuditRecord>) -> bool {
         for record in records {
-            if !self.last.is(record.sequence.saturating_sub(1), &record.previous) {
+            if !self.last.matches(record.sequence.saturating_sub(1), &record.previous) {
                 return false;
             }
             self.add(record);
@@ -246,36 +263,59 @@ impl UnsentRecords {
         true
     }
 
-    /// Adds the new records among all that the cluster keeps. Returns a message if records are lost or the cluster was
-    /// restored.
-    fn add_kept(&mut self, kept: Vec<AuditRecord>) -> Option<String> {
-        let newest = kept.last().map_or(0, |newest| newest.sequence);
-        let same = kept.iter().find(|record| record.sequence == self.last.sequence);
-        let is_other = newest < self.last.sequence || same.is_some_and(|same| !self.last.is(same.sequence, &same.hash));
-        let mut warning = is_other.then(|| {
-            let last = std::mem::take(&mut self.last).sequence;
-            format!(
+    /// Takes all records that the cluster stores, and adds those that are newer than the queue's last position. Returns
+    /// a warning if records are lost, or if the cluster was restored and all of its records have to be sent.
+    fn add_stored(&mut self, stored: Vec<AuditRecord>) -> Option<String> {
+        let mut warning = None;
+        if self.is_different_chain(&stored) {
+            let last = self.last.sequence;
+            self.last = Position::default();
+            warning = Some(format!(
                 "audit record {last} is missing or has changed, so the cluster was restored or re-created; sending all \
                  of its records"
-            )
-        });
+            ));
+        }
+
         let last = self.last.sequence;
-        for record in kept.into_iter().filter(|record| record.sequence > last) {
-            let from = self.last.sequence + 1;
-            let to = record.sequence - 1;
-            if from > 1 && from <= to {
-                warning = Some(format!("records {from} to {to} are lost: the cluster no longer has them"));
+        for record in stored.into_iter().filter(|record| record.sequence > last) {
+            let gap_start = self.last.sequence + 1;
+            let gap_end = record.sequence - 1;
+            if gap_start > 1 && gap_start <= gap_end {
+                warning = Some(format!("records {gap_start} to {gap_end} are lost: the cluster no longer has them"));
             }
             self.add(record);
         }
         warning
     }
+
+    /// Whether the cluster's records end before the queue's last position, or have another record at that position.
+    fn is_different_chain(&self, stored: &[AuditRecord]) -> bool {
+        let newest = stored.last().map_or(0, |newest| newest.sequence);
+        if newest < self.last.sequence {
+            return true;
+        }
+        let same_number = stored.iter().find(|record| record.sequence == self.last.sequence);
+        same_number.is_some_and(|record| !self.last.matches(record.sequence, &record.hash))
+    }
 }
 
-/// Requests all records that the cluster keeps. Returns the feed of later ones.
+/// Requests the records that the feed has skipped, and returns a new feed. A failure is only reported: the new feed
+/// then begins with a snapshot, which leads to another attempt.
+async fn fill_gap(unsent: &mut UnsentRecords, session: &mut Session) -> WatchFeed {
+    match catch_up(unsent, session).await {
+        Ok(feed) => feed,
+        Err(report) => {
+            session.output.note(&format!("{}; retrying", report.message));
+            tokio::time::sleep(FIRST_PAUSE).await;
+            WatchFeed::new(session.client.clone(), &[Kind::Audit], false)
+        }
+    }
+}
+
+/// Requests the records that the cluster stores, and queues the new ones. Returns a feed of the records after them.
 async fn catch_up(unsent: &mut UnsentRecords, session: &mut Session) -> Result<WatchFeed, Report> {
-    let (index, kept) = records(session).await?;
-    if let Some(text) = unsent.add_kept(kept) {
+    let (index, stored) = newest_records(session).await?;
+    if let Some(text) = unsent.add_stored(stored) {
         notify(&text, session);
     }
     Ok(WatchFeed::new(session.client.clone(), &[Kind::Audit], false).resume_from(index))
@@ -300,12 +340,15 @@ fn read_position(path: &Path) -> Result<Position, Report> {
     }
 }
 
+/// Parses `SEQUENCE HASH`. The hash is optional.
 fn parse_position(text: &str) -> Option<Position> {
-    let mut words = text.split_whitespace();
-    Some(Position { sequence: words.next()?.parse().ok()?, hash: words.next().unwrap_or_default().to_owned() })
+    let mut fields = text.split_whitespace();
+    let sequence = fields.next()?.parse().ok()?;
+    let hash = fields.next().unwrap_or_default().to_owned();
+    Some(Position { sequence, hash })
 }
 
-/// Replaces the file as a whole, because half a number would be a wrong position.
+/// Replaces the file atomically, because a partly written number would be read as a wrong position.
 fn write_position(path: &Path, position: &Position) -> io::Result<()> {
     durable_file::replace(path, format!("{} {}\n", position.sequence, position.hash).as_bytes(), 0o600)
 }

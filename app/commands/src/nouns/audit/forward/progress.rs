@@ -1,4 +1,4 @@
-//! Tells the cluster how far the audit records were sent. That never delays a record.
+//! Reports the forwarder's position to the cluster. This runs in a background task, so it never delays a record.
 
 use std::io::Write;
 use std::time::Duration;
@@ -9,49 +9,53 @@ use wardroom_report::sanitize;
 
 use crate::session::Session;
 
-/// The shortest time between two reports, because each is a log entry.
+/// The shortest time between two reports. It limits the load, because each report adds an entry to the Raft log.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// The reports end when this is dropped.
+/// A handle to the task that reports the forwarder's position. The task ends after this handle is dropped.
 #[derive(Default)]
 pub struct Progress(watch::Sender<u64>);
 
 impl Progress {
+    /// Starts to report under `name`, unless the session is read-only or the cluster has no monitoring.
     pub fn start(session: &Session, name: String, sequence: u64) -> Self {
-        let (sender, sent) = watch::channel(sequence);
+        let (sender, receiver) = watch::channel(sequence);
         if !session.read_only && session.target.capabilities().has_monitoring {
-            tokio::spawn(report(session.client.clone(), name, sent));
+            tokio::spawn(report_continuously(session.client.clone(), name, receiver));
         }
         Self(sender)
     }
 
-    pub fn note(&self, sequence: u64) {
+    /// Sets the sequence number of the last record that was sent.
+    pub fn update(&self, sequence: u64) {
         self.0.send_replace(sequence);
     }
 }
 
-async fn report(client: Client, name: String, mut sent: watch::Receiver<u64>) {
-    let mut was_refused = false;
+/// Reports the sequence number whenever it changes, and repeats a report that has failed.
+async fn report_continuously(client: Client, name: String, mut last_sent: watch::Receiver<u64>) {
+    let mut has_warned = false;
     loop {
-        let sequence = *sent.borrow_and_update();
-        let reported = client.call(v1::ReportForwardingRequest { name: name.clone(), sequence }).await;
-        // Earlier managers refuse the call and record that, and each such record would cause the next call.
-        if reported.as_ref().is_err_and(|error| error.kind() == CallKind::PermissionDenied) {
-            return;
+        let sequence = *last_sent.borrow_and_update();
+        let result = client.call(v1::ReportForwardingRequest { name: name.clone(), sequence }).await;
+        if let Err(error) = &result {
+            // Older managers refuse this call and write an audit record about the refusal. Forwarding that record would
+            // cause another call, and so on forever.
+            if error.kind() == CallKind::PermissionDenied {
+                return;
+            }
+            if error.kind() == CallKind::Precondition && !has_warned {
+                has_warned = true;
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "warning: no alert will be sent if this forwarder stops: {}",
+                    sanitize(&error.to_string())
+                );
+            }
         }
-        if let Err(error) = &reported
-            && error.kind() == CallKind::Precondition
-            && !std::mem::replace(&mut was_refused, true)
-        {
-            let error = error.to_string();
-            let _ = writeln!(
-                std::io::stderr(),
-                "warning: no alert will be sent if this forwarder stops: {}",
-                sanitize(&error)
-            );
-        }
+
         tokio::time::sleep(PAUSE).await;
-        if reported.is_ok() && sent.changed().await.is_err() {
+        if result.is_ok() && last_sent.changed().await.is_err() {
             return;
         }
     }

@@ -23,6 +23,7 @@ const LOCAL_SYSLOG: &str = "/dev/log";
 /// Facility `authpriv`, severity `notice`.
 const PRIORITY: u32 = 10 * 8 + 5;
 
+/// A destination for audit records. A file or a connection is opened when the first record is sent.
 pub enum Sink {
     File(PathBuf, Option<File>),
     LocalSyslog,
@@ -31,6 +32,7 @@ pub enum Sink {
 }
 
 impl Sink {
+    /// Chooses the destination from the command's arguments.
     pub fn of(forward: &AuditForward) -> Result<Self, Report> {
         let to = forward.to.as_str();
         if to == "syslog" {
@@ -41,15 +43,11 @@ impl Sink {
             return Ok(Self::Syslog(format!("{address}{port}"), None));
         }
         if to.starts_with("https://") || to.starts_with("http://") {
-            let text = |path: &PathBuf| {
-                let text = std::fs::read_to_string(path);
-                text.map_err(|error| Report::failure(format!("cannot read {}: {error}", path.display())))
-            };
-            let key = forward.key_file.as_ref().map(text).transpose()?;
+            let key = read_optional_file(forward.key_file.as_deref())?;
             if key.as_deref().is_some_and(|key| is_empty_key(key.as_bytes())) {
                 return Err(Report::usage(EMPTY_KEY));
             }
-            let roots = forward.ca_file.as_ref().map(text).transpose()?;
+            let roots = read_optional_file(forward.ca_file.as_deref())?;
             let webhook = Webhook::new(to, key.as_deref().map(str::trim), roots.as_deref());
             return webhook.map(Self::Webhook).map_err(|error| Report::usage(error.text));
         }
@@ -68,50 +66,26 @@ impl Sink {
         }
     }
 
-    /// Sends a record. The kinds `InvalidData` and `PermissionDenied` of an error have the meaning that
-    /// [`wardroom_sources::WebhookError`] describes.
+    /// Sends one record. An error of the kind `InvalidData` means that the receiver will never accept this record, and
+    /// `PermissionDenied` that it refuses all records. See [`wardroom_sources::WebhookError`].
     pub async fn send(&mut self, record: &AuditRecord) -> io::Result<()> {
         let line = wardroom_report::sanitize::escape_json(&record_json(record).to_string()).into_owned();
         match self {
-            Self::File(path, open) => {
-                // If the file was moved, for example by logrotate, a new file is created.
-                let exists = |file: &File| {
-                    let here = file.metadata();
-                    let there = std::fs::metadata(&*path);
-                    here.is_ok_and(|here| {
-                        there.is_ok_and(|there| here.ino() == there.ino() && here.dev() == there.dev())
-                    })
-                };
-                if !open.as_ref().is_some_and(exists) {
-                    *open = Some(OpenOptions::new().append(true).create(true).mode(0o600).open(&*path)?);
-                    // The last run may have ended after it wrote this line, and before it stored the position.
-                    if ends_with_line(path, &line) {
-                        return open.as_ref().map_or(Ok(()), File::sync_data);
-                    }
-                }
-                open.as_mut().map_or(Ok(()), |file| append(file, &line))
-            }
-            Self::LocalSyslog => {
-                let socket = UnixDatagram::unbound()?;
-                let text = format!("<{PRIORITY}>wardroom[{}]: {line}", std::process::id());
-                let sent = socket.send_to(text.as_bytes(), LOCAL_SYSLOG);
-                sent.map(drop).map_err(|error| match Errno::from_io_error(&error) {
-                    Some(Errno::MSGSIZE) => io::Error::new(ErrorKind::InvalidData, error),
-                    _ => error,
-                })
-            }
-            Self::Syslog(address, open) => {
-                // Checks first whether the server has closed the connection, because a write would still seem to
-                // succeed.
-                let mut stream = match open.take().filter(|stream| !is_closed_by_peer(stream)) {
+            Self::File(path, open_file) => send_to_file(path, open_file, &line),
+            Self::LocalSyslog => send_to_local_syslog(&line),
+            Self::Syslog(address, connection) => {
+                // A write to a connection that the server has closed would seem to succeed, so that is checked first.
+                connection.take_if(|stream| is_closed_by_peer(stream));
+                let mut stream = match connection.take() {
                     Some(stream) => stream,
                     None => TcpStream::connect(&*address).await?,
                 };
+
                 // RFC 5424, with the length before each message.
                 let at = time::rfc3339(record.at_ms);
                 let text = format!("<{PRIORITY}>1 {at} - wardroom {} audit - {line}", std::process::id());
                 stream.write_all(format!("{} {text}", text.len()).as_bytes()).await?;
-                *open = Some(stream);
+                *connection = Some(stream);
                 Ok(())
             }
             Self::Webhook(webhook) => webhook.send(&record.hash, &line).await.map_err(|error| error.cause.into()),
@@ -119,26 +93,75 @@ impl Sink {
     }
 }
 
+fn read_optional_file(path: Option<&Path>) -> Result<Option<String>, Report> {
+    let Some(path) = path else { return Ok(None) };
+    match std::fs::read_to_string(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) => Err(Report::failure(format!("cannot read {}: {error}", path.display()))),
+    }
+}
+
+/// Appends a line to the file at `path`, which stays open in `open_file`. If the open file was moved, for example by
+/// logrotate, a new file is created.
+fn send_to_file(path: &Path, open_file: &mut Option<File>, line: &str) -> io::Result<()> {
+    if let Some(file) = open_file
+        && is_same_file(file, path)
+    {
+        return append(file, line);
+    }
+
+    let file = open_file.insert(OpenOptions::new().append(true).create(true).mode(0o600).open(path)?);
+    // The previous run may have ended after it wrote this line, but before it saved the position.
+    if ends_with_line(path, line) { file.sync_data() } else { append(file, line) }
+}
+
+/// Whether `path` still refers to the open file.
+fn is_same_file(file: &File, path: &Path) -> bool {
+    match (file.metadata(), std::fs::metadata(path)) {
+        (Ok(open), Ok(at_path)) => open.ino() == at_path.ino() && open.dev() == at_path.dev(),
+        _ => false,
+    }
+}
+
+fn send_to_local_syslog(line: &str) -> io::Result<()> {
+    let socket = UnixDatagram::unbound()?;
+    let text = format!("<{PRIORITY}>wardroom[{}]: {line}", std::process::id());
+    match socket.send_to(text.as_bytes(), LOCAL_SYSLOG) {
+        Ok(_) => Ok(()),
+        // The record is too large for a datagram, so sending it again would not help.
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::MSGSIZE) => {
+            Err(io::Error::new(ErrorKind::InvalidData, error))
+        }
+        Err(error) => Err(error),
+    }
+}
+
 /// Appends the whole line or nothing. Otherwise, on a full disk, the next line would continue half a line.
 fn append(file: &mut File, line: &str) -> io::Result<()> {
     let before = file.metadata()?;
-    let written = file.write_all(format!("{line}\n").as_bytes()).and_then(|()| {
-        // The line must reach the disk before the position that counts it.
-        if before.is_file() { file.sync_data() } else { Ok(()) }
-    });
-    written.inspect_err(|_| {
+    let mut result = file.write_all(format!("{line}\n").as_bytes());
+    if result.is_ok() && before.is_file() {
+        // The line must be on the disk before the forwarder saves its new position.
+        result = file.sync_data();
+    }
+    if result.is_err() {
         // Ignore errors: if the file cannot be shortened either, the partial line remains.
         let _ = file.set_len(before.len());
-    })
+    }
+    result
 }
 
-/// Whether `line` is at the end of a regular file. A file that cannot be read gets the line again.
+/// Whether `path` is a regular file that ends with `line`. Returns false if the file cannot be read.
 fn ends_with_line(path: &Path, line: &str) -> bool {
     let line = format!("{line}\n");
-    let size = std::fs::metadata(path).ok().filter(std::fs::Metadata::is_file).map(|metadata| metadata.len());
-    let Some(start) = size.and_then(|size| size.checked_sub(line.len() as u64)) else { return false };
-    let mut end = vec![0; line.len()];
-    File::open(path).and_then(|file| file.read_exact_at(&mut end, start)).is_ok() && end == line.as_bytes()
+    let Ok(metadata) = std::fs::metadata(path) else { return false };
+    if !metadata.is_file() {
+        return false;
+    }
+    let Some(start) = metadata.len().checked_sub(line.len() as u64) else { return false };
+    let Ok(file) = File::open(path) else { return false };
+    let mut tail = vec![0; line.len()];
+    file.read_exact_at(&mut tail, start).is_ok() && tail == line.as_bytes()
 }
 
 /// Whether the server has closed the connection. Syslog servers never send data.
