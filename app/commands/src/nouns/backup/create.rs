@@ -46,15 +46,22 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
     if !is_stdout {
         BackupFile::check(path)?;
     }
+
     let is_typed_later = session.is_typed_later(create.passphrase_file.as_deref().unwrap_or("-".as_ref()));
-    let passphrase = if is_typed_later { None } else { passphrase(create, &session.input)? };
+    let passphrase = if is_typed_later { None } else { read_passphrase(create, &session.input)? };
     let request = v1::BackupRequest { recipients: create.recipients.clone(), passphrase: None };
     if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan(create)) }).await? {
         return Ok(());
     }
+
     let request = v1::BackupRequest { passphrase, ..request };
-    let file = if is_stdout { None } else { Some(BackupFile::create(path)?) };
-    let written = if let Some(file) = file {
+    let written = if is_stdout {
+        let parts = request_stream(&session.client, request).await?;
+        let written = copy(parts, &mut tokio::io::stdout(), |_| {}, Report::from).await?;
+        record(&session.client, &written, "").await;
+        written
+    } else {
+        let file = BackupFile::create(path)?;
         let output = &session.output;
         let show_progress = |bytes| {
             if output.is_live() {
@@ -64,12 +71,8 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
         let written = file.write(&session.client, request, show_progress).await;
         output.end_progress();
         written?
-    } else {
-        let parts = request_stream(&session.client, request).await?;
-        let written = copy(parts, &mut tokio::io::stdout(), |_| {}, Report::from).await?;
-        record(&session.client, &written, "").await;
-        written
     };
+
     let size = count(written.bytes, "byte");
     let text = format!("backup as of index {}, {size}", written.index);
     if is_stdout {
@@ -88,19 +91,19 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
 
 fn plan(create: &BackupCreate) -> Plan {
     let path = create.file.display().to_string();
-    let key = if create.recipients.is_empty() {
+    let encryption = if create.recipients.is_empty() {
         "encrypted with a passphrase; use a long one, because anyone with the file can make unlimited guesses"
             .to_owned()
     } else {
         format!("encrypted for {}", create.recipients.join(", "))
     };
     Plan::new("Back up the cluster", "write it", &path)
-        .with_step(PlanAction::Create, &path, key)
+        .with_step(PlanAction::Create, &path, encryption)
         .caution("the file contains every secret: store the file and its key in separate places")
 }
 
-/// The passphrase, unless the backup is encrypted for recipients.
-fn passphrase(create: &BackupCreate, input: &Input) -> Result<Option<v1::Confidential>, Report> {
+/// Reads the new backup's passphrase from a file or a prompt. Returns `None` if the backup is encrypted for recipients.
+fn read_passphrase(create: &BackupCreate, input: &Input) -> Result<Option<v1::Confidential>, Report> {
     if !create.recipients.is_empty() {
         return Ok(None);
     }
@@ -135,6 +138,6 @@ mod tests {
         fs::write(file.path(), "\n").unwrap();
         let create =
             BackupCreate { recipients: vec![], passphrase_file: Some(file.path().to_owned()), file: "-".into() };
-        assert_eq!(passphrase(&create, &Input::Standard).unwrap_err().exit, Exit::Usage);
+        assert_eq!(read_passphrase(&create, &Input::Standard).unwrap_err().exit, Exit::Usage);
     }
 }

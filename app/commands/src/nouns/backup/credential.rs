@@ -1,7 +1,7 @@
 //! Reads the passphrase or age identity that decrypts a backup. The header of the file tells which one is needed.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::Read;
 use std::path::Path;
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -17,7 +17,7 @@ use crate::input::password_prompt;
 
 /// What decrypts a backup. Without either option, the command prompts for the passphrase.
 #[derive(Debug, Default, Args)]
-pub struct Opening {
+pub struct CredentialOptions {
     /// Read the age identity (AGE-SECRET-KEY-1...) from this file
     #[arg(long, short = 'i', value_name = "FILE", conflicts_with = "passphrase_file")]
     pub identity_file: Option<PathBuf>,
@@ -26,7 +26,7 @@ pub struct Opening {
     pub passphrase_file: Option<PathBuf>,
 }
 
-/// Longer than every passphrase.
+/// The size limit of a file with a passphrase.
 pub const PASSPHRASE_BYTES_MAX: usize = 1024;
 /// The size limit of a file with identities.
 const IDENTITY_BYTES_MAX: usize = 16 * 1024;
@@ -41,14 +41,17 @@ pub enum BackupCredential {
     Identity(SecretBytes),
 }
 
-/// Decrypts a backup without a cluster, checks all of it and counts its contents. Takes about a second with a
-/// passphrase. Then passes each current value to the last argument, if there is one.
+/// A function that decrypts a backup without a cluster, verifies all of it and counts its contents. If a callback is
+/// passed, the function then calls it for each current value. With a passphrase, decryption takes about a second.
+// RENAME: DecryptBackup
 pub type OpenBackup = fn(&Path, BackupCredential, Option<TakeValue<'_>>) -> Result<BackupContents, Report>;
 
-/// Takes the name of a secret, and its value.
+/// A callback that receives the name and the decrypted value of a secret.
+// RENAME: ValueCallback
 pub type TakeValue<'a> = &'a mut dyn FnMut(&str, &SecretBytes) -> Result<(), Report>;
 
-/// Set by a program that has a manager, before it runs a command.
+/// The binary sets this before it runs a command. It stays unset in a client-only build, which cannot decrypt backups.
+// RENAME: DECRYPT_BACKUP
 pub static OPEN_BACKUP: OnceLock<OpenBackup> = OnceLock::new();
 
 pub struct BackupContents {
@@ -63,44 +66,48 @@ pub struct BackupContents {
     pub audit_records: u64,
 }
 
-/// Opens a backup with the credential that the options name.
-pub fn open(
-    opening: &Opening,
+/// Decrypts and verifies a backup with the credential from the options. Passes each current value to `on_value`.
+pub fn decrypt(
+    options: &CredentialOptions,
     backup: &Path,
     input: &Input,
-    take: Option<TakeValue<'_>>,
+    on_value: Option<TakeValue<'_>>,
 ) -> Result<BackupContents, Report> {
-    let Some(open_backup) = OPEN_BACKUP.get() else {
+    let Some(decrypt_backup) = OPEN_BACKUP.get() else {
         return Err(Report::failure("this wardroom binary is a client-only build and cannot open backups")
             .hint("install a binary that was built with the `embedded` feature"));
     };
-    open_backup(backup, read(opening, backup, input)?, take)
+    decrypt_backup(backup, read(options, backup, input)?, on_value)
 }
 
-/// Reads the credential that the options name, or prompts for it. Refuses the wrong kind before decryption.
-pub fn read(opening: &Opening, backup: &Path, input: &Input) -> Result<BackupCredential, Report> {
+/// Reads the credential from the file in the options, or prompts for a passphrase. Fails if the backup's header
+/// requires the other kind of credential.
+pub fn read(options: &CredentialOptions, backup: &Path, input: &Input) -> Result<BackupCredential, Report> {
     if backup == Path::new("-") {
         return Err(Report::usage("a backup cannot be read from standard input")
             .hint("save the backup to a file, and specify that file"));
     }
-    let by_passphrase = wants_passphrase(backup)?;
-    match (&opening.identity_file, &opening.passphrase_file) {
-        (Some(_), _) if by_passphrase => Err(Report::usage("this backup is encrypted with a passphrase")
-            .hint("use --passphrase-file FILE|-, or omit the option to be prompted")),
-        (_, Some(_)) if !by_passphrase => Err(to_recipients()),
-        (Some(file), _) => identity(file, input).map(BackupCredential::Identity),
-        (None, Some(file)) => {
-            Ok(BackupCredential::Passphrase(password_prompt::from_file(file, PASSPHRASE_BYTES_MAX, input)?))
-        }
-        (None, None) if by_passphrase => {
-            let instead = "use --passphrase-file FILE|-";
-            password_prompt::ask("Backup passphrase: ", instead, input).map(BackupCredential::Passphrase)
-        }
-        (None, None) => Err(to_recipients()),
+
+    if !needs_passphrase(backup)? {
+        let (Some(file), None) = (&options.identity_file, &options.passphrase_file) else {
+            return Err(Report::usage("this backup is encrypted for age recipients")
+                .hint("specify a recipient's identity with --identity-file FILE"));
+        };
+        return read_identity(file, input).map(BackupCredential::Identity);
     }
+
+    if options.identity_file.is_some() {
+        return Err(Report::usage("this backup is encrypted with a passphrase")
+            .hint("use --passphrase-file FILE|-, or omit the option to be prompted"));
+    }
+    let passphrase = match &options.passphrase_file {
+        Some(file) => password_prompt::from_file(file, PASSPHRASE_BYTES_MAX, input)?,
+        None => password_prompt::ask("Backup passphrase: ", "use --passphrase-file FILE|-", input)?,
+    };
+    Ok(BackupCredential::Passphrase(passphrase))
 }
 
-fn identity(file: &Path, input: &Input) -> Result<SecretBytes, Report> {
+fn read_identity(file: &Path, input: &Input) -> Result<SecretBytes, Report> {
     let text = password_prompt::from_file(file, IDENTITY_BYTES_MAX, input)?;
     if text.expose().starts_with(FIRST_LINE) || text.expose().starts_with(ARMOR) {
         return Err(Report::usage("the identity file is itself encrypted, usually with a passphrase")
@@ -109,35 +116,37 @@ fn identity(file: &Path, input: &Input) -> Result<SecretBytes, Report> {
     Ok(text)
 }
 
-fn to_recipients() -> Report {
-    Report::usage("this backup is encrypted for age recipients")
-        .hint("specify a recipient's identity with --identity-file FILE")
-}
-
 /// Whether the file's header requires a passphrase. A file that is not an age file is refused.
-fn wants_passphrase(backup: &Path) -> Result<bool, Report> {
-    let shown = backup.display().to_string();
-    let shown = sanitize(&shown);
+fn needs_passphrase(backup: &Path) -> Result<bool, Report> {
+    let display_path = backup.display().to_string();
+    let display_path = sanitize(&display_path);
     let mut header = Vec::new();
-    let read = File::open(backup).and_then(|file| file.take(HEADER_BYTES).read_to_end(&mut header));
-    read.map_err(|error: io::Error| Report::failure(format!("cannot read {shown}: {error}")).hint("check the path"))?;
-    let header = unarmored(header);
-    if let Some(change) = changed_as_text(&header) {
-        return Err(Report::failure(format!("the backup {shown} was corrupted by a text conversion: {change}"))
+    if let Err(error) = File::open(backup).and_then(|file| file.take(HEADER_BYTES).read_to_end(&mut header)) {
+        return Err(Report::failure(format!("cannot read {display_path}: {error}")).hint("check the path"));
+    }
+
+    let header = decode_armor(header);
+    if let Some(change) = text_conversion(&header) {
+        return Err(Report::failure(format!("the backup {display_path} was corrupted by a text conversion: {change}"))
             .hint("copy the original again in binary mode; in git, mark it as binary in .gitattributes"));
     }
     if !header.starts_with(FIRST_LINE) {
-        return Err(Report::failure(format!("{shown} is not a backup: expected an age file"))
+        return Err(Report::failure(format!("{display_path} is not a backup: expected an age file"))
             .hint("specify a file that was created by `wardroom backup create`"));
     }
     let mut stanzas = header[FIRST_LINE.len()..].split(|&byte| byte == b'\n');
     Ok(stanzas.next().is_some_and(|stanza| stanza.starts_with(b"-> scrypt ")))
 }
 
-/// How a transfer or an editor has changed an age file.
-fn changed_as_text(header: &[u8]) -> Option<&'static str> {
-    let without_marks = header.iter().filter(|byte| byte.is_ascii() && ![0, b'\r'].contains(byte));
-    if !without_marks.take(FIRST_LINE.len()).eq(FIRST_LINE) || header.starts_with(FIRST_LINE) {
+/// Describes the damage if an age file was converted as text, for example by a file transfer or an editor. Returns
+/// `None` if the first line is intact, or if the file is not an age file.
+fn text_conversion(header: &[u8]) -> Option<&'static str> {
+    if header.starts_with(FIRST_LINE) {
+        return None;
+    }
+    // A conversion adds a byte order mark, the zero bytes of UTF-16, or carriage returns.
+    let original_bytes = header.iter().filter(|byte| byte.is_ascii() && ![0, b'\r'].contains(byte));
+    if !original_bytes.take(FIRST_LINE.len()).eq(FIRST_LINE) {
         return None;
     }
     Some(match encoding(header) {
@@ -147,14 +156,15 @@ fn changed_as_text(header: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// The binary header of a file that `age -a` has encoded as text.
-fn unarmored(header: Vec<u8>) -> Vec<u8> {
+/// Decodes the start of a file that `age -a` has encoded as text. The start of any other file is returned unchanged.
+fn decode_armor(header: Vec<u8>) -> Vec<u8> {
     let mut lines = header.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
     if lines.next() != Some(ARMOR) {
         return header;
     }
-    let whole = lines.filter(|line| line.len() == 64 || line.ends_with(b"="));
-    whole.filter_map(|line| STANDARD.decode(line).ok()).flatten().collect()
+    // The last line may have been cut off, because only the start of the file was read.
+    let complete_lines = lines.filter(|line| line.len() == 64 || line.ends_with(b"="));
+    complete_lines.filter_map(|line| STANDARD.decode(line).ok()).flatten().collect()
 }
 
 #[cfg(test)]
@@ -173,21 +183,21 @@ mod tests {
         file
     }
 
-    fn refused(opening: &Opening, backup: &Path) -> Report {
-        read(opening, backup, &Input::Standard).err().unwrap()
+    fn refused(options: &CredentialOptions, backup: &Path) -> Report {
+        read(options, backup, &Input::Standard).err().unwrap()
     }
 
     #[test]
     fn the_header_tells_which_credential_is_needed() {
         let scrypt = file("age-encryption.org/v1\n-> scrypt abc 18\nxyz\n--- mac\n");
         let recipient = file("age-encryption.org/v1\n-> X25519 abc\nxyz\n--- mac\n");
-        assert!(wants_passphrase(scrypt.path()).unwrap());
-        assert!(!wants_passphrase(recipient.path()).unwrap());
+        assert!(needs_passphrase(scrypt.path()).unwrap());
+        assert!(!needs_passphrase(recipient.path()).unwrap());
         let passphrase = file("correct horse\n");
         let key = file("AGE-SECRET-KEY-1QQ\n");
-        let by = |identity: bool| Opening {
-            identity_file: identity.then(|| key.path().to_owned()),
-            passphrase_file: (!identity).then(|| passphrase.path().to_owned()),
+        let by = |is_identity: bool| CredentialOptions {
+            identity_file: is_identity.then(|| key.path().to_owned()),
+            passphrase_file: (!is_identity).then(|| passphrase.path().to_owned()),
         };
         let credential = read(&by(false), scrypt.path(), &Input::Standard);
         assert!(matches!(credential, Ok(BackupCredential::Passphrase(text)) if text.equals(b"correct horse")));
@@ -195,23 +205,23 @@ mod tests {
         assert!(matches!(credential, Ok(BackupCredential::Identity(key)) if key.equals(b"AGE-SECRET-KEY-1QQ")));
         assert!(refused(&by(true), scrypt.path()).hint.unwrap().contains("--passphrase-file"));
         assert!(refused(&by(false), recipient.path()).hint.unwrap().contains("--identity-file"));
-        assert_eq!(refused(&Opening::default(), recipient.path()).exit, Exit::Usage);
+        assert_eq!(refused(&CredentialOptions::default(), recipient.path()).exit, Exit::Usage);
     }
 
     #[test]
     fn a_file_that_is_not_a_backup_is_refused() {
         for text in ["", "PK\u{3}\u{4}", "-----BEGIN AGE ENCRYPTED FILE-----\n", "age-encryption.org/v2\n"] {
-            assert!(wants_passphrase(file(text).path()).unwrap_err().message.contains("is not a backup"), "{text}");
+            assert!(needs_passphrase(file(text).path()).unwrap_err().message.contains("is not a backup"), "{text}");
         }
     }
 
     #[test]
     fn a_changed_backup_and_an_encrypted_identity_are_named() {
         let crlf = file("age-encryption.org/v1\r\n-> scrypt abc 18\r\n");
-        assert!(wants_passphrase(crlf.path()).unwrap_err().message.ends_with("it has CRLF line endings"));
+        assert!(needs_passphrase(crlf.path()).unwrap_err().message.ends_with("it has CRLF line endings"));
         for text in ["age-encryption.org/v1\n-> scrypt abc 18\n", "-----BEGIN AGE ENCRYPTED FILE-----\nYWdl\n"] {
             assert!(
-                identity(file(text).path(), &Input::Standard).err().unwrap().message.contains("itself encrypted"),
+                read_identity(file(text).path(), &Input::Standard).err().unwrap().message.contains("itself encrypted"),
                 "{text}"
             );
         }

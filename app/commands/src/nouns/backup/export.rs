@@ -15,7 +15,7 @@ use wardroom_view::format::count;
 
 use super::credential;
 use crate::input::Input;
-use crate::nouns::backup::credential::Opening;
+use crate::nouns::backup::credential::CredentialOptions;
 use crate::output::Ask;
 use crate::output::Output;
 use crate::output::Plan;
@@ -24,7 +24,7 @@ use crate::time;
 #[derive(Debug, Args)]
 pub struct BackupExport {
     #[command(flatten)]
-    pub opening: Opening,
+    pub opening: CredentialOptions,
     /// Backup file
     pub file: PathBuf,
     /// New directory to write the values to
@@ -32,54 +32,66 @@ pub struct BackupExport {
     pub folder: PathBuf,
 }
 
-/// The prefix of the names of each kind, and its folder. Secrets have no prefix, so they come last.
+/// The name prefix and the subdirectory for each kind of value. Secrets come last, because their empty prefix matches
+/// every name.
 const KINDS: [(&str, &str); 3] = [(CONFIG, "configs"), (SOURCE, "sources"), ("", "secrets")];
 
 pub fn run(export: &BackupExport, input: &Input, output: &Output) -> Result<(), Report> {
-    let shown = sanitize(&export.folder.display().to_string()).into_owned();
+    let display_path = sanitize(&export.folder.display().to_string()).into_owned();
     if export.folder.symlink_metadata().is_ok() {
-        return Err(Report::new(Exit::Conflict, format!("{shown} already exists"))
+        return Err(Report::new(Exit::Conflict, format!("{display_path} already exists"))
             .hint("specify a directory that does not exist yet"));
     }
     output.warn(&format!(
-        "every current value in the backup will be written to {shown} in plain text. Reads of these files are not \
-         audited, and revoking a secret does not erase them. Prefer an in-memory directory, for example under /dev/shm."
+        "every current value in the backup will be written to {display_path} in plain text. Reads of these files are \
+         not audited, and revoking a secret does not erase them. Prefer an in-memory directory, for example under \
+         /dev/shm."
     ));
     let plan = Plan::new("Export the values of a backup", "write them", "export").with_step(
         PlanAction::Create,
-        &shown,
+        &display_path,
         "one plain-text file for each secret, config and source",
     );
     if !output.approve(Ask::Always, plan)? {
         return Ok(());
     }
-    let failed = |error: io::Error| {
-        Report::failure(format!("cannot write {shown}: {error}"))
-            .hint("no files were left behind; check that the parent directory exists, is writable and has free space")
+
+    let mut directory = ExportDir::create(&export.folder).map_err(|error| write_error(&display_path, &error))?;
+    let mut write_value = |name: &str, value: &SecretBytes| {
+        directory.write(name, value).map_err(|error| write_error(&display_path, &error))
     };
-    let mut folder = NewFolder::create(&export.folder).map_err(failed)?;
-    let mut take = |name: &str, value: &SecretBytes| folder.write(name, value).map_err(failed);
-    let facts = credential::open(&export.opening, &export.file, input, Some(&mut take))?;
-    folder.is_complete = true;
-    let [configs, sources, secrets] = folder.files;
-    let made = time::rfc3339(facts.created_at_ms);
+    let contents = credential::decrypt(&export.opening, &export.file, input, Some(&mut write_value))?;
+    directory.is_complete = true;
+
+    let [configs, sources, secrets] = directory.files;
+    let created = time::rfc3339(contents.created_at_ms);
     let files = [count(secrets, "secret"), count(configs, "config"), count(sources, "source")].join(", ");
-    let document =
-        json!({ "folder": shown, "created": made, "secrets": secrets, "configs": configs, "sources": sources });
-    let text = format!("{shown}: {files}, as of {made}");
+    let document = json!({
+        "folder": display_path,
+        "created": created,
+        "secrets": secrets,
+        "configs": configs,
+        "sources": sources,
+    });
+    let text = format!("{display_path}: {files}, as of {created}");
     output.done(&text);
     output.line_or_json(&text, &document)
 }
 
-/// A folder that only its owner can read. It is removed when it is dropped before it is complete.
-struct NewFolder {
+fn write_error(directory: &str, error: &io::Error) -> Report {
+    Report::failure(format!("cannot write {directory}: {error}"))
+        .hint("no files were left behind; check that the parent directory exists, is writable and has free space")
+}
+
+/// The directory of an export, which only its owner can read. Dropping an incomplete export removes the directory.
+struct ExportDir {
     path: PathBuf,
-    /// The number of files of each kind.
+    /// The number of files that were written, for each entry of [`KINDS`].
     files: [usize; KINDS.len()],
     is_complete: bool,
 }
 
-impl NewFolder {
+impl ExportDir {
     fn create(path: &Path) -> io::Result<Self> {
         DirBuilder::new().mode(0o700).create(path)?;
         Ok(Self { path: path.to_owned(), files: [0; KINDS.len()], is_complete: false })
@@ -87,25 +99,26 @@ impl NewFolder {
 
     fn write(&mut self, name: &str, value: &SecretBytes) -> io::Result<()> {
         let kind = KINDS.iter().position(|(prefix, _)| name.starts_with(prefix)).unwrap_or_default();
-        let (prefix, folder) = KINDS[kind];
+        let (prefix, subdirectory) = KINDS[kind];
         let name = &name[prefix.len()..];
-        // Whoever knows the recipient can make a file that it opens, with any names in it.
+        // Anyone who knows the public key can forge a backup, so a name could be a path that leaves this directory.
         if name.contains('/') || name.starts_with('.') {
             return Err(io::Error::other("the backup contains an invalid secret name"));
         }
-        let folder = self.path.join(folder);
-        DirBuilder::new().mode(0o700).recursive(true).create(&folder)?;
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(folder.join(name))?;
+
+        let directory = self.path.join(subdirectory);
+        DirBuilder::new().mode(0o700).recursive(true).create(&directory)?;
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(directory.join(name))?;
         file.write_all(value.expose())?;
         self.files[kind] += 1;
         Ok(())
     }
 }
 
-impl Drop for NewFolder {
+impl Drop for ExportDir {
     fn drop(&mut self) {
         if !self.is_complete {
-            // The error that has ended the export matters more.
+            // Ignore errors: the user needs to see the error that stopped the export.
             let _ = fs::remove_dir_all(&self.path);
         }
     }

@@ -1,5 +1,6 @@
-//! `wardroom backup`: `create` writes a backup, `schedule` lets the leader do that and lists all, `restore` verifies or
-//! restores one, `export` writes its values as files, and [`credential`] reads what decrypts it.
+//! `wardroom backup`: `create` writes a backup, `schedule` configures automatic backups and lists backups, `restore`
+//! verifies or restores a backup, and `export` writes its values to files. [`credential`] reads the passphrase or
+//! identity that decrypts a backup.
 
 pub(crate) mod create;
 pub mod credential;
@@ -42,11 +43,11 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Backup, session: &mut Session) -> Result<(), Report> {
     match command {
-        Backup::Create(it) => create::run(it, session).await,
-        Backup::Restore(it) => restore::run(it, session).await,
-        Backup::Schedule(it) => schedule::set(it, session).await,
+        Backup::Create(arguments) => create::run(arguments, session).await,
+        Backup::Restore(arguments) => restore::run(arguments, session).await,
+        Backup::Schedule(arguments) => schedule::set(arguments, session).await,
         Backup::Ls => schedule::list(session).await,
-        Backup::Verify(it) => restore::verify_and_record(it, session).await,
-        Backup::Export(it) => export::run(it, &session.input, &session.output),
+        Backup::Verify(arguments) => restore::verify_and_record(arguments, session).await,
+        Backup::Export(arguments) => export::run(arguments, &session.input, &session.output),
     }
 }

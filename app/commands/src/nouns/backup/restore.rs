@@ -11,13 +11,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Request;
 use wardroom_api::channel::within;
 use wardroom_api::v1;
+use wardroom_keys::SecretBytes;
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::enum_names;
 
 use super::credential::{self, BackupContents, BackupCredential};
 use crate::arguments::Addresses;
 use crate::input::Input;
-use crate::nouns::backup::credential::Opening;
+use crate::nouns::backup::credential::CredentialOptions;
 use crate::nouns::swarm::init_join_leave::note_chosen_port;
 use crate::output::Output;
 use crate::session::Session;
@@ -29,7 +30,7 @@ pub struct BackupVerify {
     #[arg(long)]
     pub record: bool,
     #[command(flatten)]
-    pub opening: Opening,
+    pub opening: CredentialOptions,
     /// Backup file
     pub file: PathBuf,
 }
@@ -37,74 +38,77 @@ pub struct BackupVerify {
 #[derive(Debug, Args)]
 pub struct BackupRestore {
     #[command(flatten)]
-    pub opening: Opening,
+    pub opening: CredentialOptions,
     #[command(flatten)]
     pub addresses: Addresses,
     /// Backup file
     pub file: PathBuf,
 }
 
-/// Long, because the daemon decrypts, encrypts and writes everything before it answers.
+/// The deadline of a restore. It is long, because the daemon decrypts, encrypts and writes all data before it answers.
 const DEADLINE: Duration = Duration::from_secs(600);
 /// The number of bytes of the file in one message.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// The number of pieces that can wait for the daemon.
+/// The number of chunks that may be read ahead of the daemon.
 const QUEUED_CHUNKS: usize = 4;
 
 /// `wardroom backup verify`: decrypts a backup on this machine, without a cluster, and prints what it contains. The
 /// decrypted data is not stored.
 pub fn verify(verify: &BackupVerify, input: &Input, output: &Output) -> Result<(), Report> {
-    print_contents(verify, &credential::open(&verify.opening, &verify.file, input, None)?, output)
+    let contents = credential::decrypt(&verify.opening, &verify.file, input, None)?;
+    print_contents(verify, &contents, output)
 }
 
-/// The same, and marks the backup as verified in its cluster's list.
+/// `wardroom backup verify --record`: verifies a backup, and marks it as verified in the cluster's list of backups.
 pub async fn verify_and_record(verify: &BackupVerify, session: &mut Session) -> Result<(), Report> {
-    let facts = credential::open(&verify.opening, &verify.file, &session.input, None)?;
-    print_contents(verify, &facts, &session.output)?;
-    let backup = Some(v1::BackupRecord { index: facts.index, ..Default::default() });
-    if let Err(error) = session.call(v1::RecordBackupRequest { backup, verified_cluster: facts.cluster_id }).await {
+    let contents = credential::decrypt(&verify.opening, &verify.file, &session.input, None)?;
+    print_contents(verify, &contents, &session.output)?;
+    let backup = Some(v1::BackupRecord { index: contents.index, ..Default::default() });
+    if let Err(error) = session.call(v1::RecordBackupRequest { backup, verified_cluster: contents.cluster_id }).await {
         session.output.warn(&format!("the backup is valid, but could not be marked as verified: {error}"));
     }
     session.output.done(format!("{}: complete, and all secrets can be decrypted", verify.file.display()));
     Ok(())
 }
 
-fn print_contents(verify: &BackupVerify, facts: &BackupContents, output: &Output) -> Result<(), Report> {
+fn print_contents(verify: &BackupVerify, contents: &BackupContents, output: &Output) -> Result<(), Report> {
     let file = verify.file.display().to_string();
     if output.is_json() {
-        return output.json(&object!(facts =>
+        return output.json(&object!(contents =>
             file: file,
             cluster_id,
-            cluster: facts.cluster_name,
+            cluster: contents.cluster_name,
             index,
-            created: time::rfc3339(facts.created_at_ms),
+            created: time::rfc3339(contents.created_at_ms),
             secrets, services, nodes, operators, audit_records,
         ));
     }
-    let held: Vec<String> =
-        [(facts.secrets, "secret"), (facts.services, "service"), (facts.nodes, "node"), (facts.operators, "operator")]
-            .map(|(number, noun)| enum_names::count(number, noun))
-            .into();
+    let counts = [
+        enum_names::count(contents.secrets, "secret"),
+        enum_names::count(contents.services, "service"),
+        enum_names::count(contents.nodes, "node"),
+        enum_names::count(contents.operators, "operator"),
+    ];
     output.line(&format!("{file}: complete, and all secrets can be decrypted"))?;
-    output.line(&format!("Cluster:  {} ({})", facts.cluster_name, facts.cluster_id))?;
-    output.line(&format!("Created:  {}, as of index {}", time::rfc3339(facts.created_at_ms), facts.index))?;
-    output.line(&format!("Contains: {}", held.join(", ")))?;
+    output.line(&format!("Cluster:  {} ({})", contents.cluster_name, contents.cluster_id))?;
+    output.line(&format!("Created:  {}, as of index {}", time::rfc3339(contents.created_at_ms), contents.index))?;
+    output.line(&format!("Contains: {}", counts.join(", ")))?;
     output.flush()
 }
 
-/// Sends the backup to the daemon.
+/// `wardroom backup restore`: sends the backup and its credential to this machine's daemon, which restores it.
 pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), Report> {
     let credential = credential::read(&restore.opening, &restore.file, &session.input)?;
-    let confidential = |secret: &wardroom_keys::SecretBytes| Some(v1::Confidential::new(secret.expose().to_vec()));
     let mut head = v1::RestoreHead {
         listen: restore.addresses.listen_addr.clone().unwrap_or_default(),
         advertise: restore.addresses.advertise_addr.clone().unwrap_or_default(),
         ..Default::default()
     };
     match &credential {
-        BackupCredential::Passphrase(passphrase) => head.passphrase = confidential(passphrase),
-        BackupCredential::Identity(identity) => head.identity = confidential(identity),
+        BackupCredential::Passphrase(passphrase) => head.passphrase = Some(confidential(passphrase)),
+        BackupCredential::Identity(identity) => head.identity = Some(confidential(identity)),
     }
+
     let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let reading = tokio::task::spawn_blocking({
         let path = restore.file.clone();
@@ -113,6 +117,7 @@ pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), R
     let mut daemon = session.client.daemon();
     let answer = within(DEADLINE, daemon.restore(Request::new(ReceiverStream::new(chunks)))).await;
     let answer = answer.map_err(wardroom_api::CallError::of_change);
+
     // If the file could not be read, that is the cause of the daemon's error, too.
     if let Ok(Err(error)) = reading.await {
         return Err(Report::failure(format!("cannot read {}: {error}", sanitize(&restore.file.display().to_string())))
@@ -123,15 +128,19 @@ pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), R
     print_result(&answer, session)
 }
 
-/// Sends the head and then the file in pieces. Ends early if the receiver is closed, because the daemon has then
-/// answered already.
+fn confidential(secret: &SecretBytes) -> v1::Confidential {
+    v1::Confidential::new(secret.expose().to_vec())
+}
+
+/// Sends the file in chunks, and `head` with the first chunk. Stops early if the channel is closed, which means that
+/// the daemon has already answered.
 fn send(path: &PathBuf, head: v1::RestoreHead, sender: &mpsc::Sender<v1::RestoreRequest>) -> io::Result<()> {
     let mut file = File::open(path)?;
     let mut head = Some(head);
     loop {
         let mut data = Vec::with_capacity(CHUNK_BYTES);
-        let read = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut data)?;
-        if read == 0 && head.is_none() {
+        let length = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut data)?;
+        if length == 0 && head.is_none() {
             return Ok(());
         }
         let chunk = v1::RestoreRequest { head: head.take(), data };
@@ -168,16 +177,17 @@ fn print_result(answer: &v1::RestoreResponse, session: &mut Session) -> Result<(
     ))
 }
 
-/// What the restore has undone, if it was changed after the backup. The backup cannot know whether it was.
+/// Returns warnings about the changes that the restore may have undone. The backup does not show what was changed after
+/// it was created, so they name every possibility.
 fn restore_warnings(answer: &v1::RestoreResponse, now_ms: i64) -> Vec<String> {
     // A daemon of an earlier release does not report the time.
-    let made = match answer.backup_at_ms {
+    let creation = match answer.backup_at_ms {
         0 => "was created".to_owned(),
         at_ms => format!("was created, {} ({})", time::ago(at_ms, now_ms).to_lowercase(), time::rfc3339(at_ms)),
     };
     let mut warnings = vec![format!(
-        "the cluster is back in the state it had when the backup {made}: values and join tokens that were rotated or \
-         revoked since then are valid again, so rotate or revoke them again"
+        "the cluster is back in the state it had when the backup {creation}: values and join tokens that were rotated \
+         or revoked since then are valid again, so rotate or revoke them again"
     )];
     if !answer.operators.is_empty() {
         warnings.push(format!(
@@ -214,8 +224,8 @@ mod tests {
 
     #[test]
     fn the_head_is_sent_once_and_the_file_completely() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("b.age");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("b.age");
         for length in [0, 1, CHUNK_BYTES, 2 * CHUNK_BYTES + 7] {
             let bytes: Vec<u8> = (0..=250).cycle().take(length).collect();
             std::fs::write(&path, &bytes).unwrap();
@@ -231,6 +241,6 @@ mod tests {
             }
             assert_eq!((heads, sent == bytes), (1, true), "{length}");
         }
-        assert!(send(&folder.path().join("none"), v1::RestoreHead::default(), &mpsc::channel(1).0).is_err());
+        assert!(send(&directory.path().join("none"), v1::RestoreHead::default(), &mpsc::channel(1).0).is_err());
     }
 }

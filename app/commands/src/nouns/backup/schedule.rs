@@ -1,4 +1,4 @@
-//! `wardroom backup schedule` and `ls`: let the leader write backups, and list those that are on record.
+//! `wardroom backup schedule` and `ls`: configure the backups that the leader writes, and list the recorded backups.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,7 +19,8 @@ use crate::output::Table;
 use crate::session::{Calls, Session};
 use crate::{object, time};
 
-/// The folder for backups that the package creates, and to which its unit may write.
+/// The default directory for backups. The package creates it, and its systemd unit may write to it.
+// RENAME: BACKUP_DIR
 pub const BACKUP_FOLDER: &str = "/var/backups/wardroom";
 
 #[derive(Debug, Args)]
@@ -42,73 +43,69 @@ pub struct BackupSchedule {
 }
 
 const DAY_MS: u64 = 86_400_000;
-const KEEP: u32 = 7;
+const DEFAULT_KEEP: u32 = 7;
 const FIRST_BACKUP_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// `wardroom backup schedule`: sets or changes the schedule, and waits for the first backup.
 pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<(), Report> {
     let monitoring = session.monitoring("scheduled backups").await?;
-    let before = monitoring.backup_schedule.clone();
     if arguments.off {
-        let plan = Plan::new("Turn scheduled backups off", "turn them off", "")
-            .with_step(PlanAction::Cut, "the schedule", "the leader stops writing backups")
-            .with_step(PlanAction::Keep, "the files", "are kept");
-        let request = v1::ScheduleBackupsRequest { schedule: None };
-        if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan) }).await? {
-            return Ok(());
-        }
-        session.call(request).await?;
-        session.output.done("scheduled backups are off");
-        session.output.info("no more backups will be written; the existing files are kept");
-        return Ok(());
+        return turn_off(session).await;
     }
+    let old_schedule = monitoring.backup_schedule.clone();
     let BackupSchedule { recipients, every, folder, keep, off: _ } = arguments;
-    if before.is_some() && recipients.is_empty() && every.is_none() && folder.is_none() && keep.is_none() {
+    let has_options = !recipients.is_empty() || every.is_some() || folder.is_some() || keep.is_some();
+    if old_schedule.is_some() && !has_options {
         return list(session).await;
     }
-    let schedule = changed(arguments, before.clone())?;
-    if before.is_some_and(|before| v1::BackupSchedule { since_ms: 0, ..before } == schedule)
-        && let Some(last) = monitoring.backups.iter().rfind(|backup| backup.scheduled)
-    {
+
+    let schedule = apply_options(arguments, old_schedule.clone())?;
+    let is_unchanged = old_schedule.is_some_and(|old| v1::BackupSchedule { since_ms: 0, ..old } == schedule);
+    if is_unchanged && let Some(last) = monitoring.backups.iter().rfind(|backup| backup.scheduled) {
         session.output.note(&format!("nothing has changed; backups are written {}", backups::schedule(&schedule)));
-        return print(last, session);
+        return print_backup(last, session);
     }
+
     let held_since_ms = session.cluster().await?.outside_held_since_ms;
     let mut plan = Plan::new("Backup schedule", "set it", "");
     plan.step(PlanAction::Create, "backups", format!("one now, then {}", backups::schedule(&schedule)));
-    for warning in former_recipients(&monitoring, &schedule) {
+    for warning in removed_recipient_warnings(&monitoring, &schedule) {
         plan.warn(warning);
     }
+    // The backup that is written now counts toward the limit.
+    let old_backups_to_keep = schedule.keep.saturating_sub(1);
     let surplus: Vec<String> =
-        backups::surplus(&monitoring.backups, &schedule.folder, schedule.keep.saturating_sub(1), held_since_ms)
+        backups::surplus(&monitoring.backups, &schedule.folder, old_backups_to_keep, held_since_ms)
             .map(backups::place)
             .collect();
-    for place in &surplus {
-        plan.step(PlanAction::Destroy, place, "exceeds the number of backups to keep");
+    for location in &surplus {
+        plan.step(PlanAction::Destroy, location, "exceeds the number of backups to keep");
     }
     let request = v1::ScheduleBackupsRequest { schedule: Some(schedule.clone()) };
     if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan) }).await? {
         return Ok(());
     }
-    let set = session.call(request).await.map_err(Report::from);
-    // A folder that cannot be written has the same exit code, whenever that is found.
-    let index =
-        set.map_err(|it| if it.exit == Exit::Conflict { Report { exit: Exit::Failure, ..it } } else { it })?.index;
-    let late = |_elapsed| {
-        Report::new(Exit::Timeout, "the schedule is set, but the first backup has not finished yet")
-            .hint("check it later with `wardroom backup ls`")
+
+    let index = send_schedule(request, session).await?;
+    let Ok(first_backup) = tokio::time::timeout(FIRST_BACKUP_TIMEOUT, wait_for_first_backup(index, session)).await
+    else {
+        return Err(Report::new(Exit::Timeout, "the schedule is set, but the first backup has not finished yet")
+            .hint("check it later with `wardroom backup ls`"));
     };
-    let first = tokio::time::timeout(FIRST_BACKUP_TIMEOUT, first_backup(index, session)).await.map_err(late)??;
-    print(&first, session)?;
+
+    print_backup(&first_backup?, session)?;
     session.output.done("the schedule is set, and the first backup was written");
     session.output.info(&format!("recipients: {}", schedule.recipients.join(", ")));
-    for warning in former_recipients(&monitoring, &schedule) {
+    for warning in removed_recipient_warnings(&monitoring, &schedule) {
         session.output.warn(&warning);
     }
-    if let Some(old) = monitoring.backup_schedule.filter(|old| Path::new(&old.folder) != Path::new(&schedule.folder)) {
+    if let Some(old) = &monitoring.backup_schedule
+        && Path::new(&old.folder) != Path::new(&schedule.folder)
+    {
         session.output.note(&format!("the backups in {} are kept until you delete them", old.folder));
     }
-    for place in surplus {
-        session.output.info(&format!("exceeds --keep and is removed by its manager: {place}"));
+    for location in surplus {
+        session.output.info(&format!("exceeds --keep and is removed by its manager: {location}"));
     }
     session.output.note(&format!(
         "backups are written {}. The current leader writes them, so every manager needs that directory; copy the \
@@ -118,28 +115,59 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     Ok(())
 }
 
-fn print(backup: &v1::BackupRecord, session: &mut Session) -> Result<(), Report> {
-    session
-        .output
-        .line_or_json(&format!("{}: {}", backups::place(backup), format::size(backup.bytes)), &document(backup))
+async fn turn_off(session: &mut Session) -> Result<(), Report> {
+    let plan = Plan::new("Turn scheduled backups off", "turn them off", "")
+        .with_step(PlanAction::Cut, "the schedule", "the leader stops writing backups")
+        .with_step(PlanAction::Keep, "the files", "are kept");
+    let request = v1::ScheduleBackupsRequest { schedule: None };
+    if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan) }).await? {
+        return Ok(());
+    }
+
+    session.call(request).await?;
+    session.output.done("scheduled backups are off");
+    session.output.info("no more backups will be written; the existing files are kept");
+    Ok(())
 }
 
-/// A warning for each recipient that the new schedule no longer has.
-fn former_recipients(before: &v1::Monitoring, new: &v1::BackupSchedule) -> Vec<String> {
-    let old = before.backup_schedule.iter().flat_map(|old| &old.recipients);
-    let former = old.filter(|recipient| !new.recipients.contains(recipient));
-    former
+/// Sends the new schedule to the cluster, and returns the Raft index of the change.
+async fn send_schedule(request: v1::ScheduleBackupsRequest, session: &Session) -> Result<u64, Report> {
+    let mut report = match session.call(request).await {
+        Ok(answer) => return Ok(answer.index),
+        Err(error) => Report::from(error),
+    };
+    // A directory that cannot be written gets the same exit code here as when the first backup fails because of it.
+    if report.exit == Exit::Conflict {
+        report.exit = Exit::Failure;
+    }
+    Err(report)
+}
+
+fn print_backup(backup: &v1::BackupRecord, session: &mut Session) -> Result<(), Report> {
+    let text = format!("{}: {}", backups::place(backup), format::size(backup.bytes));
+    session.output.line_or_json(&text, &document(backup))
+}
+
+/// Returns a warning for each recipient of the current schedule that the new schedule does not have.
+fn removed_recipient_warnings(monitoring: &v1::Monitoring, new: &v1::BackupSchedule) -> Vec<String> {
+    let Some(old) = &monitoring.backup_schedule else { return Vec::new() };
+    old.recipients
+        .iter()
+        .filter(|recipient| !new.recipients.contains(recipient))
         .map(|recipient| {
             format!("{recipient} will not be able to decrypt new backups, because --recipient replaces the whole list")
         })
         .collect()
 }
 
-/// Omitted options stay as they are.
-fn changed(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>) -> Result<v1::BackupSchedule, Report> {
-    let default =
-        || v1::BackupSchedule { every_ms: DAY_MS, folder: BACKUP_FOLDER.to_owned(), keep: KEEP, ..Default::default() };
-    let before = before.unwrap_or_else(default);
+/// Returns the schedule that results from the options. An omitted option keeps its value from `before`, or its default.
+fn apply_options(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>) -> Result<v1::BackupSchedule, Report> {
+    let before = before.unwrap_or_else(|| v1::BackupSchedule {
+        every_ms: DAY_MS,
+        folder: BACKUP_FOLDER.to_owned(),
+        keep: DEFAULT_KEEP,
+        ..Default::default()
+    });
     crate::backup_file::refuse_private_keys(&arguments.recipients)?;
     let recipients = if arguments.recipients.is_empty() { before.recipients } else { arguments.recipients.clone() };
     if recipients.is_empty() {
@@ -156,17 +184,22 @@ fn changed(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>) -> Re
     })
 }
 
-/// Waits for the backup that the schedule of this index causes at once.
-async fn first_backup(index: u64, session: &mut Session) -> Result<v1::BackupRecord, Report> {
+/// Waits for the backup that the leader writes as soon as a schedule is set. `index` is the Raft index of that change.
+async fn wait_for_first_backup(index: u64, session: &mut Session) -> Result<v1::BackupRecord, Report> {
     let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Monitoring], false);
     let mut view = ClusterView::default();
     loop {
         view.take(next_message(&mut feed, &session.output).await?);
-        let Some(monitoring) = view.monitoring.as_ref().filter(|_| view.index >= index) else { continue };
+        if view.index < index {
+            continue;
+        }
+        let Some(monitoring) = &view.monitoring else { continue };
         if let Some(first) = monitoring.backups.iter().find(|backup| backup.scheduled && backup.index >= index) {
             return Ok(first.clone());
         }
-        if let Some(schedule) = monitoring.backup_schedule.as_ref().filter(|schedule| !schedule.error.is_empty()) {
+        if let Some(schedule) = &monitoring.backup_schedule
+            && !schedule.error.is_empty()
+        {
             return Err(Report::failure(format!(
                 "the schedule is set, but the first backup failed: {}",
                 schedule.error
