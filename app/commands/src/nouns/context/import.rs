@@ -41,24 +41,25 @@ pub struct ContextImport {
     pub image: String,
 }
 
-/// What becomes of a secret of the Swarm.
+/// What the import does with a secret of the Swarm.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    /// It is copied with a value that is known, for this reason.
-    Copied(&'static str),
-    /// It is copied with the value that a temporary service reads.
+enum ImportAction {
+    /// The secret is copied with a value that is already available. The text tells the user where it comes from.
+    Copy(&'static str),
+    /// The secret is copied with a value that a temporary service has to read first.
     ReadByService,
-    Left(&'static str),
+    /// The secret is not copied, for this reason.
+    Skip(&'static str),
 }
 
-impl Fate {
+impl ImportAction {
     fn is_copied(self) -> bool {
-        !matches!(self, Self::Left(_))
+        !matches!(self, Self::Skip(_))
     }
 
     fn detail(self) -> &'static str {
         match self {
-            Self::Copied(detail) | Self::Left(detail) => detail,
+            Self::Copy(detail) | Self::Skip(detail) => detail,
             Self::ReadByService => "copied, with the value read by a temporary service",
         }
     }
@@ -70,108 +71,136 @@ struct SwarmSecret {
     /// The current version, with Docker's id and name.
     current: v1::Version,
     value: Option<v1::Value>,
-    fate: Fate,
+    action: ImportAction,
 }
 
 pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Report> {
-    let theirs = ClusterEndpoint::of_name(&import.name, &endpoint::environment)?;
-    if theirs.capabilities().backend == Backend::Wardroom
-        || session.target.capabilities().backend == Backend::DockerSwarm
-    {
-        return Err(Report::usage("secrets can only be imported from a Docker Swarm into a wardroom cluster")
-            .hint("specify the Swarm's context, and select the destination cluster with --context or --host"));
+    let swarm = connect_to_swarm(import, session)?;
+    let existing_names: BTreeSet<String> = session.secrets().await?.into_iter().map(|secret| secret.name).collect();
+    let mut entries = swarm_secrets(import, &existing_names, &swarm).await?;
+    let mut grants = missing_grants(&swarm, session).await?;
+    drop_impossible_grants(&mut grants, &existing_names, &entries);
+    if !session.approve_plan(Ask::Never, plan(import, &entries, &grants)).await? {
+        return session.check_new_secrets(copied_names(&entries)).await;
     }
-    let source = Session::connect(theirs, session.output.clone())?;
-    let here: BTreeSet<String> = session.secrets().await?.into_iter().map(|secret| secret.name).collect();
-    let mut found = Vec::new();
-    for secret in source.secrets().await?.into_iter().filter(|secret| secret.current > 0) {
-        let current = secret.versions.iter().find(|version| version.number == secret.current);
-        let current = current.cloned().unwrap_or_default();
-        let (value, fate) = if here.contains(&secret.name) {
-            (None, Fate::Left("already exists"))
-        } else {
-            value_of(&secret, &current.name, import, &source).await?
-        };
-        found.push(SwarmSecret { secret, current, value, fate });
-    }
-    let mut grants = grants(&source, session).await?;
-    keep_possible(&mut grants, &here, &found);
-    let mut plan = Plan::new(format!("Import from {}", import.name), "import it", &import.name);
-    for one in &found {
-        let action = if one.fate.is_copied() { PlanAction::Create } else { PlanAction::Keep };
-        plan.step(action, &one.secret.name, one.fate.detail());
-    }
-    for change in grants.iter().filter(|change| !change.add.is_empty()) {
-        plan.step(PlanAction::Swap, &change.service, format!("gets {}", count(change.add.len(), "secret")));
-    }
-    plan.listing = Some(listing(import, &found, &grants, true));
-    if !session.approve_plan(Ask::Never, plan).await? {
-        return session.check_new_secrets(copied(&found)).await;
-    }
-    read(&mut found, import, &source).await?;
-    let mut failed = Vec::new();
-    for one in found.iter_mut().filter(|one| one.value.is_some()) {
-        let made = create(one, session).await;
-        if made.is_err() {
-            one.fate = Fate::Left("could not be created");
+
+    read_missing_values(&mut entries, import, &swarm).await?;
+    let mut errors = Vec::new();
+    for entry in entries.iter_mut().filter(|entry| entry.value.is_some()) {
+        let result = create(entry, session).await;
+        if result.is_err() {
+            entry.action = ImportAction::Skip("could not be created");
         }
-        batch::keep(&mut failed, made)?;
+        batch::keep(&mut errors, result)?;
     }
-    keep_possible(&mut grants, &here, &found);
+
+    drop_impossible_grants(&mut grants, &existing_names, &entries);
     for change in grants.iter_mut().filter(|change| !change.add.is_empty()) {
-        let granted = grant(change.clone(), session).await;
-        if granted.is_err() {
+        let result = grant(change.clone(), session).await;
+        if result.is_err() {
             change.add.clear();
         }
-        batch::keep(&mut failed, granted)?;
+        batch::keep(&mut errors, result)?;
     }
-    let Listing { table, document } = listing(import, &found, &grants, false);
+
+    let is_plan = false;
+    let Listing { table, document } = listing(import, &entries, &grants, is_plan);
     if session.output.is_json() {
         session.output.json(&document)?;
     } else {
         session.output.table(&table)?;
     }
-    batch::combine_errors(failed)
+    batch::combine_errors(errors)
 }
 
-fn copied(found: &[SwarmSecret]) -> BTreeSet<&str> {
-    found.iter().filter(|one| one.fate.is_copied()).map(|one| one.secret.name.as_str()).collect()
+/// Connects to the context to import from. Fails unless it is a Docker Swarm, and `session` is a wardroom cluster.
+fn connect_to_swarm(import: &ContextImport, session: &Session) -> Result<Session, Report> {
+    let swarm = ClusterEndpoint::of_name(&import.name, &endpoint::environment)?;
+    if swarm.capabilities().backend == Backend::Wardroom
+        || session.target.capabilities().backend == Backend::DockerSwarm
+    {
+        return Err(Report::usage("secrets can only be imported from a Docker Swarm into a wardroom cluster")
+            .hint("specify the Swarm's context, and select the destination cluster with --context or --host"));
+    }
+    Session::connect(swarm, session.output.clone())
 }
 
-/// Drops the grants of secrets that this cluster neither has nor gets.
-fn keep_possible(grants: &mut [v1::GrantChange], here: &BTreeSet<String>, found: &[SwarmSecret]) {
-    let copied = copied(found);
+/// Lists the Swarm's secrets and configs that have a current version, and decides what to do with each.
+/// `existing_names` are those of the secrets in the destination cluster.
+async fn swarm_secrets(
+    import: &ContextImport,
+    existing_names: &BTreeSet<String>,
+    swarm: &Session,
+) -> Result<Vec<SwarmSecret>, Report> {
+    let mut entries = Vec::new();
+    for secret in swarm.secrets().await?.into_iter().filter(|secret| secret.current > 0) {
+        let current = secret.versions.iter().find(|version| version.number == secret.current);
+        let current = current.cloned().unwrap_or_default();
+        let (value, action) = if existing_names.contains(&secret.name) {
+            (None, ImportAction::Skip("already exists"))
+        } else {
+            find_value(&secret, &current.name, import, swarm).await?
+        };
+        entries.push(SwarmSecret { secret, current, value, action });
+    }
+    Ok(entries)
+}
+
+fn plan(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantChange]) -> Plan {
+    let mut plan = Plan::new(format!("Import from {}", import.name), "import it", &import.name);
+    for entry in entries {
+        let action = if entry.action.is_copied() { PlanAction::Create } else { PlanAction::Keep };
+        plan.step(action, &entry.secret.name, entry.action.detail());
+    }
+    for change in grants.iter().filter(|change| !change.add.is_empty()) {
+        plan.step(PlanAction::Swap, &change.service, format!("gets {}", count(change.add.len(), "secret")));
+    }
+    let is_plan = true;
+    plan.listing = Some(listing(import, entries, grants, is_plan));
+    plan
+}
+
+fn copied_names(entries: &[SwarmSecret]) -> BTreeSet<&str> {
+    entries.iter().filter(|entry| entry.action.is_copied()).map(|entry| entry.secret.name.as_str()).collect()
+}
+
+/// Drops the grants of secrets that neither exist in the destination cluster nor are copied to it.
+fn drop_impossible_grants(grants: &mut [v1::GrantChange], existing_names: &BTreeSet<String>, entries: &[SwarmSecret]) {
+    let copied_names = copied_names(entries);
     for change in grants {
-        change.add.retain(|grant| here.contains(&grant.secret_name) || copied.contains(grant.secret_name.as_str()));
+        change.add.retain(|grant| {
+            existing_names.contains(&grant.secret_name) || copied_names.contains(grant.secret_name.as_str())
+        });
     }
 }
 
 async fn grant(change: v1::GrantChange, session: &Session) -> Result<(), Report> {
     let service = change.service.clone();
     let message = v1::UpdateGrantsRequest { changes: vec![change], ..Default::default() };
-    let granted = session.call(message).await.map(drop);
-    granted.map_err(|error| Report::from(error).after(format!("cannot grant secrets to service {service}")))
+    match session.call(message).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(Report::from(error).after(format!("cannot grant secrets to service {service}"))),
+    }
 }
 
-async fn value_of(
+/// Looks for the value of a secret or config of the Swarm, and decides whether and how it can be copied.
+async fn find_value(
     secret: &v1::Secret,
     docker_name: &str,
     import: &ContextImport,
-    source: &Session,
-) -> Result<(Option<v1::Value>, Fate), Report> {
+    swarm: &Session,
+) -> Result<(Option<v1::Value>, ImportAction), Report> {
     if secret.name.starts_with(CONFIG) {
         let message = v1::ReadConfigRequest { reference: secret.id.clone(), ..Default::default() };
-        return Ok((
-            Some(v1::Value::from_bytes(source.call(message).await?.data)),
-            Fate::Copied("copied with its data"),
-        ));
+        let data = swarm.call(message).await?.data;
+        return Ok((Some(v1::Value::from_bytes(data)), ImportAction::Copy("copied with its data")));
     }
-    let file = |folder: &Path| {
-        [docker_name, &secret.name].map(|name| folder.join(name)).into_iter().find(|path| path.is_file())
-    };
-    if let Some(path) = import.values.as_deref().and_then(file) {
-        let (value, additions) = secret_value::of_file(&path, &source.input)?;
-        let state = match additions.first() {
+
+    if let Some(directory) = &import.values
+        && let Some(path) = first_existing_file(directory, &[docker_name, &secret.name])
+    {
+        let (value, additions) = secret_value::of_file(&path, &swarm.input)?;
+        let detail = match additions.first() {
             None => "copied, with the value from its file",
             Some(Addition::ByteOrderMark) => {
                 "copied, with the value from its file, which starts with a byte order mark"
@@ -179,68 +208,80 @@ async fn value_of(
             Some(Addition::Utf16) => "copied, with the value from its file, which is encoded as UTF-16",
             Some(Addition::Newline) => "copied, with the value from its file, which ends with a newline",
         };
-        return Ok((Some(value), Fate::Copied(state)));
+        return Ok((Some(value), ImportAction::Copy(detail)));
     }
-    if !secret.template_driver.is_empty() {
+
+    let action = if !secret.template_driver.is_empty() {
         // A service would read the expanded template, not the template itself.
-        return Ok((None, Fate::Left("is a template, which Docker does not return; use --values DIR")));
-    }
-    Ok(if import.read_values {
-        (None, Fate::ReadByService)
+        ImportAction::Skip("is a template, which Docker does not return; use --values DIR")
+    } else if import.read_values {
+        ImportAction::ReadByService
     } else {
-        (None, Fate::Left("has no known value; use --values DIR or --read-values"))
-    })
+        ImportAction::Skip("has no known value; use --values DIR or --read-values")
+    };
+    Ok((None, action))
 }
 
-/// Reads all missing values with one service.
-async fn read(found: &mut [SwarmSecret], import: &ContextImport, source: &Session) -> Result<(), Report> {
-    let mut open: Vec<&mut SwarmSecret> = found.iter_mut().filter(|one| one.fate == Fate::ReadByService).collect();
-    if open.is_empty() {
+fn first_existing_file(directory: &Path, names: &[&str]) -> Option<PathBuf> {
+    names.iter().map(|name| directory.join(name)).find(|path| path.is_file())
+}
+
+/// Runs one temporary service on the Swarm to read all values that are still missing.
+async fn read_missing_values(
+    entries: &mut [SwarmSecret],
+    import: &ContextImport,
+    swarm: &Session,
+) -> Result<(), Report> {
+    let mut unread: Vec<&mut SwarmSecret> =
+        entries.iter_mut().filter(|entry| entry.action == ImportAction::ReadByService).collect();
+    if unread.is_empty() {
         return Ok(());
     }
-    let names: Vec<(String, String)> =
-        open.iter().map(|one| (one.current.id.clone(), one.current.name.clone())).collect();
-    let values = wardroom_docker::read_values::read(&source.target.engine()?, &import.image, &names).await;
+
+    let ids_and_names: Vec<(String, String)> =
+        unread.iter().map(|entry| (entry.current.id.clone(), entry.current.name.clone())).collect();
+    let values = wardroom_docker::read_values::read(&swarm.target.engine()?, &import.image, &ids_and_names).await;
     let values = values.map_err(|detail| {
         Report::failure(format!("cannot read the values, so nothing was imported: {detail}"))
             .hint("use --image to choose an image that the engine can pull and that contains `cat`")
     })?;
-    for (one, value) in open.iter_mut().zip(values) {
-        one.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
+    for (entry, value) in unread.iter_mut().zip(values) {
+        entry.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
     }
     Ok(())
 }
 
-async fn create(one: &mut SwarmSecret, session: &Session) -> Result<(), Report> {
+async fn create(entry: &mut SwarmSecret, session: &Session) -> Result<(), Report> {
     let message = v1::CreateSecretRequest {
-        name: one.secret.name.clone(),
-        value: one.value.take(),
-        labels: one.secret.labels.clone(),
-        template_driver: one.secret.template_driver.clone(),
+        name: entry.secret.name.clone(),
+        value: entry.value.take(),
+        labels: entry.secret.labels.clone(),
+        template_driver: entry.secret.template_driver.clone(),
         ..Default::default()
     };
-    let made = session.call(message).await.map(drop);
-    made.map_err(|error| {
-        Report::from(error)
-            .after(&one.secret.name)
-            .hint("fix the cause, then import again; existing secrets are skipped")
-    })
+    match session.call(message).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(Report::from(error)
+            .after(&entry.secret.name)
+            .hint("fix the cause, then import again; existing secrets are skipped")),
+    }
 }
 
-/// The grants of services on the Swarm that the services of the same name in this cluster do not have.
-async fn grants(source: &Session, session: &Session) -> Result<Vec<v1::GrantChange>, Report> {
-    let own: BTreeMap<String, v1::ServiceSpec> = specs(session).await?;
-    let theirs = specs(source).await?;
+/// For each service that exists in both clusters, returns the grants that it has only on the Swarm. Grants are compared
+/// by their targets.
+async fn missing_grants(swarm: &Session, session: &Session) -> Result<Vec<v1::GrantChange>, Report> {
+    let destination_specs = specs_by_name(session).await?;
+    let swarm_specs = specs_by_name(swarm).await?;
     let mut changes = Vec::new();
-    for (name, spec) in theirs {
-        let Some(here) = own.get(&name) else { continue };
-        let is_new = |grant: &v1::Grant| !here.grants.iter().any(|old| old.target == grant.target);
-        let add = spec.grants.into_iter().filter(is_new).map(|grant| v1::Grant {
-            secret_id: String::new(),
-            on_change: v1::OnChange::Unspecified.into(),
-            ..grant
-        });
-        let add: Vec<v1::Grant> = add.collect();
+    for (name, swarm_spec) in swarm_specs {
+        let Some(destination_spec) = destination_specs.get(&name) else { continue };
+        let mut add = Vec::new();
+        for grant in swarm_spec.grants {
+            let has_target = destination_spec.grants.iter().any(|existing| existing.target == grant.target);
+            if !has_target {
+                add.push(v1::Grant { secret_id: String::new(), on_change: v1::OnChange::Unspecified.into(), ..grant });
+            }
+        }
         if !add.is_empty() {
             changes.push(v1::GrantChange { service: name, add, ..Default::default() });
         }
@@ -248,16 +289,17 @@ async fn grants(source: &Session, session: &Session) -> Result<Vec<v1::GrantChan
     Ok(changes)
 }
 
-async fn specs(session: &Session) -> Result<BTreeMap<String, v1::ServiceSpec>, Report> {
+async fn specs_by_name(session: &Session) -> Result<BTreeMap<String, v1::ServiceSpec>, Report> {
     let specs = session.services().await?.into_iter().filter_map(|service| service.spec);
     Ok(specs.map(|spec| (spec.name.clone(), spec)).collect())
 }
 
-fn listing(import: &ContextImport, found: &[SwarmSecret], grants: &[v1::GrantChange], is_plan: bool) -> Listing {
+/// Lists the secrets and grants of the import, as a table and as JSON.
+fn listing(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantChange], is_plan: bool) -> Listing {
     let mut table = Table::new(&["ACTION", "SECRET", "DETAIL"]);
-    for one in found {
-        let action = if one.fate.is_copied() { "create" } else { "leave" };
-        table.row([action, &one.secret.name, one.fate.detail()]);
+    for entry in entries {
+        let action = if entry.action.is_copied() { "create" } else { "leave" };
+        table.row([action, &entry.secret.name, entry.action.detail()]);
     }
     for change in grants {
         for grant in &change.add {

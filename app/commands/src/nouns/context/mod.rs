@@ -1,5 +1,5 @@
-//! `wardroom context`: creates, selects, lists and removes contexts, without connecting to any cluster. Messages have
-//! Docker's wording.
+//! `wardroom context`: creates, selects, lists and removes contexts, without connecting to any cluster. The messages
+//! use the same wording as Docker's.
 
 pub mod import;
 
@@ -65,47 +65,51 @@ pub const COMMANDS: &[Command] = &[
 
 pub fn run(command: &Context, selection: &Selection, output: &Output) -> Result<(), Report> {
     let variable: Variable<'_> = &endpoint::environment;
-    let folder = context_store::folder(variable).ok_or_else(endpoint::no_config_dir)?;
+    let directory = context_store::folder(variable).ok_or_else(endpoint::no_config_dir)?;
     match command {
-        Context::Create { name } => self::create(name, selection, &folder, output),
+        Context::Create { name } => self::create(name, selection, &directory, output),
         Context::Use { name } => {
-            context_store::change(&folder, |contexts| contexts.select(name))?;
+            context_store::change(&directory, |contexts| contexts.select(name))?;
             output.line(name)?;
             output.info(&format!("Current context is now \"{name}\""));
-            overridden(name, variable, output);
+            warn_if_overridden(name, variable, output);
             Ok(())
         }
-        Context::Ls { quiet } => self::list(*quiet, &folder, output),
-        Context::Rm { names, force } => self::remove(names, *force, &folder, output),
-        // Runs on the target cluster, not here.
+        Context::Ls { quiet } => self::list(*quiet, &directory, output),
+        Context::Rm { names, force } => self::remove(names, *force, &directory, output),
+        // An import needs a session with the destination cluster, so the caller runs it with `import::run` instead.
         Context::Import(_) => Ok(()),
     }
 }
 
-fn create(name: &str, selection: &Selection, folder: &Path, output: &Output) -> Result<(), Report> {
+fn create(name: &str, selection: &Selection, directory: &Path, output: &Output) -> Result<(), Report> {
     context_store::check_name(name)?;
-    let host = selection.host.as_deref().map(Host::parse).transpose();
-    let host = host.map_err(|error| Report::usage(error.to_string()))?;
-    let bundle = selection.bundle.as_deref().map(remote::read).transpose()?;
-    if let (Some(bundle), Some(path)) = (&bundle, &selection.bundle) {
+    let host = match &selection.host {
+        Some(text) => Some(Host::parse(text).map_err(|error| Report::usage(error.to_string()))?),
+        None => None,
+    };
+    let mut bundle = None;
+    if let Some(path) = &selection.bundle {
+        let contents = remote::read(path)?;
         // Checks without a connection that the bundle can be used.
-        remote::identity(bundle, path)?;
+        remote::identity(&contents, path)?;
+        bundle = Some(contents);
     }
+
     let host = match (host, &bundle) {
-        (Some(host), None) if !matches!(host, Host::Managers(_)) => host,
-        (Some(Host::Socket(_) | Host::Engine(_)), Some(_)) => {
-            return Err(
-                Report::usage("a Docker Engine or a local socket does not use a bundle").hint("remove --bundle")
-            );
-        }
-        (Some(managers), Some(_)) => managers,
-        (None, Some(bundle)) => Host::Managers(bundle.managers.clone()),
-        (Some(_), None) => {
+        (Some(Host::Managers(_)), None) => {
             return Err(Report::usage("managers require a client certificate").hint(
                 "specify --bundle FILE; an administrator creates the bundle with `wardroom operator add NAME --role \
                  ROLE --out FILE`",
             ));
         }
+        (Some(Host::Socket(_) | Host::Engine(_)), Some(_)) => {
+            return Err(
+                Report::usage("a Docker Engine or a local socket does not use a bundle").hint("remove --bundle")
+            );
+        }
+        (Some(host), _) => host,
+        (None, Some(bundle)) => Host::Managers(bundle.managers.clone()),
         (None, None) => {
             return Err(Report::usage("a context requires a cluster address").hint(
                 "specify --host unix://PATH or --bundle FILE (add --host wardroom://HOST:PORT to override the bundle's \
@@ -113,27 +117,27 @@ fn create(name: &str, selection: &Selection, folder: &Path, output: &Output) -> 
             ));
         }
     };
-    context_store::change(folder, |contexts| contexts.add(name, &host, bundle.as_ref()))?;
+
+    context_store::change(directory, |contexts| contexts.add(name, &host, bundle.as_ref()))?;
     output.line(name)?;
     output.info(&format!("Successfully created context \"{name}\""));
     Ok(())
 }
 
-/// Warns, with Docker's wording, if a variable overrides the current context.
-fn overridden(name: &str, variable: Variable<'_>, output: &Output) {
-    for nearer in ["WARDROOM_HOST", "WARDROOM_CONTEXT"] {
-        if variable(nearer).is_some_and(|text| !text.is_empty()) {
+/// Warns, with Docker's wording, if an environment variable overrides the current context.
+fn warn_if_overridden(name: &str, variable: Variable<'_>, output: &Output) {
+    for variable_name in ["WARDROOM_HOST", "WARDROOM_CONTEXT"] {
+        if variable(variable_name).is_some_and(|text| !text.is_empty()) {
             output.info(&format!(
-                "Warning: {nearer} environment variable overrides the active context. To use \"{name}\", either set \
-                 the \
-                 global --context flag, or unset {nearer} environment variable."
+                "Warning: {variable_name} environment variable overrides the active context. To use \"{name}\", \
+                 either set the global --context flag, or unset {variable_name} environment variable."
             ));
             return;
         }
     }
 }
 
-/// The facts about a context that are known without a connection.
+/// One row of `context ls`. It contains only what can be read without connecting to the cluster.
 #[derive(Default)]
 struct Row {
     name: String,
@@ -144,35 +148,37 @@ struct Row {
     error: String,
 }
 
-fn row(contexts: &Contexts, name: &str) -> Row {
+/// Describes a context. If its files cannot be read, the row contains the error.
+fn context_row(contexts: &Contexts, name: &str) -> Row {
     let mut row = Row { name: name.to_owned(), is_current: contexts.current() == Some(name), ..Row::default() };
-    let read = contexts.get(name).and_then(|context| {
-        row.host = context.host.to_string();
-        let Some(path) = &context.bundle else {
-            return Ok(());
-        };
-        let bundle = remote::read(path)?;
-        let identity = remote::identity(&bundle, path)?;
-        row.role = format!("{} ({})", bundle.name, identity.identity().role.word());
-        row.not_after_ms = identity.facts().not_after_ms;
-        Ok(())
-    });
-    if let Err(report) = read {
+    if let Err(report) = add_host_and_operator(&mut row, contexts) {
         row.error = report.message;
     }
     row
 }
 
-fn list(quiet: bool, folder: &Path, output: &Output) -> Result<(), Report> {
-    let contexts = Contexts::load(folder)?;
-    let own = Row {
+fn add_host_and_operator(row: &mut Row, contexts: &Contexts) -> Result<(), Report> {
+    let context = contexts.get(&row.name)?;
+    row.host = context.host.to_string();
+    if let Some(path) = &context.bundle {
+        let bundle = remote::read(path)?;
+        let identity = remote::identity(&bundle, path)?;
+        row.role = format!("{} ({})", bundle.name, identity.identity().role.word());
+        row.not_after_ms = identity.facts().not_after_ms;
+    }
+    Ok(())
+}
+
+fn list(quiet: bool, directory: &Path, output: &Output) -> Result<(), Report> {
+    let contexts = Contexts::load(directory)?;
+    let default_row = Row {
         name: DEFAULT.to_owned(),
         is_current: contexts.current().is_none(),
         host: "this machine".to_owned(),
         ..Row::default()
     };
-    let others = contexts.names().into_iter().map(|name| row(&contexts, name));
-    let rows: Vec<Row> = std::iter::once(own).chain(others).collect();
+    let others = contexts.names().into_iter().map(|name| context_row(&contexts, name));
+    let rows: Vec<Row> = std::iter::once(default_row).chain(others).collect();
     output.list(&rows, quiet, |row| &row.name, document, || table(&rows, SystemClock.now_ms()))
 }
 
@@ -209,30 +215,31 @@ fn remove_one(contexts: &mut Contexts, name: &str, force: bool) -> Result<(), Re
     contexts.remove(name)
 }
 
-fn remove(names: &[String], force: bool, folder: &Path, output: &Output) -> Result<(), Report> {
-    let mut refused = Vec::new();
+fn remove(names: &[String], force: bool, directory: &Path, output: &Output) -> Result<(), Report> {
+    let mut errors = Vec::new();
     for name in names {
-        // The contexts are changed only in memory.
-        if let Err(report) = Contexts::load(folder).and_then(|mut contexts| remove_one(&mut contexts, name, force)) {
-            refused.push(report);
+        // Tries the removal on a copy in memory, so that no plan is shown for a removal that would be refused.
+        if let Err(report) = Contexts::load(directory).and_then(|mut contexts| remove_one(&mut contexts, name, force)) {
+            errors.push(report);
             continue;
         }
+
         let mut plan = Plan::new(format!("Remove the context {name}"), "remove it", name);
         plan.step(PlanAction::Destroy, name, "its address, key and certificate on this machine");
         plan.is_checked = true;
         if !output.approve(Ask::Never, plan)? {
             continue;
         }
-        let removed = context_store::change(folder, |contexts| remove_one(contexts, name, force));
-        match removed {
+
+        match context_store::change(directory, |contexts| remove_one(contexts, name, force)) {
             Ok(()) => {
                 output.done(format!("removed context {name}"));
                 output.line(name)?;
             }
-            Err(report) => refused.push(report),
+            Err(report) => errors.push(report),
         }
     }
-    batch::combine_errors(refused)
+    batch::combine_errors(errors)
 }
 
 #[cfg(test)]
