@@ -5,11 +5,11 @@ use wardroom_api::v1::{Ability, InfoResponse, LocalState, Role, SelfTestResponse
 
 use super::decisions::Finding;
 
-/// A check that needs a test by the daemon.
+/// A check whose result comes from the daemon's self-test.
 struct DeliveryCheck {
     name: &'static str,
     ability: Ability,
-    /// What a success has shown.
+    /// The text to show if the test has passed.
     success: &'static str,
 }
 
@@ -53,7 +53,7 @@ pub enum SelfTestError {
     DaemonStopped,
 }
 
-/// Why this process has not found the expected content in the daemon's file.
+/// Why this process could not read the expected content from the daemon's test file.
 #[derive(Debug, thiserror::Error)]
 pub enum TestFileError {
     #[error("its content is not as expected")]
@@ -62,7 +62,7 @@ pub enum TestFileError {
     Read(std::io::Error),
 }
 
-/// The daemon's answer, and what this command has found out itself.
+/// The results of the daemon's self-test, with the local information that is needed to judge them.
 pub struct SelfTest {
     pub response: SelfTestResponse,
     /// The result of reading the daemon's file in this process. `None` if this user is not meant to read it.
@@ -73,25 +73,32 @@ pub struct SelfTest {
     pub is_drained: bool,
 }
 
-/// One finding for each way in which a secret is read, and one for the unit. The error is why nothing was tested.
-pub fn delivery(tested: Result<&SelfTest, &SelfTestError>) -> Vec<(&'static str, Finding)> {
-    let finding = |ability, success| match tested {
-        Ok(tested) => of_ability(tested, ability, success),
-        Err(reason) => Finding::NotChecked(reason.to_string()),
-    };
-    let mut findings: Vec<_> = DELIVERY_CHECKS.map(|check| (check.name, finding(check.ability, check.success))).into();
-    let failed = findings.iter().filter(|(_, finding)| matches!(finding, Finding::Problem { .. }));
-    let failed: Vec<&str> = failed.map(|(name, _)| *name).collect();
-    findings.push(("systemd unit", unit(tested, &failed)));
+/// Returns a named finding for each way in which a secret is delivered, and one for the systemd unit. If the self-test
+/// did not run, all of them are "not checked".
+pub fn delivery(self_test: Result<&SelfTest, &SelfTestError>) -> Vec<(&'static str, Finding)> {
+    let mut findings = Vec::new();
+    let mut failed_checks = Vec::new();
+    for check in DELIVERY_CHECKS {
+        let finding = match self_test {
+            Ok(self_test) => ability_finding(self_test, check.ability, check.success),
+            Err(reason) => Finding::NotChecked(reason.to_string()),
+        };
+        if matches!(finding, Finding::Problem { .. }) {
+            failed_checks.push(check.name);
+        }
+        findings.push((check.name, finding));
+    }
+    findings.push(("systemd unit", unit_finding(self_test, &failed_checks)));
     findings
 }
 
-fn of_ability(tested: &SelfTest, ability: Ability, success: &str) -> Finding {
-    let Some(trial) = tested.response.trials.iter().find(|trial| trial.ability() == ability) else {
-        return Finding::NotChecked(why_not_tried(&tested.response, ability).to_owned());
+/// Judges the daemon's test of one ability. `success` is the text for a test that has passed.
+fn ability_finding(self_test: &SelfTest, ability: Ability, success: &str) -> Finding {
+    let Some(trial) = self_test.response.trials.iter().find(|trial| trial.ability() == ability) else {
+        return Finding::NotChecked(why_not_tried(&self_test.response, ability).to_owned());
     };
     if !trial.problem.is_empty() {
-        if tested.is_drained {
+        if self_test.is_drained {
             return Finding::NotChecked(format!("this node is drained; it could not {}", ability.action()));
         }
         return match trial.problem.split_once("; ") {
@@ -99,9 +106,10 @@ fn of_ability(tested: &SelfTest, ability: Ability, success: &str) -> Finding {
             None => Finding::problem(&trial.problem, "see `journalctl -u wardroom`"),
         };
     }
-    match (ability, &tested.read_here) {
-        (Ability::Files, _) if !tested.response.swap_free && !tested.swap.is_empty() => Finding::problem(
-            format!("secret files may be swapped to {}", tested.swap.join(", ")),
+
+    match (ability, &self_test.read_here) {
+        (Ability::Files, _) if !self_test.response.swap_free && !self_test.swap.is_empty() => Finding::problem(
+            format!("secret files may be swapped to {}", self_test.swap.join(", ")),
             "encrypt or disable swap, or use Linux 6.4 or later",
         ),
         (Ability::Host, None) => {
@@ -115,33 +123,46 @@ fn of_ability(tested: &SelfTest, ability: Ability, success: &str) -> Finding {
     }
 }
 
+/// Explains why the daemon has skipped the test of an ability.
 fn why_not_tried(response: &SelfTestResponse, ability: Ability) -> &'static str {
-    let has_failed =
-        |needed| response.trials.iter().any(|trial| trial.ability() == needed && !trial.problem.is_empty());
-    match ability {
-        _ if has_failed(Ability::Files) => "the daemon could not write its test file",
-        Ability::Container => "no container engine is available to the daemon",
-        _ if has_failed(Ability::Process) => "the daemon could not start a process",
-        _ => "the daemon is not running as root",
+    if has_failed(response, Ability::Files) {
+        "the daemon could not write its test file"
+    } else if ability == Ability::Container {
+        "no container engine is available to the daemon"
+    } else if has_failed(response, Ability::Process) {
+        "the daemon could not start a process"
+    } else {
+        "the daemon is not running as root"
     }
 }
 
-fn unit(tested: Result<&SelfTest, &SelfTestError>, failed: &[&str]) -> Finding {
-    match tested {
-        Err(reason) => Finding::NotChecked(reason.to_string()),
-        Ok(tested) if !tested.response.system_service => {
-            Finding::NotChecked("this daemon was not started by systemd".to_owned())
-        }
-        Ok(tested) if tested.is_drained => Finding::NotChecked("this node is drained, and runs no tasks".to_owned()),
-        Ok(_) if failed.is_empty() => Finding::Ok("the unit allows everything that was tested above".to_owned()),
-        Ok(_) => Finding::problem(
-            format!("the unit or the kernel may have caused these failures: {}", failed.join(", ")),
-            "`systemctl cat wardroom` shows the unit; change it with `systemctl edit wardroom`, then restart the \
-             daemon",
-        ),
-    }
+fn has_failed(response: &SelfTestResponse, ability: Ability) -> bool {
+    response.trials.iter().any(|trial| trial.ability() == ability && !trial.problem.is_empty())
 }
 
+/// Judges the daemon's systemd unit, which is a likely cause if any of the delivery checks has failed.
+fn unit_finding(self_test: Result<&SelfTest, &SelfTestError>, failed_checks: &[&str]) -> Finding {
+    let self_test = match self_test {
+        Ok(self_test) => self_test,
+        Err(reason) => return Finding::NotChecked(reason.to_string()),
+    };
+    if !self_test.response.system_service {
+        return Finding::NotChecked("this daemon was not started by systemd".to_owned());
+    }
+    if self_test.is_drained {
+        return Finding::NotChecked("this node is drained, and runs no tasks".to_owned());
+    }
+    if failed_checks.is_empty() {
+        return Finding::Ok("the unit allows everything that was tested above".to_owned());
+    }
+    Finding::problem(
+        format!("the unit or the kernel may have caused these failures: {}", failed_checks.join(", ")),
+        "`systemctl cat wardroom` shows the unit; change it with `systemctl edit wardroom`, then restart the \
+         daemon",
+    )
+}
+
+/// Judges the state of this machine's node.
 pub fn node(info: &InfoResponse) -> Finding {
     let role = if info.role() == Role::Manager { "manager" } else { "worker" };
     match info.state() {
@@ -161,28 +182,35 @@ pub fn node(info: &InfoResponse) -> Finding {
     }
 }
 
-/// One finding for each manager.
+/// Returns a finding for each manager, which says whether the daemon can reach it.
 pub fn managers(info: &InfoResponse, response: &SelfTestResponse) -> Vec<Finding> {
-    let finding = |address: &str, problem: &str| match problem {
-        // The daemon reaches its own manager locally, whatever has become of its address.
-        "" if address == info.address => Finding::Ok("this machine's manager is responding".to_owned()),
-        "" => Finding::Ok(format!("{address} responds with a manager certificate")),
-        _ => Finding::problem(
-            format!("{address} is unreachable: {problem}"),
-            "run `wardroom doctor` on that machine: the manager may be down, locked or blocked by a firewall",
-        ),
-    };
-    response.managers.iter().map(|manager| finding(&manager.address, &manager.problem)).collect()
+    response.managers.iter().map(|manager| manager_finding(info, &manager.address, &manager.problem)).collect()
 }
 
+fn manager_finding(info: &InfoResponse, address: &str, problem: &str) -> Finding {
+    if !problem.is_empty() {
+        return Finding::problem(
+            format!("{address} is unreachable: {problem}"),
+            "run `wardroom doctor` on that machine: the manager may be down, locked or blocked by a firewall",
+        );
+    }
+    // The daemon reaches its own manager locally, so a response does not show that the address works.
+    if address == info.address {
+        return Finding::Ok("this machine's manager is responding".to_owned());
+    }
+    Finding::Ok(format!("{address} responds with a manager certificate"))
+}
+
+/// Judges whether the address that this manager advertises still belongs to this machine.
 pub fn address(info: &InfoResponse, response: &SelfTestResponse) -> Finding {
-    match (info.role(), response.address_problem.as_str()) {
-        (Role::Worker, _) => Finding::NotChecked("workers do not accept connections from other nodes".to_owned()),
-        _ if info.address.parse::<std::net::SocketAddr>().is_err() => {
-            Finding::NotChecked(format!("{} is a hostname, which other machines may resolve differently", info.address))
-        }
-        (_, "") => Finding::Ok(format!("{} points to this machine", info.address)),
-        (_, problem) => Finding::problem(problem, "restore the address, or see `wardroom help recovery`"),
+    if info.role() == Role::Worker {
+        Finding::NotChecked("workers do not accept connections from other nodes".to_owned())
+    } else if info.address.parse::<std::net::SocketAddr>().is_err() {
+        Finding::NotChecked(format!("{} is a hostname, which other machines may resolve differently", info.address))
+    } else if response.address_problem.is_empty() {
+        Finding::Ok(format!("{} points to this machine", info.address))
+    } else {
+        Finding::problem(&response.address_problem, "restore the address, or see `wardroom help recovery`")
     }
 }
 
@@ -192,7 +220,7 @@ mod tests {
 
     use super::*;
 
-    fn tested(failing: Option<Ability>) -> SelfTest {
+    fn self_test(failing: Option<Ability>) -> SelfTest {
         let problem = |ability| if Some(ability) == failing { "forbidden; allow it".to_owned() } else { String::new() };
         let trials = DELIVERY_CHECKS
             .map(|DeliveryCheck { ability, .. }| Trial { ability: ability.into(), problem: problem(ability) });
@@ -200,8 +228,8 @@ mod tests {
         SelfTest { response, read_here: Some(Ok(())), swap: Vec::new(), is_drained: false }
     }
 
-    fn problems(tested: &SelfTest) -> Vec<&'static str> {
-        let findings = delivery(Ok(tested)).into_iter();
+    fn problems(self_test: &SelfTest) -> Vec<&'static str> {
+        let findings = delivery(Ok(self_test)).into_iter();
         findings.filter(|(_, finding)| matches!(finding, Finding::Problem { .. })).map(|(name, _)| name).collect()
     }
 
@@ -212,12 +240,12 @@ mod tests {
                 .iter()
                 .all(|(_, finding)| matches!(finding, Finding::NotChecked(_)))
         );
-        assert!(delivery(Ok(&tested(None))).iter().all(|(_, finding)| matches!(finding, Finding::Ok(_))));
+        assert!(delivery(Ok(&self_test(None))).iter().all(|(_, finding)| matches!(finding, Finding::Ok(_))));
     }
 
     #[test]
     fn a_failed_trial_is_a_problem_unless_the_node_is_drained() {
-        let failed = tested(Some(Ability::User));
+        let failed = self_test(Some(Ability::User));
         assert_eq!(problems(&failed), ["other users", "systemd unit"]);
         assert_eq!(problems(&SelfTest { is_drained: true, ..failed }), [""; 0]);
     }
@@ -226,10 +254,10 @@ mod tests {
     fn the_file_must_be_visible_here_and_stay_out_of_swap() {
         let unseen = SelfTest {
             read_here: Some(Err(TestFileError::Read(std::io::Error::other("no such file")))),
-            ..tested(None)
+            ..self_test(None)
         };
         assert_eq!(problems(&unseen)[0], "host programs");
-        let mut swapping = SelfTest { swap: vec!["/dev/sda2".to_owned()], ..tested(None) };
+        let mut swapping = SelfTest { swap: vec!["/dev/sda2".to_owned()], ..self_test(None) };
         assert_eq!(problems(&swapping)[0], "secret files");
         swapping.response.swap_free = true;
         assert_eq!(problems(&swapping), [""; 0]);

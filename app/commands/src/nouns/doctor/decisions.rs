@@ -1,4 +1,4 @@
-//! Decides about each fact of this machine: it is right, it is wrong and this helps, or it is not known.
+//! Judges the measurements of `wardroom doctor`, without any I/O. Each function returns one [`Finding`].
 
 use std::io;
 
@@ -11,24 +11,26 @@ use wardroom_view::attention::certificates::is_expiring;
 
 use crate::time;
 
-/// The difference from which the managers report a clock, too.
+/// The largest difference between clocks that is not a problem. The managers use the same limit.
 const CLOCK_TOLERANCE_MS: u64 = 10_000;
-/// A manager's disk needs room for the log, and for a snapshot beside the previous one.
+/// A manager's disk needs space for the log, and for a new snapshot next to the previous one.
 const FREE_BYTES_MIN: u64 = 512 << 20;
 
+/// The result of one check.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Finding {
     Ok(String),
-    Problem { what: String, next: String },
+    Problem { what: String, fix: String },
     NotChecked(String),
 }
 
 impl Finding {
-    pub fn problem(what: impl Into<String>, next: impl Into<String>) -> Self {
-        Self::Problem { what: what.into(), next: next.into() }
+    pub fn problem(what: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self::Problem { what: what.into(), fix: fix.into() }
     }
 }
 
+/// Judges this machine's clock. `ahead_ms` is negative if it is behind the managers' clocks.
 pub fn clock(ahead_ms: i64) -> Finding {
     let seconds = format!("{}.{}", ahead_ms.unsigned_abs() / 1000, ahead_ms.unsigned_abs() % 1000 / 100);
     let direction = if ahead_ms < 0 { "behind" } else { "ahead of" };
@@ -47,14 +49,15 @@ pub enum ExpectedListener {
     DockerSwarm,
 }
 
-/// `attempt` is the result of listening at the address. `spare` is the port that the daemon would choose instead.
+/// Judges the managers' port. `attempt` is the result of trying to listen on `address`, and `spare` is the port that
+/// the daemon would choose if that one is in use.
 pub fn port(
     address: &str,
     expected: ExpectedListener,
     attempt: Result<(), io::ErrorKind>,
     spare: Option<u16>,
 ) -> Finding {
-    let other =
+    let occupant =
         if expected == ExpectedListener::DockerSwarm { "this machine's Docker Swarm" } else { "another program" };
     match (attempt, expected) {
         (Ok(()), ExpectedListener::Nobody | ExpectedListener::DockerSwarm) => {
@@ -65,11 +68,11 @@ pub fn port(
         }
         (Err(io::ErrorKind::AddrInUse), _) => match spare {
             Some(port) => Finding::Ok(format!(
-                "{other} is listening on {address}, so a new manager on this machine will use port {port}; firewalls \
-                 were not tested"
+                "{occupant} is listening on {address}, so a new manager on this machine will use port {port}; \
+                 firewalls were not tested"
             )),
             None => Finding::problem(
-                format!("{other} is listening on {address}"),
+                format!("{occupant} is listening on {address}"),
                 "stop that program (`ss -ltnp` shows it), or choose another port with --listen-addr when you create or \
                  join a cluster",
             ),
@@ -82,16 +85,16 @@ pub fn port(
     }
 }
 
-pub fn disk_space(folder: &str, free: u64) -> Finding {
-    let what = format!("{} MB free in {folder}", free / 1_000_000);
+pub fn disk_space(directory: &str, free: u64) -> Finding {
+    let what = format!("{} MB free in {directory}", free / 1_000_000);
     if free >= FREE_BYTES_MIN {
         return Finding::Ok(what);
     }
     Finding::problem(what, format!("free up disk space: a manager needs at least {} MB", FREE_BYTES_MIN / 1_000_000))
 }
 
-pub fn disk_speed(folder: &str, write_us: u64) -> Finding {
-    let what = format!("a write to {folder} takes {}.{} ms", write_us / 1000, write_us % 1000 / 100);
+pub fn disk_speed(directory: &str, write_us: u64) -> Finding {
+    let what = format!("a write to {directory} takes {}.{} ms", write_us / 1000, write_us % 1000 / 100);
     if write_us < SLOW_WRITE_MS * 1000 {
         return Finding::Ok(what);
     }
@@ -101,7 +104,7 @@ pub fn disk_speed(folder: &str, write_us: u64) -> Finding {
     )
 }
 
-/// `whose` is the process that was asked, as a genitive.
+/// Judges the memory in which a process keeps its keys. `whose` starts the message, for example `the manager's`.
 pub fn key_memory(whose: &str, memory: KeyMemory) -> Finding {
     match memory {
         KeyMemory::Secret => Finding::Ok(format!("{whose} keys are in memory that no other process can read")),
@@ -119,21 +122,21 @@ pub struct Certificate {
     pub whose: String,
     pub not_before_ms: i64,
     pub not_after_ms: i64,
-    /// What to do if it has ended or will end soon.
-    pub next: &'static str,
+    /// What to do if the certificate has expired or will expire soon.
+    pub fix: &'static str,
 }
 
 pub fn certificate(certificate: &Certificate, now_ms: i64) -> Finding {
-    let Certificate { whose, not_before_ms, not_after_ms, next } = certificate;
+    let Certificate { whose, not_before_ms, not_after_ms, fix } = certificate;
     if *not_before_ms > now_ms {
         let what = format!("{whose}: not valid before {}", time::rfc3339(*not_before_ms));
         return Finding::problem(what, "correct this machine's clock");
     }
     let what = format!("{whose}: {}", time::validity(*not_after_ms, now_ms));
-    if is_expiring(now_ms, *not_before_ms, *not_after_ms) { Finding::problem(what, *next) } else { Finding::Ok(what) }
+    if is_expiring(now_ms, *not_before_ms, *not_after_ms) { Finding::problem(what, *fix) } else { Finding::Ok(what) }
 }
 
-/// What the checks read of an engine's `/info`. Other engines than Docker leave out some of the fields.
+/// The fields of a container engine's `/info` that the checks use. Engines other than Docker omit some of them.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct EngineInfo {
@@ -160,7 +163,7 @@ impl EngineInfo {
     }
 }
 
-/// `answer` is `None` without an engine.
+/// Judges the result of asking the container engine for its `/info`. `Ok(None)` means that there is no engine.
 pub fn engine_answer(answer: Result<Option<EngineInfo>, LocalEngineError>) -> Finding {
     match answer {
         Ok(Some(info)) => engine(&info),
@@ -169,6 +172,7 @@ pub fn engine_answer(answer: Result<Option<EngineInfo>, LocalEngineError>) -> Fi
     }
 }
 
+/// Judges whether the engine can limit the memory and CPU time of containers.
 pub fn engine(info: &EngineInfo) -> Finding {
     let mut missing = Vec::new();
     if info.memory_limit == Some(false) {
@@ -192,11 +196,12 @@ pub struct StateFile {
     pub path: String,
     pub owner: u32,
     pub mode: u32,
-    /// Whether other users may read it, because the folder around it is closed.
+    /// Whether the file's mode may allow other users to read it. The directory around it keeps them out.
     pub is_public: bool,
 }
 
-/// The first of the files is the state directory itself. `user` is the one that the daemon runs as.
+/// Checks that all files belong to the daemon's `user`, and that other users cannot access them. The first of `files`
+/// is the state directory itself.
 pub fn state_dir(files: &[StateFile], user: u32) -> Finding {
     for file in files {
         let path = &file.path;
@@ -204,13 +209,15 @@ pub fn state_dir(files: &[StateFile], user: u32) -> Finding {
             let what = format!("{path} belongs to user {}, but the daemon runs as user {user}", file.owner);
             return Finding::problem(what, format!("stop the daemon, then run `chown -R {user} {}`", files[0].path));
         }
-        if file.mode & 0o077 != 0 && !file.is_public {
-            let mode = if file.mode & 0o100 == 0 { "600" } else { "700" };
+        let is_open_to_others = file.mode & 0o077 != 0;
+        if is_open_to_others && !file.is_public {
+            let is_executable = file.mode & 0o100 != 0;
+            let mode = if is_executable { "700" } else { "600" };
             return Finding::problem(format!("other users can access {path}"), format!("run `chmod {mode} {path}`"));
         }
     }
     let inside = if files.len() > 1 { ", including its keys," } else { "" };
-    let path = files.first().map_or("", |folder| &folder.path);
+    let path = files.first().map_or("", |directory| &directory.path);
     Finding::Ok(format!("{path}{inside} is not accessible to other users"))
 }
 

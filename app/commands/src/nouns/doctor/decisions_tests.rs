@@ -12,9 +12,9 @@ fn ok(text: &str) -> Finding {
 
 #[track_caller]
 fn is_problem(finding: &Finding, says: &str, helps: &str) {
-    let Finding::Problem { what, next } = finding else { panic!("{finding:?} is no problem") };
+    let Finding::Problem { what, fix } = finding else { panic!("{finding:?} is no problem") };
     assert!(what.contains(says), "{what}");
-    assert!(next.contains(helps), "{next}");
+    assert!(fix.contains(helps), "{fix}");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn keys_must_not_be_swapped() {
 fn a_certificate_has_to_be_renewed_before_its_end() {
     let of = |not_before_ms, not_after_ms| {
         let whose = "node n1".to_owned();
-        certificate(&Certificate { whose, not_before_ms, not_after_ms, next: "renew it" }, 100 * DAY_MS)
+        certificate(&Certificate { whose, not_before_ms, not_after_ms, fix: "renew it" }, 100 * DAY_MS)
     };
     assert_eq!(of(80 * DAY_MS, 170 * DAY_MS), ok("node n1: valid for 2 months (1970-06-20T00:00:00Z)"));
     is_problem(&of(15 * DAY_MS, 105 * DAY_MS), "valid for 5 days", "renew it");
@@ -82,11 +82,11 @@ fn an_engine_can_limit_its_containers() {
 #[test]
 fn the_state_directory_is_closed_to_other_users() {
     let file = |path: &str, owner, mode| StateFile { path: path.into(), owner, mode, is_public: path.ends_with("pem") };
-    let folder = || file("/s", 0, 0o40_700);
-    assert_eq!(state_dir(&[folder()], 0), ok("/s is not accessible to other users"));
-    let files = [folder(), file("/s/cert.pem", 0, 0o100_644), file("/s/key", 0, 0o100_600)];
+    let directory = || file("/s", 0, 0o40_700);
+    assert_eq!(state_dir(&[directory()], 0), ok("/s is not accessible to other users"));
+    let files = [directory(), file("/s/cert.pem", 0, 0o100_644), file("/s/key", 0, 0o100_600)];
     assert_eq!(state_dir(&files, 0), ok("/s, including its keys, is not accessible to other users"));
     is_problem(&state_dir(&files, 7), "/s belongs to user 0, but the daemon runs as user 7", "chown -R 7 /s");
     is_problem(&state_dir(&[file("/s", 0, 0o40_755)], 0), "can access /s", "chmod 700 /s");
-    is_problem(&state_dir(&[folder(), file("/s/key", 0, 0o100_640)], 0), "can access /s/key", "chmod 600 /s/key");
+    is_problem(&state_dir(&[directory(), file("/s/key", 0, 0o100_640)], 0), "can access /s/key", "chmod 600 /s/key");
 }

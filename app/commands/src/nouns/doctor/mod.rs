@@ -1,5 +1,6 @@
-//! `wardroom doctor`: checks whether this machine can run a node well, and says what to do about each problem. The
-//! daemon tries what tasks need. Without a cluster, a daemon or root, the command says what it could not check.
+//! `wardroom doctor`: checks whether this machine can run a node well, and says how to fix each problem. The daemon
+//! tests the features that tasks need. Checks that need a cluster, a daemon or root are reported as "not checked" if
+//! that is missing.
 
 mod daemon_findings;
 mod decisions;
@@ -31,21 +32,26 @@ use crate::daemon_paths::{self, DAEMON_SOCKET, DAEMON_STATE};
 use crate::output::{Output, Table};
 use crate::time;
 
-/// Where a manager listens if nothing else was chosen.
-const LISTEN: &str = "0.0.0.0:2377";
+/// The address on which a manager listens by default.
+const DEFAULT_LISTEN: &str = "0.0.0.0:2377";
 const ONLY_ROOT: &str = "only root can check this: run `sudo wardroom doctor`";
-/// Number of writes whose median is the time of a write.
+/// The number of writes that are timed to measure the speed of the disk.
 const WRITES: usize = 15;
 /// How long the daemon's test may take. A busy container engine needs most of it.
 const SELF_TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// What the daemon of this machine and the selected cluster answer.
+/// The files in the state directory whose owner and mode are checked, if they exist.
+const STATE_FILES: [&str; 6] =
+    ["node.json", "identity", NODE_CERTIFICATE, "identity/key.der", "manager", "manager/keyring"];
+const NODE_CERTIFICATE: &str = "identity/cert.pem";
+
+/// The answers of this machine's daemon and of the selected cluster.
 struct MachineInfo {
     target: ClusterEndpoint,
     socket: PathBuf,
     daemon: Result<v1::InfoResponse, CallError>,
     cluster: Result<v1::StatusResponse, StatusError>,
-    /// By how much this machine's clock is ahead of the managers' clocks.
+    /// How far this machine's clock is ahead of the managers' clocks. Negative if it is behind.
     ahead_ms: i64,
 }
 
@@ -59,34 +65,31 @@ enum StatusError {
 }
 
 pub async fn run(selection: &Selection, output: &Output) -> Result<(), Report> {
-    let facts = MachineInfo::get(selection).await?;
-    let folder = facts.state_dir();
+    let machine = MachineInfo::query(selection).await?;
+    let state_dir = machine.state_dir();
     let engine = LocalEngine::from_environment().info().await;
     let engine = engine.map(|info| info.as_ref().map(EngineInfo::from_json));
-    let tested = facts.test_daemon().await;
-    let mut checks = facts.node(tested.as_ref().ok());
-    checks.extend(daemon_findings::delivery(tested.as_ref()));
+    let manages_swarm = matches!(&engine, Ok(Some(info)) if info.manages_swarm());
+    let self_test = machine.test_daemon().await;
+
+    let mut checks = machine.check_node(self_test.as_ref().ok());
+    checks.extend(daemon_findings::delivery(self_test.as_ref()));
     checks.extend([
-        ("clock", facts.clock()),
-        ("port", facts.port(engine.as_ref().ok().and_then(Option::as_ref))),
-        ("disk space", disk_space(&folder)),
-        ("disk speed", disk_speed(&folder)),
-        ("state directory", facts.state_files(&folder)),
-        ("key memory", facts.key_memory()),
+        ("clock", machine.check_clock()),
+        ("port", machine.check_port(manages_swarm)),
+        ("disk space", check_disk_space(&state_dir)),
+        ("disk speed", check_disk_speed(&state_dir)),
+        ("state directory", machine.check_state_files(&state_dir)),
+        ("key memory", machine.check_key_memory()),
         ("container engine", decisions::engine_answer(engine)),
     ]);
-    checks.extend(facts.certificates(&folder).into_iter().map(|finding| ("certificate", finding)));
-
-    let mut table = Table::new(&["CHECK", "RESULT", "DETAILS"]);
-    for (name, finding) in &checks {
-        let (result, details) = match finding {
-            Finding::Ok(what) => ("ok", what.clone()),
-            Finding::Problem { what, next } => ("problem", format!("{what}; {next}")),
-            Finding::NotChecked(reason) => ("not checked", reason.clone()),
-        };
-        table.row([name, result, &details]);
+    let now_ms = time::now_ms();
+    checks.push(("certificate", check_node_certificate(&state_dir, now_ms)));
+    if let EndpointKind::Managers { bundle, .. } = &machine.target.place {
+        checks.push(("certificate", check_operator_certificate(bundle, now_ms)));
     }
-    output.rows(&table)?;
+
+    output.rows(&table(&checks))?;
     output.flush()?;
     if checks.iter().any(|(_, finding)| matches!(finding, Finding::Problem { .. })) {
         return Err(Report { quiet: true, ..Report::new(Exit::Failure, "this machine has problems") });
@@ -94,66 +97,92 @@ pub async fn run(selection: &Selection, output: &Output) -> Result<(), Report> {
     Ok(())
 }
 
+fn table(checks: &[(&str, Finding)]) -> Table {
+    let mut table = Table::new(&["CHECK", "RESULT", "DETAILS"]);
+    for (name, finding) in checks {
+        let (result, details) = match finding {
+            Finding::Ok(what) => ("ok", what.clone()),
+            Finding::Problem { what, fix } => ("problem", format!("{what}; {fix}")),
+            Finding::NotChecked(reason) => ("not checked", reason.clone()),
+        };
+        table.row([name, result, &details]);
+    }
+    table
+}
+
 impl MachineInfo {
-    async fn get(selection: &Selection) -> Result<Self, Report> {
-        // Without a home folder there is no local cluster to choose, as in a unit or under cron.
-        let target = ClusterEndpoint::choose(selection, &endpoint::environment)
-            .or_else(|report| ClusterEndpoint::daemon(selection, &endpoint::environment).map_err(|_| report))?;
+    /// Asks this machine's daemon and the selected cluster for their state. Either of them may be unreachable.
+    async fn query(selection: &Selection) -> Result<Self, Report> {
+        let target = match ClusterEndpoint::choose(selection, &endpoint::environment) {
+            Ok(target) => target,
+            // No cluster can be chosen without a home directory, as in a systemd unit or under cron. Use the daemon.
+            Err(report) => ClusterEndpoint::daemon(selection, &endpoint::environment).map_err(|_| report)?,
+        };
         let socket = match &target.place {
             EndpointKind::Socket(path) => path.clone(),
             _ => DAEMON_SOCKET.into(),
         };
         let daemon = Client::unix(&socket).call(v1::InfoRequest {}).await;
+
         let requested_ms = time::now_ms();
         let cluster = match target.client() {
             Ok(client) => client.call(v1::StatusRequest {}).await.map_err(StatusError::Call),
             Err(report) => Err(StatusError::NoClient(report)),
         };
-        // The managers' clocks were read between the question and the answer.
+        // The managers' clocks were read at some time between the request and the answer.
         let now_ms = requested_ms.midpoint(time::now_ms());
-        let ahead_ms = cluster.as_ref().map_or(0, |status| now_ms.saturating_sub(status.clocks_ms));
+        let ahead_ms = match &cluster {
+            Ok(status) => now_ms.saturating_sub(status.clocks_ms),
+            Err(_) => 0,
+        };
         Ok(Self { target, socket, daemon, cluster, ahead_ms })
     }
 
     fn state_dir(&self) -> PathBuf {
-        self.daemon.as_ref().map_or_else(|_| DAEMON_STATE.into(), |info| info.state_dir.clone().into())
+        match &self.daemon {
+            Ok(info) => PathBuf::from(&info.state_dir),
+            Err(_) => PathBuf::from(DAEMON_STATE),
+        }
     }
 
     async fn test_daemon(&self) -> Result<SelfTest, SelfTestError> {
         let info = self.daemon.as_ref().map_err(|_| SelfTestError::NoDaemon)?;
-        let tested = tokio::time::timeout(SELF_TEST_TIMEOUT, self_test(&self.socket)).await;
-        let tested = tested.map_err(|_elapsed| SelfTestError::Timeout)??;
-        Ok(SelfTest { swap: unencrypted_swap(), is_drained: self.is_drained(info).await, ..tested })
+        let self_test = match tokio::time::timeout(SELF_TEST_TIMEOUT, run_self_test(&self.socket)).await {
+            Ok(result) => result?,
+            Err(_elapsed) => return Err(SelfTestError::Timeout),
+        };
+        Ok(SelfTest { swap: unencrypted_swap(), is_drained: self.is_drained(info).await, ..self_test })
     }
 
-    /// False if it is not known, because only a manager can tell.
+    /// Whether this machine's node is drained. Only a manager can answer that, so the result is false on a worker.
     async fn is_drained(&self, info: &v1::InfoResponse) -> bool {
         let references = vec![info.node_id.clone()];
         let request = v1::ListRequest { kind: v1::Kind::Node.into(), references, stale: true, ..Default::default() };
-        let Ok(listed) = Client::unix(&self.socket).call(request).await else { return false };
-        listed.objects.into_iter().filter_map(v1::Node::of).any(|node| node.availability() == Availability::Drain)
+        let Ok(answer) = Client::unix(&self.socket).call(request).await else { return false };
+        answer.objects.into_iter().filter_map(v1::Node::of).any(|node| node.availability() == Availability::Drain)
     }
 
-    /// The state of this machine's node, its connection to each manager, and its own address.
-    fn node(&self, tested: Option<&SelfTest>) -> Vec<(&'static str, Finding)> {
-        let Ok(info) = &self.daemon else { return vec![("node", self.without_daemon())] };
+    /// Checks the state of this machine's node, its connection to each manager, and its own address.
+    fn check_node(&self, self_test: Option<&SelfTest>) -> Vec<(&'static str, Finding)> {
+        let Ok(info) = &self.daemon else { return vec![("node", self.explain_missing_daemon())] };
         let mut checks = vec![("node", daemon_findings::node(info))];
-        match tested.map(|tested| &tested.response).filter(|response| !response.managers.is_empty()) {
-            Some(response) => {
-                checks
-                    .extend(daemon_findings::managers(info, response).into_iter().map(|finding| ("manager", finding)));
-                checks.push(("address", daemon_findings::address(info, response)));
+        if let Some(SelfTest { response, .. }) = self_test
+            && !response.managers.is_empty()
+        {
+            for finding in daemon_findings::managers(info, response) {
+                checks.push(("manager", finding));
             }
-            None if info.state() == LocalState::Inactive => {}
-            None => {
-                let reason = "this check requires a running, unlocked node that has completed its self-test";
-                checks.extend(["manager", "address"].map(|name| (name, Finding::NotChecked(reason.to_owned()))));
-            }
+            checks.push(("address", daemon_findings::address(info, response)));
+        } else if info.state() != LocalState::Inactive {
+            let reason = "this check requires a running, unlocked node that has completed its self-test";
+            checks.push(("manager", Finding::NotChecked(reason.to_owned())));
+            checks.push(("address", Finding::NotChecked(reason.to_owned())));
         }
         checks
     }
 
-    fn without_daemon(&self) -> Finding {
+    /// Finds out why no daemon has answered. That is a problem only if this machine belongs to a cluster.
+    fn explain_missing_daemon(&self) -> Finding {
         const START: &str = "start it with `systemctl start wardroom`";
         let is_member = Path::new(DAEMON_STATE).join(daemon_paths::MEMBERSHIP).exists();
         match UnixStream::connect(&self.socket).map_err(|error| error.kind()) {
@@ -164,7 +193,8 @@ impl MachineInfo {
         }
     }
 
-    fn clock(&self) -> Finding {
+    /// Compares this machine's clock with the clocks of the managers on other machines.
+    fn check_clock(&self) -> Finding {
         let status = match &self.cluster {
             Ok(status) => status,
             Err(_) if self.daemon.as_ref().is_ok_and(|info| info.role() == Role::Worker) => {
@@ -174,24 +204,25 @@ impl MachineInfo {
             }
             Err(reason) => return Finding::NotChecked(format!("no manager reported its time: {reason}")),
         };
-        let managers = || status.managers.iter().map(|manager| manager.node_id.as_str());
-        let is_embedded = match &self.daemon {
+
+        let has_no_remote_manager = match &self.daemon {
+            Ok(info) => status.managers.iter().all(|manager| manager.node_id == info.node_id),
+            // An embedded cluster has no daemon, and all of its managers run on this machine.
             Err(error) => {
                 matches!(error, CallError::UnknownCall(_)) || matches!(self.target.place, EndpointKind::Own(_))
             }
-            Ok(_) => false,
         };
-        let is_only = self.daemon.as_ref().is_ok_and(|info| managers().all(|manager| manager == info.node_id));
-        if is_embedded || is_only {
+        if has_no_remote_manager {
             return Finding::NotChecked("there is no manager on another machine to compare clocks with".to_owned());
         }
         if status.clocks_ms == 0 {
             return Finding::NotChecked("Docker Swarms and older managers do not report their time".to_owned());
         }
-        let is_own = self.daemon.as_ref().is_ok_and(|info| managers().any(|manager| manager == info.node_id));
+
+        let is_one_of_two_managers = self.local_manager().is_some() && status.managers.len() == 2;
         match decisions::clock(self.ahead_ms) {
-            // Two clocks have no majority: the earlier one counts, so the manager that is behind sees no difference.
-            Finding::Ok(_) if is_own && managers().count() == 2 => Finding::NotChecked(
+            // Two managers report the earlier of their clocks, so the manager that is behind sees no difference.
+            Finding::Ok(_) if is_one_of_two_managers => Finding::NotChecked(
                 "with two managers, only the one whose clock is ahead detects a difference: run this check on both"
                     .to_owned(),
             ),
@@ -199,38 +230,44 @@ impl MachineInfo {
         }
     }
 
-    fn port(&self, engine: Option<&EngineInfo>) -> Finding {
-        let info = self.daemon.as_ref().ok().filter(|info| !info.listen.is_empty());
-        let is_ours = info.is_some_and(|info| info.role() == Role::Manager && info.state() != LocalState::Locked);
-        let address = info.map_or(LISTEN, |info| info.listen.as_str());
-        let manages_swarm = engine.is_some_and(EngineInfo::manages_swarm);
-        let expected = match (is_ours, manages_swarm && address.ends_with(":2377")) {
-            (true, _) => ExpectedListener::OwnManager,
-            (false, true) => ExpectedListener::DockerSwarm,
-            (false, false) => ExpectedListener::Nobody,
-        };
-        let attempt = |address: &str| TcpListener::bind(address).map(drop).map_err(|error| error.kind());
-        // A manager keeps its port. A new node and a promoted worker avoid a default port that is taken.
-        let can_move = info.is_none_or(|info| info.role() == Role::Worker && info.address.ends_with(":2377"));
-        let spare = match address.strip_suffix(":2377") {
-            Some(host) if can_move => SPARE_PORTS.into_iter().find(|port| attempt(&format!("{host}:{port}")).is_ok()),
-            _ => None,
-        };
-        decisions::port(address, expected, attempt(address), spare)
+    /// Returns the status of this machine's node, if it is a reachable manager of the selected cluster.
+    fn local_manager(&self) -> Option<&v1::ManagerStatus> {
+        let (Ok(status), Ok(info)) = (&self.cluster, &self.daemon) else { return None };
+        status.managers.iter().find(|manager| manager.node_id == info.node_id)
     }
 
-    /// Asks the running manager, or else looks how the kernel protects a key of this process.
-    fn key_memory(&self) -> Finding {
-        let running = self.cluster.as_ref().ok().zip(self.daemon.as_ref().ok()).and_then(|(status, info)| {
-            let manager = status.managers.iter().find(|manager| manager.node_id == info.node_id)?;
-            match manager.keys.as_ref()?.memory.as_str() {
-                "secret" => Some(KeyMemory::Secret),
-                "locked" => Some(KeyMemory::Locked),
-                "plain" => Some(KeyMemory::Plain),
-                _ => None,
+    /// Checks that the managers' port is free, or in use by this machine's manager. `manages_swarm` says whether this
+    /// machine is a manager of a Docker Swarm, which uses the same default port.
+    fn check_port(&self, manages_swarm: bool) -> Finding {
+        let node = match &self.daemon {
+            Ok(info) if !info.listen.is_empty() => Some(info),
+            _ => None,
+        };
+        let address = node.map_or(DEFAULT_LISTEN, |node| node.listen.as_str());
+        let runs_manager = node.is_some_and(|node| node.role() == Role::Manager && node.state() != LocalState::Locked);
+        let expected = if runs_manager {
+            ExpectedListener::OwnManager
+        } else if manages_swarm && address.ends_with(":2377") {
+            ExpectedListener::DockerSwarm
+        } else {
+            ExpectedListener::Nobody
+        };
+
+        // A manager keeps its port. A new node or a promoted worker chooses a spare port if the default one is in use.
+        let can_change_port = node.is_none_or(|node| node.role() == Role::Worker && node.address.ends_with(":2377"));
+        let spare = match address.strip_suffix(":2377") {
+            Some(host) if can_change_port => {
+                SPARE_PORTS.into_iter().find(|port| try_listen(&format!("{host}:{port}")).is_ok())
             }
-        });
-        match running {
+            _ => None,
+        };
+        decisions::port(address, expected, try_listen(address), spare)
+    }
+
+    /// Checks how the keys of this machine's manager are protected in memory. Without a manager, checks how the kernel
+    /// protects a key of this process.
+    fn check_key_memory(&self) -> Finding {
+        match self.manager_key_memory() {
             Some(memory) => decisions::key_memory("the manager's", memory),
             None => decisions::key_memory(
                 "no manager is reachable, so this command checked itself: its",
@@ -239,164 +276,182 @@ impl MachineInfo {
         }
     }
 
-    fn state_files(&self, folder: &Path) -> Finding {
-        // The socket belongs to the daemon's user. Without a daemon, that is root, as in the unit. The selected socket
-        // can be that of a demo, whose user does not matter here.
+    fn manager_key_memory(&self) -> Option<KeyMemory> {
+        let keys = self.local_manager()?.keys.as_ref()?;
+        match keys.memory.as_str() {
+            "secret" => Some(KeyMemory::Secret),
+            "locked" => Some(KeyMemory::Locked),
+            "plain" => Some(KeyMemory::Plain),
+            _ => None,
+        }
+    }
+
+    /// Checks the owner and the mode of the state directory and of the keys in it.
+    fn check_state_files(&self, state_dir: &Path) -> Finding {
+        // If no daemon has answered, the selected socket may belong to a demo, whose user does not matter here.
         let socket = if self.daemon.is_ok() { self.socket.as_path() } else { Path::new(DAEMON_SOCKET) };
-        let user = fs::metadata(socket).map_or(0, |found| found.uid());
-        if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none()) {
-            let text =
-                format!("{} is still empty; the daemon will make it inaccessible to other users", folder.display());
+        let user = daemon_user(socket);
+
+        let display_path = state_dir.display();
+        if fs::read_dir(state_dir).is_ok_and(|mut entries| entries.next().is_none()) {
+            let text = format!("{display_path} is still empty; the daemon will make it inaccessible to other users");
             return Finding::NotChecked(text);
         }
-        let mut files = Vec::new();
-        for (name, is_public) in [
-            ("", false),
-            ("node.json", false),
-            ("identity", false),
-            ("identity/cert.pem", true),
-            ("identity/key.der", false),
-            ("manager", false),
-            ("manager/keyring", false),
-        ] {
-            let path = if name.is_empty() { folder.to_owned() } else { folder.join(name) };
-            let shown = path.display().to_string();
-            match fs::metadata(&path) {
-                Ok(found) => {
-                    files.push(StateFile {
-                        path: shown,
-                        owner: found.uid(),
-                        mode: found.permissions().mode(),
-                        is_public,
-                    });
-                }
-                Err(_) if !name.is_empty() => {}
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    return Finding::NotChecked(format!("{shown} does not exist yet; the daemon will create it"));
-                }
-                Err(error) => return Finding::NotChecked(format!("cannot read {shown}: {error}")),
+        let mut files = match read_state_file(state_dir) {
+            Ok(directory) => vec![directory],
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Finding::NotChecked(format!("{display_path} does not exist yet; the daemon will create it"));
+            }
+            Err(error) => return Finding::NotChecked(format!("cannot read {display_path}: {error}")),
+        };
+        for name in STATE_FILES {
+            if let Ok(file) = read_state_file(&state_dir.join(name)) {
+                files.push(StateFile { is_public: name == NODE_CERTIFICATE, ..file });
             }
         }
         decisions::state_dir(&files, user)
     }
+}
 
-    /// The certificate of this machine's node, and that of the operator who was selected.
-    fn certificates(&self, folder: &Path) -> Vec<Finding> {
-        let now_ms = time::now_ms();
-        let mut found = Vec::new();
-        match NodeFiles::identity(&folder.join("identity")) {
-            Ok((identity, facts)) => {
-                let certificate = Certificate {
-                    whose: format!("node {}", identity.node_id),
-                    not_before_ms: facts.not_before_ms,
-                    not_after_ms: facts.not_after_ms,
-                    next: "start the daemon, which renews the certificate; if it has already expired, run `wardroom \
-                         swarm join` with a token",
-                };
-                found.push(decisions::certificate(&certificate, now_ms));
-            }
-            Err(_) if !geteuid().is_root() => found.push(Finding::NotChecked(ONLY_ROOT.to_owned())),
-            Err(_) if !folder.join("identity/cert.pem").exists() => {
-                found.push(Finding::NotChecked(
-                    "this machine is not in a cluster, so it has no node certificate".to_owned(),
-                ));
-            }
-            Err(error) => found.push(Finding::problem("the node's certificate cannot be used", error.to_string())),
+/// Tests whether a listener can be bound to the address, and closes it again.
+fn try_listen(address: &str) -> Result<(), io::ErrorKind> {
+    TcpListener::bind(address).map(drop).map_err(|error| error.kind())
+}
+
+/// Returns the user that the daemon runs as, who owns its socket. Without a socket, assumes root, as in the unit.
+fn daemon_user(socket: &Path) -> u32 {
+    fs::metadata(socket).map_or(0, |metadata| metadata.uid())
+}
+
+/// Reads the owner and the mode of a file that other users must not access.
+fn read_state_file(path: &Path) -> io::Result<StateFile> {
+    let metadata = fs::metadata(path)?;
+    Ok(StateFile {
+        path: path.display().to_string(),
+        owner: metadata.uid(),
+        mode: metadata.permissions().mode(),
+        is_public: false,
+    })
+}
+
+fn check_node_certificate(state_dir: &Path, now_ms: i64) -> Finding {
+    match NodeFiles::identity(&state_dir.join("identity")) {
+        Ok((identity, validity)) => {
+            let certificate = Certificate {
+                whose: format!("node {}", identity.node_id),
+                not_before_ms: validity.not_before_ms,
+                not_after_ms: validity.not_after_ms,
+                fix: "start the daemon, which renews the certificate; if it has already expired, run `wardroom \
+                     swarm join` with a token",
+            };
+            decisions::certificate(&certificate, now_ms)
         }
-        if let EndpointKind::Managers { bundle, .. } = &self.target.place {
-            let facts = remote::read(bundle).and_then(|read| remote::identity(&read, bundle)).map(|tls| tls.facts());
-            found.push(match facts {
-                Ok(facts) => {
-                    let certificate = Certificate {
-                        whose: format!("operator, {}", bundle.display()),
-                        not_before_ms: facts.not_before_ms,
-                        not_after_ms: facts.not_after_ms,
-                        next: "ask an administrator for a new bundle: `wardroom operator renew NAME`",
-                    };
-                    decisions::certificate(&certificate, now_ms)
-                }
-                Err(report) => Finding::problem(report.message, report.hint.unwrap_or_default()),
-            });
+        Err(_) if !geteuid().is_root() => Finding::NotChecked(ONLY_ROOT.to_owned()),
+        Err(_) if !state_dir.join(NODE_CERTIFICATE).exists() => {
+            Finding::NotChecked("this machine is not in a cluster, so it has no node certificate".to_owned())
         }
-        found
+        Err(error) => Finding::problem("the node's certificate cannot be used", error.to_string()),
     }
 }
 
-/// The folder, or the one in which it will be created.
-fn existing(folder: &Path) -> &Path {
-    folder.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("/"))
-}
-
-fn disk_space(folder: &Path) -> Finding {
-    let folder = existing(folder);
-    let shown = folder.display().to_string();
-    match statvfs(folder) {
-        Ok(found) => decisions::disk_space(&shown, found.f_bavail.saturating_mul(found.f_frsize)),
-        Err(error) => Finding::NotChecked(format!("cannot determine the free space in {shown}: {error}")),
-    }
-}
-
-/// Writes and syncs a file without a name, which the kernel deletes even after a crash.
-fn disk_speed(folder: &Path) -> Finding {
-    let folder = existing(folder);
-    let shown = folder.display().to_string();
-    let median = || -> io::Result<Duration> {
-        let mut file = tempfile::tempfile_in(folder)?;
-        let mut times = Vec::new();
-        for _ in 0..WRITES {
-            let begun = Instant::now();
-            file.write_all(&[0; 4096])?;
-            file.sync_data()?;
-            times.push(begun.elapsed());
-        }
-        times.sort_unstable();
-        Ok(times[WRITES / 2])
+fn check_operator_certificate(bundle_path: &Path, now_ms: i64) -> Finding {
+    let validity = match remote::read(bundle_path).and_then(|bundle| remote::identity(&bundle, bundle_path)) {
+        Ok(identity) => identity.facts(),
+        Err(report) => return Finding::problem(report.message, report.hint.unwrap_or_default()),
     };
-    match median() {
-        Ok(median) => decisions::disk_speed(&shown, u64::try_from(median.as_micros()).unwrap_or(u64::MAX)),
+    let certificate = Certificate {
+        whose: format!("operator, {}", bundle_path.display()),
+        not_before_ms: validity.not_before_ms,
+        not_after_ms: validity.not_after_ms,
+        fix: "ask an administrator for a new bundle: `wardroom operator renew NAME`",
+    };
+    decisions::certificate(&certificate, now_ms)
+}
+
+/// Returns the directory if it exists, or else the nearest of its parents that exists.
+fn nearest_existing(directory: &Path) -> &Path {
+    directory.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/"))
+}
+
+fn check_disk_space(state_dir: &Path) -> Finding {
+    let directory = nearest_existing(state_dir);
+    let display_path = directory.display().to_string();
+    match statvfs(directory) {
+        Ok(stats) => decisions::disk_space(&display_path, stats.f_bavail.saturating_mul(stats.f_frsize)),
+        Err(error) => Finding::NotChecked(format!("cannot determine the free space in {display_path}: {error}")),
+    }
+}
+
+fn check_disk_speed(state_dir: &Path) -> Finding {
+    let directory = nearest_existing(state_dir);
+    let display_path = directory.display().to_string();
+    match median_write_time(directory) {
+        Ok(median) => decisions::disk_speed(&display_path, u64::try_from(median.as_micros()).unwrap_or(u64::MAX)),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Finding::NotChecked(ONLY_ROOT.to_owned()),
-        Err(error) => Finding::NotChecked(format!("cannot write to {shown}: {error}")),
+        Err(error) => Finding::NotChecked(format!("cannot write to {display_path}: {error}")),
     }
 }
 
-/// The disks and files to which this machine swaps in clear.
+/// Measures how long it takes to write and sync one block. The file has no name, so the kernel deletes it even if this
+/// process crashes.
+fn median_write_time(directory: &Path) -> io::Result<Duration> {
+    let mut file = tempfile::tempfile_in(directory)?;
+    let mut times = Vec::new();
+    for _ in 0..WRITES {
+        let start = Instant::now();
+        file.write_all(&[0; 4096])?;
+        file.sync_data()?;
+        times.push(start.elapsed());
+    }
+    times.sort_unstable();
+    Ok(times[WRITES / 2])
+}
+
+/// The disks and files to which this machine swaps without encryption.
 fn unencrypted_swap() -> Vec<String> {
-    let listed = fs::read_to_string("/proc/swaps").unwrap_or_default();
-    let names = listed.lines().skip(1).filter_map(|line| line.split_whitespace().next());
-    let is_safe = |name: &str| {
-        // zram is compressed memory.
-        name.strip_prefix("/dev/").is_some_and(|device| device.starts_with("zram") || is_encrypted(device))
-    };
-    names.filter(|name| !is_safe(name)).map(str::to_owned).collect()
+    let swaps = fs::read_to_string("/proc/swaps").unwrap_or_default();
+    let paths = swaps.lines().skip(1).filter_map(|line| line.split_whitespace().next());
+    paths.filter(|path| !is_safe_swap(path)).map(str::to_owned).collect()
+}
+
+/// Whether a swap area is an encrypted device, or zram, which is compressed memory.
+fn is_safe_swap(path: &str) -> bool {
+    let Some(device) = path.strip_prefix("/dev/") else { return false };
+    device.starts_with("zram") || is_encrypted(device)
 }
 
 /// Whether the kernel encrypts this block device, or all devices below it, such as the disk of an LVM volume.
 fn is_encrypted(device: &str) -> bool {
-    let folder = Path::new("/sys/block").join(device);
-    if fs::read_to_string(folder.join("dm/uuid")).is_ok_and(|kind| kind.starts_with("CRYPT-")) {
+    let directory = Path::new("/sys/block").join(device);
+    if fs::read_to_string(directory.join("dm/uuid")).is_ok_and(|uuid| uuid.starts_with("CRYPT-")) {
         return true;
     }
-    let below = fs::read_dir(folder.join("slaves")).into_iter().flatten().flatten();
-    let below: Vec<bool> = below.map(|entry| is_encrypted(&entry.file_name().to_string_lossy())).collect();
-    !below.is_empty() && !below.contains(&false)
+    let Ok(entries) = fs::read_dir(directory.join("slaves")) else { return false };
+    let lower_devices: Vec<_> = entries.flatten().map(|entry| entry.file_name()).collect();
+    !lower_devices.is_empty() && lower_devices.iter().all(|name| is_encrypted(&name.to_string_lossy()))
 }
 
-/// Asks the daemon to test itself, and reads its file while that exists. The caller adds the other facts.
-async fn self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
-    let explain = |status| match CallError::from(status) {
+/// Asks the daemon to test itself, and reads its test file, which exists only while the call is open. The caller fills
+/// in `swap` and `is_drained`.
+async fn run_self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
+    let call = Client::unix(socket).daemon().self_test(v1::SelfTestRequest {}).await;
+    let mut answers = call.map_err(self_test_error)?.into_inner();
+    let response = answers.message().await.map_err(self_test_error)?.ok_or(SelfTestError::DaemonStopped)?;
+
+    let daemon_user = daemon_user(socket);
+    let may_read = geteuid().is_root() || daemon_user == 0 || daemon_user == geteuid().as_raw();
+    let read_here = if may_read { Some(check_test_file(&response.file)) } else { None };
+    Ok(SelfTest { response, read_here, swap: Vec::new(), is_drained: false })
+}
+
+fn self_test_error(status: tonic::Status) -> SelfTestError {
+    match CallError::from(status) {
         CallError::UnknownCall(_) => SelfTestError::Unsupported,
         error => SelfTestError::Call(error),
-    };
-    let mut answers =
-        Client::unix(socket).daemon().self_test(v1::SelfTestRequest {}).await.map_err(explain)?.into_inner();
-    let response = answers.message().await.map_err(explain)?.ok_or(SelfTestError::DaemonStopped)?;
-    let daemon_user = fs::metadata(socket).map_or(0, |found| found.uid());
-    let may_read = geteuid().is_root() || [0, geteuid().as_raw()].contains(&daemon_user);
-    let read = || match fs::read(&response.file) {
-        Ok(content) if content == SELF_TEST_CONTENT => Ok(()),
-        Ok(_) => Err(TestFileError::OtherContent),
-        Err(error) => Err(TestFileError::Read(error)),
-    };
-    let read_here = may_read.then(read);
-    Ok(SelfTest { response, read_here, swap: Vec::new(), is_drained: false })
+    }
+}
+
+fn check_test_file(path: &str) -> Result<(), TestFileError> {
+    let content = fs::read(path).map_err(TestFileError::Read)?;
+    if content == SELF_TEST_CONTENT { Ok(()) } else { Err(TestFileError::OtherContent) }
 }
