@@ -8,12 +8,12 @@ use wardroom_spec::compose::Problems;
 use wardroom_spec::compose::dotenv::{self, Dollar, Variable};
 use zeroize::Zeroizing;
 
-use super::file_bytes;
+use super::read_env_file;
 use crate::input::Input;
 use crate::output::{Output, Table};
 
-/// Endings that mark a part of a variable's name as secret.
-const SECRET: [&str; 10] =
+/// A variable is considered a secret if a part of its name ends with one of these words.
+const SECRET_SUFFIXES: [&str; 10] =
     ["PASS", "PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "KEY", "PWD", "CREDENTIAL", "CREDENTIALS"];
 
 /// Words that mark a value as a placeholder.
@@ -23,21 +23,20 @@ const SECRET_LENGTH_MIN: usize = 12;
 
 pub fn run(template_file: &Path, files: &[PathBuf], input: &Input, output: &Output) -> Result<(), Report> {
     let mut problems = Problems::default();
-    let mut read = |path: &Path| {
-        let (name, bytes) = file_bytes(path, input)?;
-        Ok::<_, Report>(dotenv::parse(&name, &bytes, Dollar::Literal, &mut problems))
-    };
-    let template = read(template_file)?;
-    let files = files.iter().map(|path| Ok((path, read(path)?)));
-    let files: Vec<_> = files.collect::<Result<_, Report>>()?;
+    let template = read_variables(template_file, input, &mut problems)?;
+    let mut parsed_files = Vec::new();
+    for path in files {
+        parsed_files.push((path, read_variables(path, input, &mut problems)?));
+    }
     for warning in problems.warnings() {
         output.note(&warning);
     }
     problems.check_as("cannot read the file")?;
+
     let mut table = Table::new(&["FILE", "VARIABLE", "STATE"]);
     let mut count = 0;
-    for (path, file) in &files {
-        for Mismatch { name, state } in findings(&template, file) {
+    for (path, variables) in &parsed_files {
+        for Mismatch { name, state } in mismatches(&template, variables) {
             table.row([&path.display().to_string(), &name, &state]);
             count += 1;
         }
@@ -46,17 +45,19 @@ pub fn run(template_file: &Path, files: &[PathBuf], input: &Input, output: &Outp
         output.rows(&table)?;
     }
     output.flush()?;
-    match count {
-        0 => {
-            output.note(&format!("all {} variables are set", template.len()));
-            Ok(())
-        }
-        count => {
-            let variables = if count == 1 { "variable does" } else { "variables do" };
-            Err(Report::failure(format!("{count} {variables} not match {}", template_file.display()))
-                .hint("correct the variables or the template"))
-        }
+
+    if count > 0 {
+        let variables = if count == 1 { "variable does" } else { "variables do" };
+        return Err(Report::failure(format!("{count} {variables} not match {}", template_file.display()))
+            .hint("correct the variables or the template"));
     }
+    output.note(&format!("all {} variables are set", template.len()));
+    Ok(())
+}
+
+fn read_variables(path: &Path, input: &Input, problems: &mut Problems) -> Result<Vec<Variable>, Report> {
+    let (name, bytes) = read_env_file(path, input)?;
+    Ok(dotenv::parse(&name, &bytes, Dollar::Literal, problems))
 }
 
 /// A variable that does not match the template.
@@ -65,62 +66,65 @@ struct Mismatch {
     state: String,
 }
 
-fn findings(template: &[Variable], file: &[Variable]) -> Vec<Mismatch> {
-    let in_template: BTreeSet<&String> = template.iter().map(|(name, _)| name).collect();
-    let in_file: BTreeMap<_, _> = file.iter().map(|(name, at)| (name, at)).collect();
-    let mut found = Vec::new();
-    for (name, in_template_file) in template {
-        let Some(at) = in_file.get(name) else {
-            found.push(Mismatch { name: name.clone(), state: "missing".to_owned() });
+/// Finds the variables that are missing, empty or weak in the file, and those that the template does not have.
+fn mismatches(template: &[Variable], file: &[Variable]) -> Vec<Mismatch> {
+    let file_entries: BTreeMap<_, _> = file.iter().map(|(name, entry)| (name, entry)).collect();
+    let mut mismatches = Vec::new();
+    for (name, template_entry) in template {
+        let Some(entry) = file_entries.get(name) else {
+            mismatches.push(Mismatch { name: name.clone(), state: "missing".to_owned() });
             continue;
         };
-        let line = at.place.line;
-        let value = at.value.as_ref().filter(|value| !value.is_empty());
-        match value {
-            None => found.push(Mismatch { name: name.clone(), state: format!("empty, in line {line}") }),
-            Some(value) => {
-                let reason = weak(name, value, in_template_file.value.as_ref());
-                found.extend(
-                    reason.map(|reason| Mismatch {
-                        name: name.clone(),
-                        state: format!("weak, in line {line}: {reason}"),
-                    }),
-                );
-            }
+        let line = entry.place.line;
+        let value = entry.value.as_ref().map_or("", |value| value.as_str());
+        if value.is_empty() {
+            mismatches.push(Mismatch { name: name.clone(), state: format!("empty, in line {line}") });
+        } else if let Some(reason) = weakness(name, value, template_entry.value.as_ref()) {
+            mismatches.push(Mismatch { name: name.clone(), state: format!("weak, in line {line}: {reason}") });
         }
     }
-    let unknown = file.iter().filter(|(name, _)| !in_template.contains(name));
-    found.extend(unknown.map(|(name, at)| {
-        // A line without a value can be a part of a key.
-        let name = if at.value.is_some() { name.as_str() } else { "-" };
-        Mismatch { name: name.to_owned(), state: format!("not in the template, in line {}", at.place.line) }
-    }));
-    found
+
+    let template_names: BTreeSet<&String> = template.iter().map(|(name, _)| name).collect();
+    for (name, entry) in file.iter().filter(|(name, _)| !template_names.contains(name)) {
+        // A line without a value may be a part of a private key, so its text is not printed.
+        let name = if entry.value.is_some() { name.as_str() } else { "-" };
+        let state = format!("not in the template, in line {}", entry.place.line);
+        mismatches.push(Mismatch { name: name.to_owned(), state });
+    }
+    mismatches
 }
 
 /// Returns why a value is weak. Only variables whose name marks a secret are checked.
-fn weak(name: &str, value: &str, in_template_file: Option<&Zeroizing<String>>) -> Option<&'static str> {
+fn weakness(name: &str, value: &str, template_value: Option<&Zeroizing<String>>) -> Option<&'static str> {
+    let lowercase_value = value.to_lowercase();
+    let is_number_or_boolean = value.parse::<f64>().is_ok() || ["true", "false"].contains(&lowercase_value.as_str());
     let name = name.to_uppercase();
-    let plain = value.to_lowercase();
-    let is_secret = |part: &str| {
-        let part = part.trim_end_matches(|letter: char| letter.is_ascii_digit());
-        SECRET.iter().any(|end| part.ends_with(end))
+    let mut name_parts = name.split(['_', '-', '.']);
+    let is_secret = if is_number_or_boolean {
+        // Only the last part of the name counts, because `ACCESS_TOKEN_EXPIRE_MINUTES=30` is not a token.
+        name_parts.next_back().is_some_and(has_secret_suffix)
+    } else {
+        name_parts.any(has_secret_suffix)
     };
-    let mut parts = name.split(['_', '-', '.']);
-    // A number or a switch: `ACCESS_TOKEN_EXPIRE_MINUTES=30` contains no token.
-    let is_switch = value.parse::<f64>().is_ok() || ["true", "false"].contains(&plain.as_str());
-    let counts = if is_switch { parts.next_back().is_some_and(is_secret) } else { parts.any(is_secret) };
-    if !counts || name.ends_with("_FILE") {
-        None
-    } else if in_template_file.is_some_and(|in_template_file| in_template_file.as_str() == value) {
+    if !is_secret || name.ends_with("_FILE") {
+        return None;
+    }
+
+    if template_value.is_some_and(|template_value| template_value.as_str() == value) {
         Some("same as in the template")
     } else if value.len() < SECRET_LENGTH_MIN {
         Some("shorter than 12 characters")
-    } else if PLACEHOLDERS.iter().any(|word| plain.contains(word)) {
+    } else if PLACEHOLDERS.iter().any(|word| lowercase_value.contains(word)) {
         Some("looks like a placeholder")
     } else {
         None
     }
+}
+
+/// Whether a part of a variable's name ends with a word such as `KEY`. Trailing digits are ignored.
+fn has_secret_suffix(name_part: &str) -> bool {
+    let without_digits = name_part.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    SECRET_SUFFIXES.iter().any(|suffix| without_digits.ends_with(suffix))
 }
 
 #[cfg(test)]
@@ -134,10 +138,12 @@ mod tests {
         let template = parse("HOST=\nDB_PASSWORD=change-me-now\nAPI_TOKEN\nKEY_A=\nKEY_B=\nPORT=80\n");
         let file =
             parse("HOST=\nDB_PASSWORD=change-me-now\nKEY_A=short\nKEY_B=Zq8vT2mB-Zq8vT2\nPORT=80\nDBUG=1\nMIICdwIB\n");
-        let found: Vec<String> =
-            findings(&template, &file).into_iter().map(|Mismatch { name, state }| format!("{name} {state}")).collect();
+        let lines: Vec<String> = mismatches(&template, &file)
+            .into_iter()
+            .map(|Mismatch { name, state }| format!("{name} {state}"))
+            .collect();
         assert_eq!(
-            found,
+            lines,
             [
                 "HOST empty, in line 1",
                 "DB_PASSWORD weak, in line 2: same as in the template",

@@ -15,7 +15,7 @@ use wardroom_spec::compose::dotenv::{self, Dollar, Variable};
 use wardroom_spec::compose::{Problems, is_name};
 use zeroize::Zeroizing;
 
-use super::{LABEL, file_bytes};
+use super::{LABEL, read_env_file};
 use crate::batch;
 use crate::nouns::stack::compare::note_removed;
 use crate::nouns::stack::note_deployed;
@@ -52,13 +52,15 @@ enum ImportStep {
     Rotate,
     /// The file was changed back to the value of this version.
     Restore(u32),
-    /// The same for a version that was revoked or destroyed.
+    /// The file was changed back to the value of this version, which was revoked or destroyed.
     Revive(u32),
-    /// The secret was rotated or revoked since the last import.
+    /// The secret was rotated or revoked since the last import, so the file's value is not imported.
     Replaced(Replaced),
-    Stays,
-    /// The file has the value of this version, which is current but did not come from an import.
+    /// The secret already has the file's value.
+    Unchanged,
+    /// The secret already has the file's value, in this version, but not from an import. Only that fact is recorded.
     Record(u32),
+    /// The variable is empty in the file, so it is skipped.
     Empty,
 }
 
@@ -67,12 +69,26 @@ impl ImportStep {
         match self {
             Self::Create => PlanAction::Create,
             Self::Rotate | Self::Restore(_) | Self::Revive(_) => PlanAction::Swap,
-            Self::Replaced(_) | Self::Stays | Self::Record(_) | Self::Empty => PlanAction::Keep,
+            Self::Replaced(_) | Self::Unchanged | Self::Record(_) | Self::Empty => PlanAction::Keep,
+        }
+    }
+
+    /// Describes the step for the plan. `keeps_value` says whether the secret has a value that the file lacks.
+    fn description(self, keeps_value: bool) -> &'static str {
+        match self {
+            Self::Create => "new",
+            Self::Rotate => "another value",
+            Self::Restore(_) => "an earlier value again",
+            Self::Revive(_) => "a revoked or destroyed value again",
+            Self::Replaced(_) => "stays: it was rotated or revoked since the last import",
+            Self::Unchanged | Self::Record(_) => "unchanged",
+            Self::Empty if keeps_value => "keeps its value: it is empty in the file",
+            Self::Empty => "skipped: the value is empty",
         }
     }
 }
 
-/// A variable of the file, and what becomes of it.
+/// A variable of the file, and what the import does with it.
 struct PlannedImport {
     secret: String,
     value: Zeroizing<String>,
@@ -81,31 +97,11 @@ struct PlannedImport {
 
 pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report> {
     let mut problems = Problems::default();
-    let (file, bytes) = file_bytes(&import.file, &session.input)?;
-    let dollar = match import.dollar {
-        None => Dollar::Unclear,
-        Some(DollarChoice::Literal) => Dollar::Literal,
-        Some(DollarChoice::Expand) => Dollar::Expand(&|name| std::env::var(name).ok()),
-    };
-    let variables = dotenv::parse_decrypted(&file, &bytes, dollar, &mut problems);
-    for (_, at) in variables.iter().filter(|(_, at)| at.value.is_none()) {
-        // Without its text, which can be a line of a key.
-        problems.refuse(&at.place, "this line has no value; use NAME=value, and put multi-line values in quotes");
+    let (file, bytes) = read_env_file(&import.file, &session.input)?;
+    let variables = parse_variables(import, &file, &bytes, &mut problems);
+    for warning in problems.warnings() {
+        session.output.note(&warning);
     }
-    check_secrets(&import.name, &variables, &mut problems);
-    let mut spellings = BTreeMap::new();
-    for (name, at) in &variables {
-        if let Some(other) = spellings.insert(name.to_ascii_lowercase(), name) {
-            problems.refuse(
-                &at.place,
-                format!(
-                    "{name} and {other} would be the same secret, because names are case-insensitive; remove one \
-                     of them"
-                ),
-            );
-        }
-    }
-    problems.warnings().for_each(|warning| session.output.note(&warning));
     problems.check_as("cannot import the file")?;
     if variables.is_empty() {
         return Err(Report::usage(format!("{file} contains no variables"))
@@ -115,85 +111,118 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     warn_unless_ignored(&import.file, &session.output);
 
     let existing = session.secrets_below(&format!("{}.", import.name)).await?;
-    let kept = kept(&import.name, &variables, &existing);
+    let absent = absent_from_file(&import.name, &variables, &existing);
     let existing: BTreeMap<String, v1::Secret> =
         existing.into_iter().map(|secret| (secret.name.clone(), secret)).collect();
-    let in_lower_case: BTreeMap<String, &String> =
-        existing.keys().map(|name| (name.to_ascii_lowercase(), name)).collect();
-    let secrets = variables.iter().map(|(name, _)| format!("{}.{name}", import.name));
-    for secret in secrets.filter(|secret| !existing.contains_key(secret)) {
-        if let Some(other) = in_lower_case.get(&secret.to_ascii_lowercase()) {
-            return Err(Report::new(Exit::Conflict, format!("{secret} would be the same secret as {other}"))
-                .hint("names are case-insensitive: use the existing spelling, or remove the existing secret"));
-        }
-    }
+    check_case_conflicts(&import.name, &variables, &existing)?;
+
     let mut table = Table::new(&["VARIABLE", "SECRET", "BYTES", "STATE"]);
     let mut plan = Plan::new(format!("Import the environment {}", import.name), "import it", &import.name);
     let mut steps = Vec::new();
-    for (name, at) in variables {
-        let value = at.value.unwrap_or_default();
+    for (name, entry) in variables {
+        let value = entry.value.unwrap_or_default();
         let secret = format!("{}.{name}", import.name);
-        let (step, restarted) = match existing.get(&secret) {
-            _ if value.is_empty() => (ImportStep::Empty, Vec::new()),
-            None => (ImportStep::Create, Vec::new()),
-            Some(known) => compare(known, &value, session).await?,
-        };
-        let state = match step {
-            ImportStep::Create => "new",
-            ImportStep::Rotate => "another value",
-            ImportStep::Restore(_) => "an earlier value again",
-            ImportStep::Revive(_) => "a revoked or destroyed value again",
-            ImportStep::Replaced(_) => "stays: it was rotated or revoked since the last import",
-            ImportStep::Stays | ImportStep::Record(_) => "unchanged",
-            ImportStep::Empty if kept.contains_key(&secret) => "keeps its value: it is empty in the file",
-            ImportStep::Empty => "skipped: the value is empty",
-        };
-        let restarts =
-            if restarted.is_empty() { String::new() } else { format!("; may restart {}", restarted.join(", ")) };
-        table.row([&name, &secret, &value.len().to_string(), &format!("{state}{restarts}")]);
-        plan.step(step.action(), &secret, format!("{state}{restarts}"));
+        let (step, restarted_services) = choose_step(existing.get(&secret), &value, session).await?;
+        let mut state = step.description(absent.contains_key(&secret)).to_owned();
+        if !restarted_services.is_empty() {
+            state = format!("{state}; may restart {}", restarted_services.join(", "));
+        }
+        table.row([&name, &secret, &value.len().to_string(), &state]);
+        plan.step(step.action(), &secret, state);
         steps.push(PlannedImport { secret, value, step });
     }
+
     note_placeholders(&steps, &session.output);
-    let created = steps.iter().filter(|planned| planned.step == ImportStep::Create);
-    let created: Vec<&str> = created.map(|planned| planned.secret.as_str()).collect();
-    session.check_new_secrets(created.iter().copied()).await?;
-    note_removed(&created, session).await?;
-    note_kept(&import.name, &kept, &mut table, &session.output);
+    let creations = steps.iter().filter(|planned| planned.step == ImportStep::Create);
+    let new_names: Vec<&str> = creations.map(|planned| planned.secret.as_str()).collect();
+    session.check_new_secrets(new_names.iter().copied()).await?;
+    note_removed(&new_names, session).await?;
+    note_absent(&import.name, &absent, &mut table, &session.output);
     plan.listing = Some(table.into());
     if !session.approve_plan(Ask::Always, plan).await? {
         return Ok(());
     }
-    steps.retain(|planned| planned.step != ImportStep::Empty || !kept.contains_key(&planned.secret));
+
+    // An empty variable whose secret keeps its value was already reported above.
+    steps.retain(|planned| planned.step != ImportStep::Empty || !absent.contains_key(&planned.secret));
     import_all(&import.name, steps, session).await?;
     session.output.done(format!("imported environment {}", import.name));
     Ok(())
 }
 
-/// A failure does not stop the others.
+/// Parses the file, and adds a problem for each variable that cannot become a secret.
+fn parse_variables(import: &EnvImport, file: &str, bytes: &[u8], problems: &mut Problems) -> Vec<Variable> {
+    let dollar = match import.dollar {
+        None => Dollar::Unclear,
+        Some(DollarChoice::Literal) => Dollar::Literal,
+        Some(DollarChoice::Expand) => Dollar::Expand(&|name| std::env::var(name).ok()),
+    };
+    let variables = dotenv::parse_decrypted(file, bytes, dollar, problems);
+
+    for (_, entry) in variables.iter().filter(|(_, entry)| entry.value.is_none()) {
+        // The message does not quote the line, because it may be a part of a private key.
+        problems.refuse(&entry.place, "this line has no value; use NAME=value, and put multi-line values in quotes");
+    }
+    check_secrets(&import.name, &variables, problems);
+    let mut spellings = BTreeMap::new();
+    for (name, entry) in &variables {
+        if let Some(other) = spellings.insert(name.to_ascii_lowercase(), name) {
+            let text = format!(
+                "{name} and {other} would be the same secret, because names are case-insensitive; remove one \
+                 of them"
+            );
+            problems.refuse(&entry.place, text);
+        }
+    }
+    variables
+}
+
+/// Fails if the name of a new secret differs only in case from the name of an existing one.
+fn check_case_conflicts(
+    env: &str,
+    variables: &[Variable],
+    existing: &BTreeMap<String, v1::Secret>,
+) -> Result<(), Report> {
+    let by_lowercase_name: BTreeMap<String, &String> =
+        existing.keys().map(|name| (name.to_ascii_lowercase(), name)).collect();
+    for (name, _) in variables {
+        let secret = format!("{env}.{name}");
+        if !existing.contains_key(&secret)
+            && let Some(other) = by_lowercase_name.get(&secret.to_ascii_lowercase())
+        {
+            return Err(Report::new(Exit::Conflict, format!("{secret} would be the same secret as {other}"))
+                .hint("names are case-insensitive: use the existing spelling, or remove the existing secret"));
+        }
+    }
+    Ok(())
+}
+
+/// Carries out all steps, even if some of them fail, and returns their errors together.
 async fn import_all(environment: &str, steps: Vec<PlannedImport>, session: &mut Session) -> Result<(), Report> {
-    let mut missed = Vec::new();
-    let mut rotated = 0;
+    let mut errors = Vec::new();
+    let mut rotations = 0_usize;
     for PlannedImport { secret, value, step } in steps {
-        let is_rotation = step == ImportStep::Rotate;
         match import_one(environment, &secret, &value, step, session).await {
             Ok(Some(index)) => {
-                rotated += usize::from(is_rotation);
+                if step == ImportStep::Rotate {
+                    rotations += 1;
+                }
                 session.output.line_or_json(&secret, &json!({ "name": secret, "index": index }))?;
             }
             Ok(None) => {}
-            Err(report) => missed.push(report),
+            Err(report) => errors.push(report),
         }
     }
-    // The output looks like that of a first import, also if the wrong file has replaced the real values.
-    if rotated > 0 {
-        session
-            .output
-            .note(&format!("{rotated} of these had another value; `wardroom secret rollback NAME` returns to it"));
+
+    // Without this note, importing the wrong file over real values would look like a first import.
+    if rotations > 0 {
+        let note = format!("{rotations} of these had another value; `wardroom secret rollback NAME` returns to it");
+        session.output.note(&note);
     }
-    batch::combine_errors(missed)
+    batch::combine_errors(errors)
 }
 
+/// Prints a note for each value to be stored that looks like a placeholder.
 fn note_placeholders(steps: &[PlannedImport], output: &Output) {
     for planned in steps.iter().filter(|planned| planned.step.action() != PlanAction::Keep) {
         if let Some(note) = placeholder_note(planned.value.as_bytes()) {
@@ -220,7 +249,7 @@ fn warn_unless_ignored(path: &Path, output: &Output) {
     }
 }
 
-/// Returns the index of the change, if the secret has got a value.
+/// Carries out the step for one variable. Returns the Raft index of the change if a value was stored.
 async fn import_one(
     env: &str,
     secret: &str,
@@ -228,7 +257,7 @@ async fn import_one(
     step: ImportStep,
     session: &mut Session,
 ) -> Result<Option<u64>, Report> {
-    let rotate = format!("to use the file's value, run `wardroom secret rotate {secret} FILE`");
+    let fix = format!("to use the file's value, run `wardroom secret rotate {secret} FILE`");
     let note = match step {
         ImportStep::Create => return create(env, secret, value, session).await.map(Some),
         ImportStep::Rotate => return import_value(secret, value, session).await.map(Some),
@@ -243,18 +272,18 @@ async fn import_one(
             ));
             return import_value(secret, value, session).await.map(Some);
         }
-        ImportStep::Stays => return Ok(None),
+        ImportStep::Unchanged => return Ok(None),
         ImportStep::Record(version) => return note_deployed(secret, version, session).await.map(|()| None),
         ImportStep::Replaced(Replaced::Since(version)) => {
             format!(
                 "was not changed: the file still has the value of version {version}, which has since been replaced; \
-                 {rotate}"
+                 {fix}"
             )
         }
         ImportStep::Replaced(Replaced::Unknown(version)) => {
             format!(
                 "was not changed: version {version} was deleted, so it is unknown whether the file has changed; \
-                 {rotate}"
+                 {fix}"
             )
         }
         ImportStep::Empty => "was not created, because the value is empty".to_owned(),
@@ -270,24 +299,32 @@ enum Absence {
     Missing,
 }
 
-/// The secrets of the environment that keep a value which the file no longer has. An import removes nothing.
-fn kept(env: &str, variables: &[Variable], existing: &[v1::Secret]) -> BTreeMap<String, Absence> {
-    let has_value =
-        |(name, at): &Variable| (format!("{env}.{name}"), at.value.as_ref().is_some_and(|it| !it.is_empty()));
-    let in_file: BTreeMap<String, bool> = variables.iter().map(has_value).collect();
-    let kept = existing.iter().filter(|secret| secret.current > 0).filter_map(|secret| {
-        let is_of_other = secret.labels.get(LABEL).is_some_and(|other| !other.eq_ignore_ascii_case(env));
-        match in_file.get(&secret.name) {
-            Some(false) => Some((secret.name.clone(), Absence::Empty)),
-            None if !is_of_other => Some((secret.name.clone(), Absence::Missing)),
-            _ => None,
-        }
-    });
-    kept.collect()
+/// Finds the environment's secrets that have a value, but are empty or missing in the file. They keep their values,
+/// because an import never removes a secret.
+fn absent_from_file(env: &str, variables: &[Variable], existing: &[v1::Secret]) -> BTreeMap<String, Absence> {
+    let mut has_value_in_file = BTreeMap::new();
+    for (name, entry) in variables {
+        let has_value = entry.value.as_ref().is_some_and(|value| !value.is_empty());
+        has_value_in_file.insert(format!("{env}.{name}"), has_value);
+    }
+
+    let mut absent = BTreeMap::new();
+    for secret in existing.iter().filter(|secret| secret.current > 0) {
+        // The names in the environment `prod.eu` also begin with `prod.`, so only the label tells them apart.
+        let is_in_other_env = secret.labels.get(LABEL).is_some_and(|other| !other.eq_ignore_ascii_case(env));
+        let absence = match has_value_in_file.get(&secret.name) {
+            Some(false) => Absence::Empty,
+            None if !is_in_other_env => Absence::Missing,
+            _ => continue,
+        };
+        absent.insert(secret.name.clone(), absence);
+    }
+    absent
 }
 
-fn note_kept(env: &str, kept: &BTreeMap<String, Absence>, table: &mut Table, output: &Output) {
-    for (secret, absence) in kept {
+/// Prints a note for each secret that keeps its value, and adds a row for those that the file does not mention.
+fn note_absent(env: &str, absent: &BTreeMap<String, Absence>, table: &mut Table, output: &Output) {
+    for (secret, absence) in absent {
         let reason = match absence {
             Absence::Empty => "empty in the file",
             Absence::Missing => {
@@ -302,86 +339,93 @@ fn note_kept(env: &str, kept: &BTreeMap<String, Absence>, table: &mut Table, out
     }
 }
 
-/// Refuses what the managers would refuse, before any secret is created.
+/// Adds a problem for each name or value that the managers would refuse, so that the import fails before it begins.
 fn check_secrets(env: &str, variables: &[Variable], problems: &mut Problems) {
-    for (name, at) in variables {
+    for (name, entry) in variables {
         if !is_name(&format!("{env}.{name}"), 64, "-_.") {
             let text = format!(
                 "{env}. followed by this variable's name is not a valid secret name; use at most 64 letters, digits, \
                  -, _ and ., and start and end with a letter or digit"
             );
-            problems.refuse(&at.place, text);
+            problems.refuse(&entry.place, text);
         }
-        if at.value.as_ref().is_some_and(|value| value.len() >= TOO_LONG) {
-            problems.refuse(&at.place, "this value is too long: a secret must be smaller than 500 KiB");
+        if entry.value.as_ref().is_some_and(|value| value.len() >= TOO_LONG) {
+            problems.refuse(&entry.place, "this value is too long: a secret must be smaller than 500 KiB");
         }
     }
 }
 
-fn bytes_of(value: &Zeroizing<String>) -> v1::Value {
+fn to_request_value(value: &Zeroizing<String>) -> v1::Value {
     v1::Value::from_bytes(value.as_bytes().to_vec())
 }
 
 async fn create(env: &str, name: &str, value: &Zeroizing<String>, session: &Session) -> Result<u64, Report> {
     let message = v1::CreateSecretRequest {
         name: name.to_owned(),
-        value: Some(bytes_of(value)),
+        value: Some(to_request_value(value)),
         labels: [(LABEL.to_owned(), env.to_owned())].into(),
         ..Default::default()
     };
     Ok(session.call(message).await?.index)
 }
 
-/// Returns the step, and the services that it may restart. Refuses what the rotation would refuse. As with a stack, an
-/// unchanged file does not undo a rotation or a revocation.
-async fn compare(
-    secret: &v1::Secret,
+/// Decides what to do with a variable, given the existing secret of its name. Also returns the services that this may
+/// restart. Fails if the managers would refuse the rotation.
+///
+/// As with a stack, importing an unchanged file does not undo a later rotation or revocation.
+async fn choose_step(
+    existing: Option<&v1::Secret>,
     value: &Zeroizing<String>,
     session: &Session,
 ) -> Result<(ImportStep, Vec<String>), Report> {
-    let Some(plan) = rotate(&secret.name, value, true, session).await?.plan else {
+    if value.is_empty() {
+        return Ok((ImportStep::Empty, Vec::new()));
+    }
+    let Some(secret) = existing else { return Ok((ImportStep::Create, Vec::new())) };
+
+    let request = v1::RotateSecretRequest { plan_only: true, ..rotate_request(&secret.name, value) };
+    let Some(plan) = session.call(request).await?.plan else {
+        // The secret already has this value.
         let is_recorded = last_deployed(secret).max(1) == secret.current;
-        return Ok((if is_recorded { ImportStep::Stays } else { ImportStep::Record(secret.current) }, Vec::new()));
+        let step = if is_recorded { ImportStep::Unchanged } else { ImportStep::Record(secret.current) };
+        return Ok((step, Vec::new()));
     };
     if let Some(replaced) = replaced(secret, &plan) {
         return Ok((ImportStep::Replaced(replaced), Vec::new()));
     }
     check_runnable(&plan).map_err(|report| report.after(format!("secret {}", secret.name)))?;
+
     let step = match restored(secret, &plan) {
-        Some(number) if secret.version(number).is_some_and(|it| !it.has_value()) => ImportStep::Revive(number),
+        Some(number) if secret.version(number).is_some_and(|version| !version.has_value()) => {
+            ImportStep::Revive(number)
+        }
         Some(number) => ImportStep::Restore(number),
         None => ImportStep::Rotate,
     };
     let restarts = plan.steps.iter().filter(|step| step.action() == v1::PlanAction::Restart);
-    let mut restarted: Vec<String> = restarts.map(|step| step.subject.clone()).collect();
-    restarted.dedup();
-    Ok((step, restarted))
+    let mut restarted_services: Vec<String> = restarts.map(|step| step.subject.clone()).collect();
+    restarted_services.dedup();
+    Ok((step, restarted_services))
 }
 
 /// Rotates the secret, and records which version has the file's value. Returns the index of the rotation.
 async fn import_value(name: &str, value: &Zeroizing<String>, session: &Session) -> Result<u64, Report> {
-    let answer = rotate(name, value, false, session).await?;
+    let answer = session.call(rotate_request(name, value)).await?;
     if answer.version > 0 {
         note_deployed(name, answer.version, session).await?;
     }
     Ok(answer.index)
 }
 
-/// Creates a new version. If the secret has this value already, nothing changes, and the answer has no plan.
-async fn rotate(
-    name: &str,
-    value: &Zeroizing<String>,
-    plan_only: bool,
-    session: &Session,
-) -> Result<v1::RotateSecretResponse, Report> {
-    let message = v1::RotateSecretRequest {
+/// Builds the request for a new version. If the secret already has this value, the request changes nothing, and its
+/// answer has no plan.
+fn rotate_request(name: &str, value: &Zeroizing<String>) -> v1::RotateSecretRequest {
+    v1::RotateSecretRequest {
         reference: name.to_owned(),
-        value: Some(bytes_of(value)),
+        value: Some(to_request_value(value)),
         if_changed: true,
-        plan_only,
         ..Default::default()
-    };
-    Ok(session.call(message).await?)
+    }
 }
 
 #[cfg(test)]
@@ -399,7 +443,7 @@ mod tests {
         };
         let there = [("m.A", "m", 1), ("m.B", "m", 1), ("m.C", "m", 2), ("m.REVOKED", "m", 0), ("m.eu.D", "m.eu", 1)];
         let expected = [("m.B".to_owned(), Absence::Empty), ("m.C".to_owned(), Absence::Missing)];
-        assert_eq!(kept("m", &variables, &there.map(secret)), expected.into());
+        assert_eq!(absent_from_file("m", &variables, &there.map(secret)), expected.into());
     }
 
     #[test]

@@ -22,28 +22,37 @@ pub struct EnvLs {
 
 /// Prints a row for each variable and a column for each environment, so that missing variables are visible.
 pub async fn run(list: &EnvLs, session: &mut Session) -> Result<(), Report> {
+    // Maps each variable to its current version in each environment.
     let mut variables: BTreeMap<String, BTreeMap<String, u32>> = BTreeMap::new();
-    let mut names = BTreeSet::new();
+    let mut env_names = BTreeSet::new();
     for secret in session.secrets().await? {
         let Some(Variable { environment, name }) = environments::variable(&secret) else { continue };
-        if list.names.is_empty() || list.names.iter().any(|wanted| wanted == environment) {
-            names.insert(environment.to_owned());
+        if list.names.is_empty() || list.names.iter().any(|selected| selected == environment) {
+            env_names.insert(environment.to_owned());
             variables.entry(name.to_owned()).or_default().insert(environment.to_owned(), secret.current);
         }
     }
     if list.differing {
-        variables.retain(|_, versions| versions.len() < names.len());
+        variables.retain(|_, versions| versions.len() < env_names.len());
     }
     if session.output.is_json() {
         return session.output.json(&json!(variables));
     }
-    let headings: Vec<&str> = std::iter::once("VARIABLE").chain(names.iter().map(String::as_str)).collect();
+
+    let mut headings = vec!["VARIABLE"];
+    headings.extend(env_names.iter().map(String::as_str));
     let mut table = Table::new(&headings);
     let mut variables: Vec<_> = variables.into_iter().collect();
     variables.sort_by(|(a, _), (b, _)| natural_order(a, b));
-    for (variable, versions) in &variables {
-        let version = |env: &String| versions.get(env).map_or_else(|| "-".to_owned(), |number| format!("v{number}"));
-        table.row(std::iter::once(variable.clone()).chain(names.iter().map(version)));
+    for (variable, versions) in variables {
+        let mut cells = vec![variable];
+        for environment in &env_names {
+            cells.push(match versions.get(environment) {
+                Some(number) => format!("v{number}"),
+                None => "-".to_owned(),
+            });
+        }
+        table.row(cells);
     }
     session.output.table(&table)
 }

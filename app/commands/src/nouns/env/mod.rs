@@ -41,24 +41,22 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Env, session: &mut Session) -> Result<(), Report> {
     match command {
-        Env::Import(it) => import::run(it, session).await,
-        Env::Ls(it) => list::run(it, session).await,
+        Env::Import(arguments) => import::run(arguments, session).await,
+        Env::Ls(arguments) => list::run(arguments, session).await,
         Env::Check { template, files } => check::run(template, files, &session.input, &session.output),
     }
 }
 
 const FILE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Reads a `.env` file, or standard input for `-`. Returns it with its name for messages.
-fn file_bytes(path: &Path, input: &Input) -> Result<(String, Zeroizing<Vec<u8>>), Report> {
+/// Reads a `.env` file, or standard input for `-`. Returns the name to use for it in messages, and its content.
+fn read_env_file(path: &Path, input: &Input) -> Result<(String, Zeroizing<Vec<u8>>), Report> {
     let is_stdin = path.as_os_str() == "-";
     let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
-    let failed = |reason: String| {
-        Report::failure(format!("cannot read {name}: {reason}")).hint("specify a .env file, or - for standard input")
+    let reason = match input.read(path, FILE_BYTES_MAX) {
+        Ok(bytes) if bytes.len() <= FILE_BYTES_MAX => return Ok((name, bytes)),
+        Ok(_) => "it is larger than 1 MiB".to_owned(),
+        Err(error) => error.to_string(),
     };
-    match input.read(path, FILE_BYTES_MAX) {
-        Err(error) => Err(failed(error.to_string())),
-        Ok(bytes) if bytes.len() > FILE_BYTES_MAX => Err(failed("it is larger than 1 MiB".to_owned())),
-        Ok(bytes) => Ok((name, bytes)),
-    }
+    Err(Report::failure(format!("cannot read {name}: {reason}")).hint("specify a .env file, or - for standard input"))
 }
