@@ -1,5 +1,5 @@
-//! `wardroom config`: manages configs; each is stored as a secret whose name begins with [`CONFIG`]. So configs have
-//! versions and rotations, too. Unlike secrets, their data can be read back.
+//! `wardroom config`: manages configs. A config is stored as a secret whose name begins with [`CONFIG`], so it also has
+//! versions and rotations. Unlike the value of a secret, its data can be read back.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -53,12 +53,12 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Config, session: &mut Session) -> Result<(), Report> {
     match command {
-        Config::Create(it) => create(it, session).await,
-        Config::Ls(it) => list(it, session).await,
-        Config::Inspect(it) => inspect(it, session).await,
-        Config::Rotate(it) => rotate(it, session).await,
-        Config::Rollback(it) => roll_back(it, session).await,
-        Config::Rm(it) => remove(&it.references, session).await,
+        Config::Create(arguments) => create(arguments, session).await,
+        Config::Ls(arguments) => list(arguments, session).await,
+        Config::Inspect(arguments) => inspect(arguments, session).await,
+        Config::Rotate(arguments) => rotate(arguments, session).await,
+        Config::Rollback(arguments) => roll_back(arguments, session).await,
+        Config::Rm(arguments) => remove(&arguments.references, session).await,
     }
 }
 
@@ -91,17 +91,19 @@ pub struct ConfigRotate {
 
 pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), Report> {
     let name = &create.name;
+    let value = if session.is_typed_later(&create.file) {
+        None
+    } else {
+        Some(config_data::read(&create.file, &session.input, &session.output)?)
+    };
     let message = v1::CreateSecretRequest {
         name: format!("{CONFIG}{name}"),
-        value: if session.is_typed_later(&create.file) {
-            None
-        } else {
-            Some(config_data::read(&create.file, &session.input, &session.output)?)
-        },
+        value,
         labels: labels::parse(&create.labels)?,
         template_driver: create.template_driver.clone().unwrap_or_default(),
         ..Default::default()
     };
+
     let plan = async {
         let mut plan = Plan::new(format!("New config {name}"), "create it", name);
         plan.step(PlanAction::Create, name, "v1, not used by any service yet");
@@ -111,6 +113,7 @@ pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), 
     if !session.approve(Ask::Never, Calls::creating(&message), plan).await? {
         return Ok(());
     }
+
     let response = session.call(message).await?;
     session.output.created(CreatedKind::Config, name, format!("created config {name}"));
     let document = json!({ "id": response.id, "name": create.name, "version": 1, "index": response.index });
@@ -118,21 +121,21 @@ pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), 
 }
 
 /// All configs, sorted by name.
-async fn all(session: &Session) -> Result<Vec<v1::Secret>, Report> {
+async fn all_configs(session: &Session) -> Result<Vec<v1::Secret>, Report> {
     let mut configs = session.secrets_below(CONFIG).await?;
     configs.sort_by(|a, b| natural_order(&a.name, &b.name));
     Ok(configs)
 }
 
 /// The config with this name, id or unique id prefix.
-async fn one(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
-    let configs = all(session).await?;
-    let mut found: Vec<&v1::Secret> =
-        configs.iter().filter(|it| shown(&it.name).eq_ignore_ascii_case(reference)).collect();
-    if found.is_empty() {
-        found = configs.iter().filter(|it| !reference.is_empty() && it.id.starts_with(reference)).collect();
+async fn find_config(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
+    let configs = all_configs(session).await?;
+    let mut matches: Vec<&v1::Secret> =
+        configs.iter().filter(|config| shown(&config.name).eq_ignore_ascii_case(reference)).collect();
+    if matches.is_empty() && !reference.is_empty() {
+        matches = configs.iter().filter(|config| config.id.starts_with(reference)).collect();
     }
-    match found.as_slice() {
+    match matches.as_slice() {
         [config] => Ok((*config).clone()),
         [] => Err(Report::new(Exit::NotFound, format!("config {reference} not found"))
             .hint("`wardroom config ls` lists all configs")),
@@ -140,9 +143,10 @@ async fn one(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
     }
 }
 
-/// Like [`one`], for a change.
-async fn selected(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
-    let config = one(reference, session).await?;
+/// Finds the config that a command will change. If the reference is an id prefix, checks that it may be used for a
+/// change, and tells the user which config it selects.
+async fn find_config_to_change(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
+    let config = find_config(reference, session).await?;
     let selected = SelectedObject { noun: "config", reference, id: &config.id, name: shown(&config.name) };
     selected.check_for_change()?;
     ExplainedPrefixes::default().note(&selected, &session.output);
@@ -151,30 +155,32 @@ async fn selected(reference: &str, session: &Session) -> Result<v1::Secret, Repo
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, NAMED)?;
-    let mut configs = all(session).await?;
-    configs.retain(|it| filters.named(&it.id, shown(&it.name), &it.labels));
-    let document = |config: &v1::Secret| {
-        object!(config =>
-            id,
-            name: shown(&config.name),
-            version: config.current,
-            versions: config.versions.len(),
-            labels,
-            created: time::rfc3339(config.created_at_ms),
-            updated: time::rfc3339(config.updated_at_ms),
-        )
-    };
-    let table = || {
-        let now = time::now_ms();
-        Table::with_rows(&configs)
-            .column("ID", |config| &config.id)
-            .column("NAME", |config| shown(&config.name))
-            .column("VERSION", |config| format!("v{}", config.current))
-            .column("CREATED", |config| time::ago(config.created_at_ms, now))
-            .column("UPDATED", |config| time::ago(config.updated_at_ms, now))
-            .build()
-    };
-    session.output.list(&configs, list.quiet, |config| &config.id, document, table)
+    let mut configs = all_configs(session).await?;
+    configs.retain(|config| filters.named(&config.id, shown(&config.name), &config.labels));
+    session.output.list(&configs, list.quiet, |config| &config.id, list_json, || list_table(&configs))
+}
+
+fn list_json(config: &v1::Secret) -> Value {
+    object!(config =>
+        id,
+        name: shown(&config.name),
+        version: config.current,
+        versions: config.versions.len(),
+        labels,
+        created: time::rfc3339(config.created_at_ms),
+        updated: time::rfc3339(config.updated_at_ms),
+    )
+}
+
+fn list_table(configs: &[v1::Secret]) -> Table {
+    let now = time::now_ms();
+    Table::with_rows(configs)
+        .column("ID", |config| &config.id)
+        .column("NAME", |config| shown(&config.name))
+        .column("VERSION", |config| format!("v{}", config.current))
+        .column("CREATED", |config| time::ago(config.created_at_ms, now))
+        .column("UPDATED", |config| time::ago(config.updated_at_ms, now))
+        .build()
 }
 
 pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
@@ -182,15 +188,16 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
     let mut pages = String::new();
     let mut documents = Vec::new();
     let outcome = batch::each(&arguments.of.references, session, async |session, reference| {
-        let (config, data) = with_data(reference, session).await?;
+        let (config, data) = read_config_and_data(reference, session).await?;
         if is_pretty {
-            page(&mut pages, &config, &data);
+            append_page(&mut pages, &config, &data);
         } else {
             documents.push(document(&config, &data));
         }
         Ok(())
     })
     .await;
+
     if is_pretty {
         let end = if pages.is_empty() { "" } else { "\n" };
         session.output.text(&(clean_lines(&pages) + end))?;
@@ -200,14 +207,14 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
     outcome
 }
 
-async fn with_data(reference: &str, session: &Session) -> Result<(v1::Secret, Vec<u8>), Report> {
-    let config = one(reference, session).await?;
+async fn read_config_and_data(reference: &str, session: &Session) -> Result<(v1::Secret, Vec<u8>), Report> {
+    let config = find_config(reference, session).await?;
     let message = v1::ReadConfigRequest { reference: config.id.clone(), version: 0 };
     let answer = session.call(message).await?;
     Ok((config, answer.data))
 }
 
-/// The JSON, with Docker's fields and the data in base64.
+/// Describes a config in JSON, with Docker's field names and the data in base64.
 fn document(config: &v1::Secret, data: &[u8]) -> Value {
     use base64::Engine;
     let mut document = inspect::secret(config);
@@ -216,14 +223,15 @@ fn document(config: &v1::Secret, data: &[u8]) -> Value {
     document
 }
 
-fn page(to: &mut String, config: &v1::Secret, data: &[u8]) {
+/// Appends the text that `config inspect --pretty` prints for one config.
+fn append_page(pages: &mut String, config: &v1::Secret, data: &[u8]) {
     // Writing to a string cannot fail.
-    let _ = writeln!(to, "ID:          {}\nName:        {}", config.id, shown(&config.name));
+    let _ = writeln!(pages, "ID:          {}\nName:        {}", config.id, shown(&config.name));
     for (key, value) in &config.labels {
-        let _ = writeln!(to, " - {key}={value}");
+        let _ = writeln!(pages, " - {key}={value}");
     }
     let _ = writeln!(
-        to,
+        pages,
         "Version:     {}\nCreated at:  {}\nUpdated at:  {}\nData:\n{}",
         config.current,
         time::rfc3339(config.created_at_ms),
@@ -233,25 +241,25 @@ fn page(to: &mut String, config: &v1::Secret, data: &[u8]) {
 }
 
 pub async fn rotate(rotate: &ConfigRotate, session: &mut Session) -> Result<(), Report> {
-    let config = selected(&rotate.name, session).await?;
-    let arguments = SecretRotate {
+    let config = find_config_to_change(&rotate.name, session).await?;
+    let secret_arguments = SecretRotate {
         name: config.name,
         source: Source { file: Some(rotate.file.clone()), ..Source::default() },
         erase_old: false,
         expires: None,
         detach: rotate.detach,
     };
-    secret::rotate::run(&arguments, session).await
+    secret::rotate::run(&secret_arguments, session).await
 }
 
 pub async fn roll_back(arguments: &SecretRollback, session: &mut Session) -> Result<(), Report> {
-    let config = selected(&arguments.name, session).await?;
+    let config = find_config_to_change(&arguments.name, session).await?;
     secret::rotate::roll_back(&config.name, arguments, session).await
 }
 
 pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
-        let config = selected(reference, session).await?;
+        let config = find_config_to_change(reference, session).await?;
         let message = v1::RemoveSecretRequest { reference: config.id.clone() };
         if !session.approve(Ask::Never, Calls::of(&message), secret::remove::plan(&config, session)).await? {
             return Ok(None);

@@ -50,10 +50,10 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Rotation, session: &mut Session) -> Result<(), Report> {
     match command {
-        Rotation::Ls(it) => list(it, session).await,
-        Rotation::Inspect(it) => inspect(it, session).await,
-        Rotation::Pause(it) => steer(&it.references, RotationAction::Pause, session).await,
-        Rotation::Resume(it) => steer(&it.references, RotationAction::Resume, session).await,
+        Rotation::Ls(arguments) => list(arguments, session).await,
+        Rotation::Inspect(arguments) => inspect(arguments, session).await,
+        Rotation::Pause(arguments) => pause_or_resume(&arguments.references, RotationAction::Pause, session).await,
+        Rotation::Resume(arguments) => pause_or_resume(&arguments.references, RotationAction::Resume, session).await,
         Rotation::Cancel { reference, detach } => cancel(reference, *detach, session).await,
     }
 }
@@ -71,13 +71,16 @@ pub struct RotationLs {
 }
 
 pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
-    let describe =
-        async |session: &Session, reference: &str| Ok(inspect::rotation::document(&one(reference, session).await?));
     batch::inspect(&arguments.of.references, arguments.pretty, session, describe).await
 }
 
+async fn describe(session: &Session, reference: &str) -> Result<Value, Report> {
+    let rotation = find_rotation(reference, session).await?;
+    Ok(inspect::rotation::document(&rotation))
+}
+
 /// All rotations, or those of one secret, with the newest first.
-async fn rotations(secret: Option<&str>, session: &Session) -> Result<Vec<v1::Rotation>, Report> {
+async fn fetch_rotations(secret: Option<&str>, session: &Session) -> Result<Vec<v1::Rotation>, Report> {
     let request = v1::ListRequest { secret: secret.unwrap_or_default().to_owned(), ..Default::default() };
     let answer = session.list(request).await;
     let (_, mut rotations): (_, Vec<v1::Rotation>) =
@@ -86,38 +89,43 @@ async fn rotations(secret: Option<&str>, session: &Session) -> Result<Vec<v1::Ro
     Ok(rotations)
 }
 
-/// The rotation with this id or unique id prefix, or the newest one of a secret.
-async fn one(reference: &str, session: &Session) -> Result<v1::Rotation, Report> {
-    let mut by_id = rotations(None, session).await?;
-    // A name comes before the prefix of an id.
-    if let Some(at) = by_id.iter().position(|rotation| rotation.secret_name.eq_ignore_ascii_case(reference)) {
-        return Ok(by_id.remove(at));
+/// Finds the rotation with this id or unique id prefix, or the newest rotation of the secret with this name or id.
+async fn find_rotation(reference: &str, session: &Session) -> Result<v1::Rotation, Report> {
+    let mut candidates = fetch_rotations(None, session).await?;
+    // The name of a secret has priority over the prefix of a rotation's id.
+    if let Some(index) = candidates.iter().position(|rotation| rotation.secret_name.eq_ignore_ascii_case(reference)) {
+        return Ok(candidates.remove(index));
     }
-    by_id.retain(|rotation| rotation.id.starts_with(reference));
-    match by_id.len() {
+
+    candidates.retain(|rotation| rotation.id.starts_with(reference));
+    match candidates.len() {
         0 => {}
-        1 => return Ok(by_id.remove(0)),
+        1 => return Ok(candidates.remove(0)),
         several => {
             return Err(Report::usage(format!("rotation {reference} is ambiguous ({several} matches found)"))
                 .hint("`wardroom rotation ls` shows the ids"));
         }
     }
-    let of_secret = rotations(Some(reference), session).await?;
-    of_secret.into_iter().next().ok_or_else(|| {
+
+    let newest = fetch_rotations(Some(reference), session).await?.into_iter().next();
+    newest.ok_or_else(|| {
         Report::new(Exit::NotFound, format!("secret {reference} has no rotations"))
             .hint("`wardroom rotation ls` lists all rotations")
     })
 }
 
 pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report> {
-    let mut rotations = rotations(list.secret.as_deref(), session).await?;
-    rotations.retain(|rotation| !list.running || !inspect::rotation::is_over(rotation));
+    let mut rotations = fetch_rotations(list.secret.as_deref(), session).await?;
+    if list.running {
+        rotations.retain(|rotation| !inspect::rotation::is_over(rotation));
+    }
     let capabilities = session.target.capabilities();
     let table = || table(&rotations, time::now_ms(), capabilities);
     session.output.list(&rotations, list.quiet, |rotation| &rotation.id, inspect::rotation::document, table)
 }
 
-/// A Docker Swarm proves no versions. It lists the tasks that run with them.
+/// Builds the table of `rotation ls`. A Docker Swarm cannot verify deliveries, so its table counts the tasks that are
+/// running with the new version instead.
 fn table(rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) -> Table {
     let tasks_heading = if capabilities.verifies_deliveries { "VERIFIED" } else { "RUNNING" };
     Table::with_rows(rotations)
@@ -139,27 +147,36 @@ fn table(rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) ->
         .build()
 }
 
-pub async fn steer(references: &[String], action: RotationAction, session: &mut Session) -> Result<(), Report> {
+pub async fn pause_or_resume(
+    references: &[String],
+    action: RotationAction,
+    session: &mut Session,
+) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
-        Ok(order(reference, action, session).await?.map(|(answer, _)| answer.rotation_id))
+        let Some((answer, _)) = request_action(reference, action, session).await? else { return Ok(None) };
+        Ok(Some(answer.rotation_id))
     })
     .await
 }
 
-/// Returns nothing if the change was only planned.
-async fn order(
+/// Asks the cluster to pause, resume or cancel a rotation. Returns `None` if the change was only planned.
+async fn request_action(
     reference: &str,
     action: RotationAction,
     session: &Session,
 ) -> Result<Option<(v1::SteerRotationResponse, Change)>, Report> {
-    let plan = async { Ok(plan(&one(reference, session).await?, action)) };
+    let plan = async { Ok(plan(&find_rotation(reference, session).await?, action)) };
     let message = v1::SteerRotationRequest { reference: reference.to_owned(), action: action.into() };
     if !session.approve(Ask::Never, Calls::of(&message), plan).await? {
         return Ok(None);
     }
+
     let answer = session.call_about(message, Kind::Secret, reference).await?;
-    // The change is made, whether or not its rotation can be read.
-    let secret_id = one(&answer.rotation_id, session).await.map(|rotation| rotation.secret_id).unwrap_or_default();
+    // The cluster has accepted the change, so a failure to read the rotation must not fail the command.
+    let secret_id = match find_rotation(&answer.rotation_id, session).await {
+        Ok(rotation) => rotation.secret_id,
+        Err(_) => String::new(),
+    };
     let is_cancelled = action == RotationAction::Cancel;
     let change = Change::Rotation { id: answer.rotation_id.clone(), secret_id, is_cancelled };
     session.output.accepted(answer.index, change.clone());
@@ -181,14 +198,16 @@ fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
     if rotation.phase() == v1::RotationPhase::RollingBack {
         plan.refuse(format!("the rotation of {name} is already being rolled back"));
     }
+
     for service in &rotation.services {
-        let all = count(service.tasks, "task");
+        let tasks = count(service.tasks, "task");
         let done = service.verified;
         let (effect, detail) = match action {
-            RotationAction::Cancel => (PlanAction::Swap, format!("{done} of {all} will return to v{from}")),
-            RotationAction::Pause => (PlanAction::Keep, format!("{done} of {all} have v{to}; the others will wait")),
+            RotationAction::Cancel => (PlanAction::Swap, format!("{done} of {tasks} will return to v{from}")),
+            RotationAction::Pause => (PlanAction::Keep, format!("{done} of {tasks} have v{to}; the others will wait")),
             _ => {
-                (PlanAction::Swap, format!("{} of {all} will still receive v{to}", service.tasks.saturating_sub(done)))
+                let remaining = service.tasks.saturating_sub(done);
+                (PlanAction::Swap, format!("{remaining} of {tasks} will still receive v{to}"))
             }
         };
         plan.step(effect, &service.service_name, detail);
@@ -197,22 +216,27 @@ fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
 }
 
 pub async fn cancel(reference: &str, detach: bool, session: &mut Session) -> Result<(), Report> {
-    let Some((ordered, change)) = order(reference, RotationAction::Cancel, session).await? else { return Ok(()) };
+    let Some((answer, change)) = request_action(reference, RotationAction::Cancel, session).await? else {
+        return Ok(());
+    };
     if !session.waits(detach) {
-        return session
-            .output
-            .line_or_json(reference, &json!({ "rotation_id": ordered.rotation_id, "index": ordered.index }));
+        let document = json!({ "rotation_id": answer.rotation_id, "index": answer.index });
+        return session.output.line_or_json(reference, &document);
     }
-    let command = format!("wardroom rotation inspect {}", ordered.rotation_id);
-    let (verdict, ending) = follow::change::wait(&change, ordered.index, &command, session).await?;
-    let ended = verdict.into_result();
-    let document = ending.view.rotations.get(&ordered.rotation_id).map_or(Value::Null, inspect::rotation::document);
+
+    let command = format!("wardroom rotation inspect {}", answer.rotation_id);
+    let (verdict, ending) = follow::change::wait(&change, answer.index, &command, session).await?;
+    let result = verdict.into_result();
     if session.output.is_json() {
+        let document = match ending.view.rotations.get(&answer.rotation_id) {
+            Some(rotation) => inspect::rotation::document(rotation),
+            None => Value::Null,
+        };
         session.output.json(&document)?;
-    } else if ended.is_ok() {
+    } else if result.is_ok() {
         session.output.line(reference)?;
     }
-    ended
+    result
 }
 
 #[cfg(test)]

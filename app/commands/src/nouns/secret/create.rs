@@ -10,7 +10,7 @@ use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
 use wardroom_spec::duration;
 
-use super::{check_can_expire, check_can_retire, note_past};
+use super::{check_expiry_supported, check_retire_hook_supported, check_rotate_hours_supported, note_if_expired};
 use crate::arguments::Source;
 use crate::input::secret_value;
 use crate::nouns::secret::requests::create_request;
@@ -69,12 +69,13 @@ pub struct RotationSchedule {
 
 pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
     let request = create_request(create)?;
-    check_can_expire(create.expires, session).await?;
-    check_can_retire(create.retire_hook.is_some(), session).await?;
-    super::check_has_hours(create.next.rotate_hours.as_deref(), session).await?;
+    check_expiry_supported(create.expires, session).await?;
+    check_retire_hook_supported(create.retire_hook.is_some(), session).await?;
+    check_rotate_hours_supported(create.next.rotate_hours.as_deref(), session).await?;
     if create.next.from.is_some() && !session.target.capabilities().has_sources {
         return Err(Session::not_on_docker_swarm("sources"));
     }
+
     let from = source_path(create);
     if from.is_some() && (create.source.file.is_some() || create.source.generate.is_some()) {
         return Err(Report::usage("a file and --from cannot be used together").hint("remove one of them"));
@@ -87,14 +88,16 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     if let Some(value) = &value {
         secret_value::note_certificate(value, session.target.capabilities(), &session.output);
     }
-    note_past(create.expires, &session.output);
-    if let Some(text) = super::name_warning(&create.name) {
+    note_if_expired(create.expires, &session.output);
+    if let Some(text) = super::long_name_warning(&create.name) {
         session.output.warn(&text);
     }
+
     let request = v1::CreateSecretRequest { value, ..request };
     if !session.approve(Ask::Never, Calls::creating(&request), creation_plan(create, &request, session)).await? {
         return Ok(());
     }
+
     let response = session.call(request).await?;
     let name = &create.name;
     session.output.created(CreatedKind::Secret, name, format!("secret {name} is encrypted and stored"));
@@ -121,16 +124,18 @@ async fn creation_plan(
     };
     let detail = format!("{value}, encrypted on every manager's disk; no service can read it without a grant");
     plan.step(PlanAction::Create, name, detail);
-    if !session.target.capabilities().has_rotation_policies && (request.schedule.is_some() || request.max_age_ms > 0) {
+    let has_rotation_policy = request.schedule.is_some() || request.max_age_ms > 0;
+    if has_rotation_policy && !session.target.capabilities().has_rotation_policies {
         plan.refuse(wardroom_api::not_on_docker_swarm("schedules"));
     }
     check_new_name(name, &mut plan, session).await?;
     Ok(plan)
 }
 
-/// Refuses the plan of a new secret or config whose name is taken, and fails if the managers would refuse the name.
+/// Checks the name of a new secret or config. If the name is taken, adds a refusal to the plan. Fails if the managers
+/// would refuse the name for another reason.
 pub async fn check_new_name(name: &str, plan: &mut Plan, session: &Session) -> Result<(), Report> {
-    if session.find::<v1::Secret>(name).await.is_ok_and(|found| found.name.eq_ignore_ascii_case(name)) {
+    if session.find::<v1::Secret>(name).await.is_ok_and(|existing| existing.name.eq_ignore_ascii_case(name)) {
         let refusal = PlanRefusal::NameTaken { name: &plan.name };
         plan.refuse(format!("{refusal}: rotate it to change its value, or choose another name"));
         return Ok(());
@@ -138,7 +143,7 @@ pub async fn check_new_name(name: &str, plan: &mut Plan, session: &Session) -> R
     session.check_new_secrets([name]).await
 }
 
-/// Whether the command only makes a plan, for a value that a person would have to type.
+/// Whether the value is not read now, because the user would have to type it and the command only shows its plan.
 pub fn is_typed_later(source: &Source, session: &Session) -> bool {
     source.file.as_ref().is_some_and(|file| session.is_typed_later(file))
 }

@@ -1,4 +1,4 @@
-//! `wardroom secret exposure`: prints who had a value that has leaked, and how far the leak is closed.
+//! `wardroom secret exposure`: shows who had access to a leaked value, and which steps remain to contain the leak.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -15,7 +15,7 @@ use wardroom_view::backups::Containing;
 use wardroom_view::exposure::{self, Exposure, Holder, Leaked, Step};
 use wardroom_view::members;
 
-use crate::nouns::secret::requests::{followed, no_version, split_version};
+use crate::nouns::secret::requests::{followed, missing_version_error, split_version};
 use crate::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use crate::output::{Output, Table};
 use crate::session::Session;
@@ -34,37 +34,51 @@ pub struct SecretExposure {
 
 pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<(), Report> {
     let (name, number) = split_version(&arguments.name)?;
-    let found = session.secret(name).await;
-    if let Err(report) = &found
-        && report.exit != Exit::NotFound
-    {
-        return found.map(drop);
-    }
+    // A missing secret is not an error yet, because the audit log may still describe a secret that was removed.
+    let lookup = match session.secret(name).await {
+        Err(report) if report.exit != Exit::NotFound => return Err(report),
+        lookup => lookup,
+    };
     let view = session.view(exposure::KINDS).await?;
     let (_, records) = session.audit_records(AuditFilter::default()).await?;
     let records: Vec<&AuditRecord> = records.iter().collect();
-    let versions = found.iter().flat_map(|secret| &secret.versions);
-    let mut named = versions.filter(|version| version.number > 1 && version.name.eq_ignore_ascii_case(name));
-    let number = named.next().filter(|_| number == 0).map_or(number, |version| version.number);
-    let name = found.as_ref().map_or(name, |secret| &secret.name);
-    // All facts are from the view, in which the secret may be newer.
+
+    let (name, number) = match &lookup {
+        Ok(secret) if number == 0 => (secret.name.as_str(), later_version_named(secret, name).unwrap_or(0)),
+        Ok(secret) => (secret.name.as_str(), number),
+        Err(_) => (name, number),
+    };
+    // The report uses the secret from the view, which may be newer than the one from the lookup.
     let Some(leaked) = Leaked::find(&view, name, number, &records) else {
-        return Err(found.map_or_else(|missing| missing, |secret| no_version(&secret, number)));
+        let secret = lookup?;
+        return Err(missing_version_error(&secret, number));
     };
     let exposure = Exposure::of(&view, &leaked, &records, time::now_ms());
-    let markdown = || exposure.markdown(&members::cluster_name(&view), time::now_ms());
-    match &arguments.report {
-        Some(path) if path.as_os_str() == "-" => session.output.text(&markdown()),
-        Some(path) => {
-            write_new(path, &markdown())?;
-            session.output.line_or_json(&format!("saved the report to {}", path.display()), &document(&exposure))
+
+    if let Some(path) = &arguments.report {
+        let markdown = exposure.markdown(&members::cluster_name(&view), time::now_ms());
+        if path.as_os_str() == "-" {
+            return session.output.text(&markdown);
         }
-        None if session.output.is_json() => session.output.json(&document(&exposure)),
-        None => print(&exposure, found.as_ref().is_ok_and(|secret| followed(secret).is_some()), &session.output),
+        write_new_file(path, &markdown)?;
+        return session.output.line_or_json(&format!("saved the report to {}", path.display()), &document(&exposure));
     }
+    if session.output.is_json() {
+        return session.output.json(&document(&exposure));
+    }
+    let has_source = lookup.as_ref().is_ok_and(|secret| followed(secret).is_some());
+    print(&exposure, has_source, &session.output)
 }
 
-fn write_new(path: &Path, text: &str) -> Result<(), Report> {
+/// Returns the number of the version with this name, such as `db_v2`. Version 1 is ignored, because it has the same
+/// name as the secret.
+fn later_version_named(secret: &v1::Secret, name: &str) -> Option<u32> {
+    let version =
+        secret.versions.iter().find(|version| version.number > 1 && version.name.eq_ignore_ascii_case(name))?;
+    Some(version.number)
+}
+
+fn write_new_file(path: &Path, text: &str) -> Result<(), Report> {
     let file = OpenOptions::new().write(true).create_new(true).open(path);
     file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => Report::new(Exit::Conflict, format!("{} already exists", path.display()))
@@ -73,6 +87,7 @@ fn write_new(path: &Path, text: &str) -> Result<(), Report> {
     })
 }
 
+/// Prints the report as text. `has_source` says whether a rotation gets its new value from a source.
 fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), Report> {
     output.line(&format!("Who had {} {}, {} (UTC):", exposure.secret, exposure.version_names(), exposure.period()))?;
     let holders = Table::of(&[WHO, WHERE, WHEN, NOW], &exposure.holders, &());
@@ -81,7 +96,10 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     } else {
         output.text(&holders.render())?;
     }
-    exposure.others.iter().try_for_each(|sentence| output.line(&sanitize(sentence)))?;
+    for sentence in &exposure.others {
+        output.line(&sanitize(sentence))?;
+    }
+
     output.text("\n")?;
     print_steps(exposure, output)?;
     if let Some(step) = exposure.next_step() {
@@ -93,6 +111,7 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     if let Some(sql) = exposure.next_sql() {
         output.line(&format!("To do it yourself: {}", sanitize(sql)))?;
     }
+
     output.text("\nWhat wardroom cannot know or do:\n")?;
     exposure.limits.iter().try_for_each(|sentence| output.line(sentence))
 }
@@ -108,43 +127,49 @@ fn print_steps(exposure: &Exposure, output: &Output) -> Result<(), Report> {
 }
 
 fn steps_json(exposure: &Exposure) -> Value {
-    let step = |step: &Step| {
-        let Step { goal, is_done, proof, command, sql, .. } = step;
-        json!({ "goal": goal.text(), "done": is_done, "proof": proof, "command": command, "sql": sql })
-    };
-    exposure.steps.iter().map(step).collect()
+    exposure.steps.iter().map(step_json).collect()
+}
+
+fn step_json(step: &Step) -> Value {
+    let Step { goal, is_done, proof, command, sql, .. } = step;
+    json!({ "goal": goal.text(), "done": is_done, "proof": proof, "command": command, "sql": sql })
+}
+
+fn holder_json(holder: &Holder) -> Value {
+    json!({
+        "name": holder.name,
+        "runner": holder.is_runner,
+        "tasks": holder.tasks,
+        "hostnames": holder.hostnames,
+        "from": time::rfc3339(holder.from_ms),
+        "until": holder.until_ms().map(time::rfc3339),
+        "erased": holder.is_erased(),
+        "remaining": holder.remaining,
+    })
+}
+
+fn machine_json(machine: &v1::SuspectMachine) -> Value {
+    json!({ "hostname": machine.hostname, "place": machine.place })
 }
 
 fn document(exposure: &Exposure) -> Value {
-    let holder = |holder: &Holder| {
-        json!({
-            "name": holder.name,
-            "runner": holder.is_runner,
-            "tasks": holder.tasks,
-            "hostnames": holder.hostnames,
-            "from": time::rfc3339(holder.from_ms),
-            "until": holder.until_ms().map(time::rfc3339),
-            "erased": holder.is_erased(),
-            "remaining": holder.remaining,
-        })
-    };
-    let machine = |machine: &v1::SuspectMachine| json!({ "hostname": machine.hostname, "place": machine.place });
     json!({
         "secret": exposure.secret,
         "versions": exposure.versions,
         "created": time::rfc3339(exposure.created_at_ms),
         "destroyed": exposure.destroyed_at_ms.map(time::rfc3339),
         "closed": exposure.is_closed(),
-        "holders": exposure.holders.iter().map(holder).collect::<Value>(),
+        "holders": exposure.holders.iter().map(holder_json).collect::<Value>(),
         "readers": exposure.readers.iter().map(reader).collect::<Value>(),
-        "backups": exposure.backups.iter().map(backup).collect::<Value>(),
-        "suspect_machines": exposure.machines.iter().map(machine).collect::<Value>(),
+        "backups": exposure.backups.iter().map(backup_json).collect::<Value>(),
+        "suspect_machines": exposure.machines.iter().map(machine_json).collect::<Value>(),
         "others": exposure.others,
         "steps": steps_json(exposure),
         "limits": exposure.limits,
     })
 }
 
+// RENAME: reader_json
 pub fn reader(reader: &Reader) -> Value {
     json!({
         "name": reader.name,
@@ -157,7 +182,7 @@ pub fn reader(reader: &Reader) -> Value {
     })
 }
 
-fn backup(backup: &Containing) -> Value {
+fn backup_json(backup: &Containing) -> Value {
     json!({
         "at": time::rfc3339(backup.at_ms),
         "place": backup.place,
@@ -167,9 +192,10 @@ fn backup(backup: &Containing) -> Value {
     })
 }
 
-/// Adds the backups that contain an erased version, or any with 0, to the document of a change. If its secret has
-/// credentials, also prints their steps and adds them.
-pub(super) fn report_erased(
+/// Adds to the JSON result of a revocation or rotation the backups that still contain the erased `version` (0 for all
+/// versions). If the secret's values are credentials in another system, also adds and prints the steps to contain a
+/// leak.
+pub(super) fn report_after_erasure(
     facts: &Facts<'_>,
     secret: &v1::Secret,
     version: u32,
@@ -177,17 +203,24 @@ pub(super) fn report_erased(
     output: &Output,
 ) -> Result<(), Report> {
     document["backups"] = match leftovers::backups(facts, &secret.id, version) {
-        Ok(found) => found.iter().map(backup).collect(),
+        Ok(backups) => backups.iter().map(backup_json).collect(),
         Err(_unknown) => Value::Null,
     };
-    let issues_logins = followed(secret).is_some_and(|follow| follow.every_ms == 0);
-    if secret.credentials.is_empty() && secret.retire_hook.is_none() && !issues_logins {
+
+    // A source that is never polled creates its values itself, as a database does.
+    let source_creates_values = followed(secret).is_some_and(|follow| follow.every_ms == 0);
+    let has_credentials = !secret.credentials.is_empty() || secret.retire_hook.is_some() || source_creates_values;
+    if !has_credentials {
         return Ok(());
     }
+
     document["steps"] = Value::Null;
     let Ok(records) = facts.records else { return Ok(()) };
     let Some(leaked) = Leaked::find(facts.view, &secret.name, version, records) else { return Ok(()) };
     let exposure = Exposure::of(facts.view, &leaked, records, facts.now_ms);
     document["steps"] = steps_json(&exposure);
-    if output.is_json() || exposure.credentials.is_empty() { Ok(()) } else { print_steps(&exposure, output) }
+    if !output.is_json() && !exposure.credentials.is_empty() {
+        print_steps(&exposure, output)?;
+    }
+    Ok(())
 }

@@ -1,5 +1,5 @@
-//! Prints who holds a secret in memory, what proves it, and who has read it: one row per node, task, version and
-//! target. Delivered and read are separate states.
+//! Formats the output of `secret holders`: which tasks have a secret in memory, whether the delivery was verified, and
+//! whether the task has read the file. There is one row for each node, task, version and target.
 
 use serde_json::Value;
 use wardroom_api::audit::{DOCKER_SWARM, Receipt};
@@ -31,7 +31,7 @@ pub fn json(secret: &v1::Secret, file_records: &[v1::FileRecord], view: &Cluster
             object!(file_record =>
                 node: copies::hostname(view, file_record),
                 node_id,
-                task: task(file_record),
+                task: task_name(file_record),
                 task_id,
                 secret: secret.name,
                 secret_id: secret.id,
@@ -46,7 +46,7 @@ pub fn json(secret: &v1::Secret, file_records: &[v1::FileRecord], view: &Cluster
                 place: copies::place(view, file_record),
                 swarm: swarm::copy_of(file_record).map(swarm_json),
                 read: is_read(file_record),
-                read_at: is_read(file_record).filter(|read| *read).map(|_| time::rfc3339(file_record.read_at_ms)),
+                read_at: read_at(file_record),
             )
         })
         .collect()
@@ -64,13 +64,13 @@ pub fn table(file_records: &[v1::FileRecord], view: &ClusterView, now_ms: i64) -
         }
         table.row([
             copies::hostname(view, file_record),
-            task(file_record),
+            task_name(file_record),
             &format!("v{}", file_record.version),
             target(file_record),
             state(file_record),
             &time::ago(file_record.since_ms, now_ms),
             &receipt(file_record),
-            &read(file_record, now_ms),
+            &read_text(file_record, now_ms),
         ]);
     }
     table
@@ -82,29 +82,34 @@ fn swarm_json(copy: &v1::SwarmCopy) -> Value {
     object!(copy => synced_by: copy.service, swarm_id, names, services: services, unreachable, revoked,)
 }
 
-/// A place in a Docker Swarm that has a copy.
+/// One row for a copy in a Docker Swarm. Its holder is the Swarm's store, a service, or an unreachable node.
 struct SwarmRow {
     holder: String,
     state: &'static str,
     note: String,
 }
 
+impl SwarmRow {
+    fn new(holder: &str, state: &'static str, note: &str) -> Self {
+        Self { holder: holder.to_owned(), state, note: note.to_owned() }
+    }
+}
+
 fn swarm_rows(file_record: &v1::FileRecord, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
-    let row = |holder: &str, state, note: String| SwarmRow { holder: holder.to_owned(), state, note };
     let state = if copy.revoked { "revoked" } else { "synced" };
     let mut rows = Vec::new();
     if copy.swarm_id.is_empty() {
-        rows.push(row(Receipt::SWARM_STORE, "pending", "not reported yet".to_owned()));
+        rows.push(SwarmRow::new(Receipt::SWARM_STORE, "pending", "not reported yet"));
     } else if !copy.names.is_empty() {
-        rows.push(row(Receipt::SWARM_STORE, state, "not verified".to_owned()));
+        rows.push(SwarmRow::new(Receipt::SWARM_STORE, state, "not verified"));
     }
     for user in swarm::users([file_record]) {
         let problem = if user.service.problem.is_empty() { "not verified" } else { &user.service.problem };
-        rows.push(row(&user.service.name, state, format!("{}; {problem}", user.tasks())));
+        rows.push(SwarmRow::new(&user.service.name, state, &format!("{}; {problem}", user.tasks())));
     }
     for node in copy.unreachable.iter().map(|text| wardroom_api::LostSwarmNode::parse(text)) {
         let note = if node.is_removed { "the node was removed" } else { "the node is not responding" };
-        rows.push(row(&format!("(node {})", node.hostname), "unknown", note.to_owned()));
+        rows.push(SwarmRow::new(&format!("(node {})", node.hostname), "unknown", note));
     }
     rows
 }
@@ -127,28 +132,40 @@ fn state(file_record: &v1::FileRecord) -> &'static str {
     }
 }
 
-/// The receipt of the worker. Only a confirmed digest counts as proof.
+/// Returns the text of the RECEIPT column: what the worker has confirmed about the file, and its message, if any.
 fn receipt(file_record: &v1::FileRecord) -> String {
-    if let Some(copy) = file_record.copy.as_ref().filter(|_| !copies::is_rendered(file_record)) {
+    if let Some(copy) = &file_record.copy
+        && !copies::is_rendered(file_record)
+    {
         return format!("erasure never confirmed ({})", copy.place);
     }
     if file_record.insertion().is_some() && wardroom_view::secrets::is_proof(file_record) {
         return "inserted by its template".to_owned();
     }
-    let word = match v1::FileRecordState::try_from(file_record.state) {
-        _ if file_record.erasure_pending => "erasure not confirmed",
-        _ if file_record.never_confirmed => "none: no worker has this copy",
-        Ok(v1::FileRecordState::Present) if file_record.verified => "digest matches",
-        Ok(v1::FileRecordState::Present) if file_record.told => "none: the container is running",
-        Ok(v1::FileRecordState::Present) => "digest does not match",
-        Ok(v1::FileRecordState::Erased) => "erasure confirmed",
-        Ok(v1::FileRecordState::Pending) => "none yet",
-        _ => "",
-    };
-    match (word.is_empty(), file_record.message.is_empty()) {
-        (_, true) => word.to_owned(),
-        (true, false) => file_record.message.clone(),
-        (false, false) => format!("{word} ({})", file_record.message),
+
+    let message = &file_record.message;
+    match receipt_label(file_record) {
+        Some(label) if message.is_empty() => label.to_owned(),
+        Some(label) => format!("{label} ({message})"),
+        None => message.clone(),
+    }
+}
+
+/// Summarizes a receipt. Returns `None` for a failed delivery, which only the worker's message describes.
+fn receipt_label(file_record: &v1::FileRecord) -> Option<&'static str> {
+    if file_record.erasure_pending {
+        return Some("erasure not confirmed");
+    }
+    if file_record.never_confirmed {
+        return Some("none: no worker has this copy");
+    }
+    match v1::FileRecordState::try_from(file_record.state) {
+        Ok(v1::FileRecordState::Present) if file_record.verified => Some("digest matches"),
+        Ok(v1::FileRecordState::Present) if file_record.told => Some("none: the container is running"),
+        Ok(v1::FileRecordState::Present) => Some("digest does not match"),
+        Ok(v1::FileRecordState::Erased) => Some("erasure confirmed"),
+        Ok(v1::FileRecordState::Pending) => Some("none yet"),
+        _ => None,
     }
 }
 
@@ -161,27 +178,33 @@ fn is_read(file_record: &v1::FileRecord) -> Option<bool> {
     }
 }
 
-/// When the file was read. "Not read" applies only to existing files, because erased ones can no longer be read.
-fn read(file_record: &v1::FileRecord, now_ms: i64) -> String {
+/// The time at which the task first read the file, in RFC 3339 format.
+fn read_at(file_record: &v1::FileRecord) -> Option<String> {
+    if is_read(file_record) == Some(true) { Some(time::rfc3339(file_record.read_at_ms)) } else { None }
+}
+
+/// Returns the text of the READ column. It is empty for an unread file that is not present, because nothing can read
+/// that file.
+fn read_text(file_record: &v1::FileRecord, now_ms: i64) -> String {
+    let is_present = file_record.state() == v1::FileRecordState::Present;
     match is_read(file_record) {
         Some(true) => time::ago(file_record.read_at_ms, now_ms),
-        _ if file_record.state() != v1::FileRecordState::Present => String::new(),
-        Some(false) => "not read".to_owned(),
-        None => "unknown".to_owned(),
+        Some(false) if is_present => "not read".to_owned(),
+        None if is_present => "unknown".to_owned(),
+        _ => String::new(),
     }
 }
 
-pub fn task(file_record: &v1::FileRecord) -> &str {
+/// The name of the file's task, or its id if the name is unknown.
+fn task_name(file_record: &v1::FileRecord) -> &str {
     if file_record.task_name.is_empty() { &file_record.task_id } else { &file_record.task_name }
 }
 
 fn version_name(secret: &v1::Secret, number: u32) -> &str {
-    secret.versions.iter().find(|version| version.number == number).map_or("", |version| &version.name)
-}
-
-/// `web.1 on worker-1` for each holding, sorted and without duplicates.
-pub fn places<'a>(file_records: impl Iterator<Item = &'a v1::FileRecord>, view: &ClusterView) -> Vec<String> {
-    copies::places(view, file_records)
+    match secret.versions.iter().find(|version| version.number == number) {
+        Some(version) => &version.name,
+        None => "",
+    }
 }
 
 #[cfg(test)]
@@ -280,7 +303,7 @@ mod tests {
         let mut file_record = file_record("n1", "web.1", 2, v1::FileRecordState::Present);
         let printed = |file_record: &v1::FileRecord| {
             let json = json(&secret(), std::slice::from_ref(file_record), &workers());
-            (read(file_record, 1_767_323_050_595), json[0]["read"].clone(), json[0]["read_at"].clone())
+            (read_text(file_record, 1_767_323_050_595), json[0]["read"].clone(), json[0]["read_at"].clone())
         };
         assert_eq!(printed(&file_record), ("unknown".into(), Value::Null, Value::Null));
         file_record.reading = v1::Reading::Watched as i32;

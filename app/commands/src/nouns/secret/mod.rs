@@ -1,5 +1,5 @@
-//! `wardroom secret`: lists and shows secrets. The changes have their own files; `update` and `prune` are in
-//! `policy`, and `write-off` is in `unconfirmed_copies`.
+//! `wardroom secret`: lists and shows secrets. The commands that change secrets have their own files: `update` and
+//! `prune` are in `policy`, and `write-off` is in `unconfirmed_copies`.
 
 pub(crate) mod create;
 pub mod exposure;
@@ -83,20 +83,20 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Secret, session: &mut Session) -> Result<(), Report> {
     match command {
-        Secret::Create(it) => create::create(it, session).await,
-        Secret::Ls(it) => list(it, session).await,
-        Secret::Inspect(it) => inspect(it, session).await,
-        Secret::Update(it) => policy::update(it, session).await,
-        Secret::Rm(it) => remove::run(&it.references, session).await,
-        Secret::Rotate(it) => rotate::run(it, session).await,
-        Secret::Rollback(it) => rotate::roll_back(&it.name, it, session).await,
-        Secret::Exposure(it) => exposure::run(it, session).await,
-        Secret::Revoke(it) => revoke::run(it, session).await,
-        Secret::WriteOff(it) => unconfirmed_copies::write_off(it, session).await,
-        Secret::Prune(it) => policy::prune(it, session).await,
-        Secret::Versions(it) => versions(&it.name, session).await,
-        Secret::Holders(it) => holders(&it.name, session).await,
-        Secret::Access(it) => crate::nouns::operator::access::of_secret(&it.name, session).await,
+        Secret::Create(arguments) => create::create(arguments, session).await,
+        Secret::Ls(arguments) => list(arguments, session).await,
+        Secret::Inspect(arguments) => inspect(arguments, session).await,
+        Secret::Update(arguments) => policy::update(arguments, session).await,
+        Secret::Rm(arguments) => remove::run(&arguments.references, session).await,
+        Secret::Rotate(arguments) => rotate::run(arguments, session).await,
+        Secret::Rollback(arguments) => rotate::roll_back(&arguments.name, arguments, session).await,
+        Secret::Exposure(arguments) => exposure::run(arguments, session).await,
+        Secret::Revoke(arguments) => revoke::run(arguments, session).await,
+        Secret::WriteOff(arguments) => unconfirmed_copies::write_off(arguments, session).await,
+        Secret::Prune(arguments) => policy::prune(arguments, session).await,
+        Secret::Versions(arguments) => versions(&arguments.name, session).await,
+        Secret::Holders(arguments) => holders(&arguments.name, session).await,
+        Secret::Access(arguments) => crate::nouns::operator::access::of_secret(&arguments.name, session).await,
     }
 }
 
@@ -111,62 +111,72 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
     batch::inspect(&arguments.of.references, arguments.pretty, session, describe).await
 }
 
-/// Refuses `--expires` for a cluster that would ignore it.
-async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(), Report> {
-    if end.is_some() {
+/// Fails if `--expires` is used with a cluster that would ignore it.
+async fn check_expiry_supported(expires: Option<time::End>, session: &Session) -> Result<(), Report> {
+    if expires.is_some() {
         session.monitoring("expiry dates").await?;
     }
     Ok(())
 }
 
-/// A Docker Swarm has no hooks, and a manager of an earlier release would ignore this one.
-/// Older managers would ignore the option.
-async fn check_has_hours(hours: Option<&str>, session: &Session) -> Result<(), Report> {
-    if hours.is_some() && !session.target.capabilities().has_rotation_policies {
+/// Fails if `--rotate-hours` is used with a Docker Swarm, or with older managers, which would ignore it.
+async fn check_rotate_hours_supported(hours: Option<&str>, session: &Session) -> Result<(), Report> {
+    if hours.is_none() {
+        return Ok(());
+    }
+    if !session.target.capabilities().has_rotation_policies {
         return Err(Session::not_on_docker_swarm("schedules"));
     }
-    if hours.is_some() && session.cluster().await?.format < wardroom_api::CREDENTIALS_FORMAT {
+    if session.cluster().await?.format < wardroom_api::CREDENTIALS_FORMAT {
         let text = "--rotate-hours can be set only after every manager has been upgraded to this release";
         return Err(Report::new(Exit::Conflict, text).hint("`wardroom node ls` shows the release of each node"));
     }
     Ok(())
 }
 
-/// The name of a version is the secret's with a suffix such as `_v10`, and has the same limit.
-fn name_warning(name: &str) -> Option<String> {
+/// Fails if `--retire-hook` is used with a Docker Swarm, or with older managers, which would ignore it.
+async fn check_retire_hook_supported(has_hook: bool, session: &Session) -> Result<(), Report> {
+    /// The first format of the cluster's state that has retire hooks.
+    const RETIRE_HOOK_FORMAT: u32 = 7;
+
+    if !has_hook {
+        return Ok(());
+    }
+    if !session.target.capabilities().has_rotation_policies {
+        return Err(Session::not_on_docker_swarm("hooks"));
+    }
+    if session.cluster().await?.format < RETIRE_HOOK_FORMAT {
+        let text = "a retire hook can be set only after every manager has been upgraded to this release";
+        return Err(Report::new(Exit::Conflict, text).hint("`wardroom node ls` shows the release of each node"));
+    }
+    Ok(())
+}
+
+/// Returns a warning if the secret's name is so long that it limits the number of rotations. A version's name is the
+/// secret's name with a suffix such as `_v10`, and must fit into the same maximum length.
+fn long_name_warning(name: &str) -> Option<String> {
     const NAME_MAX: usize = 64;
-    let rotations = match NAME_MAX.checked_sub(name.len())? {
+    let space_for_suffix = NAME_MAX.checked_sub(name.len())?;
+    let limit = match space_for_suffix {
         0..=2 => "it can never be rotated",
         3 => "it cannot be rotated after v9",
         4 => "it cannot be rotated after v99",
         _ => return None,
     };
     Some(format!(
-        "{name} is so long that {rotations}: a version's name has at most {NAME_MAX} characters; use a shorter name"
+        "{name} is so long that {limit}: a version's name has at most {NAME_MAX} characters; use a shorter name"
     ))
 }
 
-async fn check_can_retire(has_hook: bool, session: &Session) -> Result<(), Report> {
-    if has_hook && !session.target.capabilities().has_rotation_policies {
-        return Err(Session::not_on_docker_swarm("hooks"));
-    }
-    if has_hook && session.cluster().await?.format < 7 {
-        return Err(Report::new(
-            Exit::Conflict,
-            "a retire hook can be set only after every manager has been upgraded to this release",
-        )
-        .hint("`wardroom node ls` shows the release of each node"));
-    }
-    Ok(())
-}
-
-fn note_past(end: Option<time::End>, output: &Output) {
-    if let Some(at_ms) = end.map(time::End::at_ms).filter(|at_ms| (1..time::now_ms()).contains(at_ms)) {
+/// Prints a note if the date of `--expires` is in the past.
+fn note_if_expired(expires: Option<time::End>, output: &Output) {
+    let Some(at_ms) = expires.map(time::End::at_ms) else { return };
+    if at_ms > 0 && at_ms < time::now_ms() {
         output.note(&format!("{} UTC is in the past", wardroom_view::time::date(at_ms)));
     }
 }
 
-/// The filter keys of Docker, and the state that `wardroom status` and the console show.
+/// The keys for `secret ls --filter`: those of Docker, and the state that `wardroom status` and the console show.
 const FILTERS: &[&str] = &["id", "name", "label", "state"];
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
@@ -177,21 +187,16 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     } else {
         States::default()
     };
-    let is_selected = |it: &v1::Secret| {
-        !it.name.starts_with(CONFIG)
-            && !it.name.starts_with(SOURCE)
-            && filters.any("state", |wanted| states.state(it, time::now_ms()).word() == wanted)
-            && filters.named(&it.id, &it.name, &it.labels)
-    };
+
     let name_parts = filters.values("name").map(str::to_owned).collect();
     let mut pages = Pages::new(v1::ListRequest { kind: Kind::Secret.into(), name_parts, ..Default::default() });
     let mut printed = PrintedPages::default();
     let capabilities = session.target.capabilities();
     while let Some(page) = pages.next(session).await? {
         let mut secrets: Vec<v1::Secret> = page.objects.into_iter().filter_map(v1::Secret::of).collect();
-        secrets.retain(is_selected);
+        secrets.retain(|secret| is_listed(secret, &filters, &states));
         printed.is_last = page.next.is_empty();
-        // Several pages are in alphabetical order.
+        // A list with several pages keeps the manager's alphabetical order, so that it is consistent across pages.
         if printed.is_whole() {
             secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
         }
@@ -201,6 +206,14 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     Ok(())
 }
 
+/// Whether `secret ls` shows this secret. Configs and sources are stored as secrets too, but have their own lists.
+fn is_listed(secret: &v1::Secret, filters: &Filters, states: &States) -> bool {
+    !secret.name.starts_with(CONFIG)
+        && !secret.name.starts_with(SOURCE)
+        && filters.any("state", |state| states.state(secret, time::now_ms()).word() == state)
+        && filters.named(&secret.id, &secret.name, &secret.labels)
+}
+
 fn list_json(secret: &v1::Secret) -> Value {
     object!(secret =>
         id, name,
@@ -208,7 +221,7 @@ fn list_json(secret: &v1::Secret) -> Value {
         versions: secret.versions.len(),
         state: state(secret),
         labels, max_age_ms, template_driver, driver,
-        rotates: policy::rotates(secret),
+        rotates: policy::schedule_text(secret),
         schedule_error, rotate_hours,
         next_rotation: time::rfc3339(secret.due_at_ms),
         ends: time::rfc3339(ends_at_ms(secret).unwrap_or(0)),
@@ -218,7 +231,7 @@ fn list_json(secret: &v1::Secret) -> Value {
 }
 
 fn list_table(secrets: &[v1::Secret], capabilities: Capabilities, now_ms: i64) -> Table {
-    let no_end = if capabilities.has_expiry_dates { "" } else { "unknown" };
+    let no_expiry = if capabilities.has_expiry_dates { "" } else { "unknown" };
     Table::with_rows(secrets)
         .column("ID", |secret| &secret.id)
         .column("NAME", |secret| &secret.name)
@@ -227,10 +240,10 @@ fn list_table(secrets: &[v1::Secret], capabilities: Capabilities, now_ms: i64) -
         .column("DRIVER", |secret| if secret.driver.is_empty() { &secret.template_driver } else { &secret.driver })
         .column("CREATED", |secret| time::ago(secret.created_at_ms, now_ms))
         .column("UPDATED", |secret| time::ago(secret.updated_at_ms, now_ms))
-        .column("ROTATES", policy::rotates_with_interval)
+        .column("ROTATES", policy::schedule_text_with_interval)
         .column("EXPIRES", |secret| match ends_at_ms(secret) {
             Some(at_ms) => wardroom_view::time::relative(now_ms, at_ms),
-            None => no_end.to_owned(),
+            None => no_expiry.to_owned(),
         })
         .build()
 }
@@ -238,7 +251,10 @@ fn list_table(secrets: &[v1::Secret], capabilities: Capabilities, now_ms: i64) -
 /// The state of the current version, or of the newest one if none is current.
 fn state(secret: &v1::Secret) -> &'static str {
     let version = secret.current_version().or(secret.versions.last());
-    version.map_or("empty", |version| version.state().word())
+    match version {
+        Some(version) => version.state().word(),
+        None => "empty",
+    }
 }
 
 /// Returns the secret that the reference names. A version's name is refused, so that a typing error does not change or
@@ -249,24 +265,23 @@ pub async fn whole_secret(reference: &str, session: &Session) -> Result<v1::Secr
     Ok(secret)
 }
 
-/// What an answer calls the secret that the reference has selected.
-pub fn shown<'a>(reference: &'a str, secret: &'a v1::Secret) -> &'a str {
+/// Returns the name to print for a secret: the reference that the user has typed, unless that is a prefix of the id.
+pub fn display_name<'a>(reference: &'a str, secret: &'a v1::Secret) -> &'a str {
     SelectedObject { noun: "secret", reference, id: &secret.id, name: &secret.name }.shown()
 }
 
+/// Fails if the reference is the name of one of the secret's versions, such as `db_v2`, and not of the secret itself.
 fn refuse_version_name(reference: &str, secret: &v1::Secret) -> Result<(), Report> {
-    let is_secret = secret.name.eq_ignore_ascii_case(reference) || secret.id.starts_with(reference);
-    let version = secret.versions.iter().find(|version| version.name.eq_ignore_ascii_case(reference));
-    match version {
-        Some(version) if !is_secret => {
-            let name = &secret.name;
-            let number = version.number;
-            Err(Report::failure(format!("{reference} is version {number} of secret {name}, not a secret")).hint(
-                format!("use {name} for all versions, or `wardroom secret revoke {name}@{number}` for this version"),
-            ))
-        }
-        _ => Ok(()),
+    if secret.name.eq_ignore_ascii_case(reference) || secret.id.starts_with(reference) {
+        return Ok(());
     }
+    let Some(version) = secret.versions.iter().find(|version| version.name.eq_ignore_ascii_case(reference)) else {
+        return Ok(());
+    };
+    let name = &secret.name;
+    let number = version.number;
+    Err(Report::failure(format!("{reference} is version {number} of secret {name}, not a secret"))
+        .hint(format!("use {name} for all versions, or `wardroom secret revoke {name}@{number}` for this version")))
 }
 
 pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Report> {
@@ -286,28 +301,33 @@ pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Repo
         .column("ID", |version| &version.id)
         .build();
     session.output.table(&table)?;
+    print_version_notes(&secret, now, &session.output);
+    Ok(())
+}
+
+/// Prints the lines below the table of versions: repeated values, the secret's policy, and its problems.
+fn print_version_notes(secret: &v1::Secret, now_ms: i64, output: &Output) {
     for version in secret.versions.iter().filter(|version| version.same_as != 0) {
-        session.output.info(&format!("v{} has the same value as v{}", version.number, version.same_as));
+        output.info(&format!("v{} has the same value as v{}", version.number, version.same_as));
     }
     if secret.keep_ms > 0 {
         let keep = duration::text(secret.keep_ms);
-        session.output.info(&format!("retention: old versions are destroyed after {keep}"));
+        output.info(&format!("retention: old versions are destroyed after {keep}"));
     }
     if !secret.schedule_error.is_empty() {
-        let ago = time::ago(secret.schedule_error_at_ms, now).to_lowercase();
-        session.output.info(&format!("the scheduled rotation did not start ({ago}): {}", secret.schedule_error));
+        let ago = time::ago(secret.schedule_error_at_ms, now_ms).to_lowercase();
+        output.info(&format!("the scheduled rotation did not start ({ago}): {}", secret.schedule_error));
     }
     if !secret.rotate_hours.is_empty() {
-        session.output.info(&format!("rotation hours: {}", secret.rotate_hours));
+        output.info(&format!("rotation hours: {}", secret.rotate_hours));
     }
-    for credential in wardroom_view::credentials::unfinished(&secret) {
-        session.output.info(&wardroom_view::credentials::problem(&credential));
+    for credential in wardroom_view::credentials::unfinished(secret) {
+        output.info(&wardroom_view::credentials::problem(&credential));
     }
     if secret.lease_ms > 0 {
         let lease = duration::text(secret.lease_ms);
-        session.output.info(&format!("lease: a disconnected worker erases the secret after {lease}"));
+        output.info(&format!("lease: a disconnected worker erases the secret after {lease}"));
     }
-    Ok(())
 }
 
 fn version_json(version: &v1::Version) -> Value {
@@ -326,19 +346,20 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     let (secret, file_records) = match session.look_up::<v1::Secret>(reference).await {
         Ok(secret) => {
             let request = v1::ListRequest { secret: secret.id.clone(), ..Default::default() };
-            (secret, session.list(request).await?.1)
+            let (_, file_records) = session.list(request).await?;
+            (secret, file_records)
         }
-        Err(missing) if missing.exit == Exit::NotFound => {
-            held_after_removal(reference, session).await?.ok_or(missing)?
+        Err(not_found) if not_found.exit == Exit::NotFound => {
+            copies_of_removed_secret(reference, session).await?.ok_or(not_found)?
         }
         Err(report) => return Err(report),
     };
-    let mut nodes = session.view(&[Kind::Cluster, Kind::Node]).await?;
-    nodes.secrets.insert(secret.id.clone(), secret.clone());
-    for machine in Copies::of(&nodes, &secret.id, 0).machines {
+    let mut view = session.view(&[Kind::Cluster, Kind::Node]).await?;
+    view.secrets.insert(secret.id.clone(), secret.clone());
+
+    for machine in Copies::of(&view, &secret.id, 0).machines {
         session.output.warn(&format!("the secret may also be in {}", machine.place));
     }
-    let rows = holders::sorted(file_records, &nodes);
     let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));
     let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();
     if !secret.driver.is_empty() {
@@ -346,21 +367,25 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     } else if session.target.capabilities().backend == Backend::DockerSwarm && !stored.is_empty() {
         session.output.note(&format!("Docker stores {} on every manager", stored.join(", ")));
     }
+
+    let rows = holders::sorted(file_records, &view);
     if session.output.is_json() {
-        return session.output.json(&holders::json(&secret, &rows, &nodes));
+        return session.output.json(&holders::json(&secret, &rows, &view));
     }
-    session.output.table(&holders::table(&rows, &nodes, time::now_ms()))
+    session.output.table(&holders::table(&rows, &view, time::now_ms()))
 }
 
-/// The copies of a removed secret with this name whose erasure is not confirmed. `None` if there are none.
-async fn held_after_removal(
+/// Finds the copies of a removed secret whose erasure is not confirmed. Returns them with a placeholder for the secret,
+/// which has only a name, or `None` if there are no such copies.
+async fn copies_of_removed_secret(
     name: &str,
     session: &Session,
 ) -> Result<Option<(v1::Secret, Vec<v1::FileRecord>)>, Report> {
-    let mut file_records: Vec<v1::FileRecord> = session.list(v1::ListRequest::default()).await?.1;
+    let (_, mut file_records): (_, Vec<v1::FileRecord>) = session.list(v1::ListRequest::default()).await?;
     file_records.retain(|file_record| file_record.secret_name.eq_ignore_ascii_case(name));
-    let secret = file_records.first().map(|first| v1::Secret { name: first.secret_name.clone(), ..Default::default() });
-    Ok(secret.map(|secret| (secret, file_records)))
+    let Some(first) = file_records.first() else { return Ok(None) };
+    let secret = v1::Secret { name: first.secret_name.clone(), ..Default::default() };
+    Ok(Some((secret, file_records)))
 }
 
 #[cfg(test)]

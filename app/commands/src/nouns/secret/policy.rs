@@ -17,7 +17,8 @@ use wardroom_view::secrets::version_names;
 
 use super::create::RotationSchedule;
 use super::requests::update_request;
-use super::{check_can_expire, check_can_retire, holders, note_past, whole_secret};
+use super::{check_expiry_supported, check_retire_hook_supported, check_rotate_hours_supported};
+use super::{note_if_expired, whole_secret};
 use crate::nouns::secret::requests::prune_request;
 use crate::output::Ask;
 use crate::output::Plan;
@@ -77,34 +78,38 @@ pub struct SecretPrune {
     pub references: Vec<String>,
 }
 
-/// The schedule in short: `90d by hook vault`, `at most 90d`, or nothing.
-pub fn rotates(secret: &v1::Secret) -> String {
-    let age = days(secret.max_age_ms);
-    let source = secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref());
+/// Summarizes how a secret is rotated, for example `90d, hook vault` or `90d, manual`. The text is empty if the secret
+/// has neither a schedule nor a maximum age.
+pub fn schedule_text(secret: &v1::Secret) -> String {
+    let age = duration_text(secret.max_age_ms);
     let hours = if secret.rotate_hours.is_empty() { String::new() } else { format!(", {}", secret.rotate_hours) };
-    let end = if secret.schedule_error.is_empty() { hours } else { format!("{hours}, failed") };
-    match source {
-        Some(schedule::Source::Generate(characters)) => format!("{age}, {characters} generated{end}"),
-        Some(schedule::Source::Hook(name)) => format!("{age}, hook {name}{end}"),
-        Some(schedule::Source::Follow(follow)) => format!("from {}{end}", follow.from),
+    let suffix = if secret.schedule_error.is_empty() { hours } else { format!("{hours}, failed") };
+    match schedule_source(secret) {
+        Some(schedule::Source::Generate(characters)) => format!("{age}, {characters} generated{suffix}"),
+        Some(schedule::Source::Hook(name)) => format!("{age}, hook {name}{suffix}"),
+        Some(schedule::Source::Follow(follow)) => format!("from {}{suffix}", follow.from),
         None if secret.max_age_ms == 0 => String::new(),
         None => format!("{age}, manual"),
     }
 }
 
-/// The same as [`rotates`] for a stored secret, with the interval at which a database or a CA issues a new value. The
-/// managers do not poll such a source.
-pub fn rotates_with_interval(secret: &v1::Secret) -> String {
-    match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
+/// Like [`schedule_text`], but also shows the maximum age of a secret whose source is a database or a CA. The managers
+/// do not poll such a source; they request a new value when the current one reaches that age.
+pub fn schedule_text_with_interval(secret: &v1::Secret) -> String {
+    match schedule_source(secret) {
         Some(schedule::Source::Follow(follow)) if follow.every_ms == 0 && secret.max_age_ms > 0 => {
-            format!("{}, {}", days(secret.max_age_ms), rotates(secret))
+            format!("{}, {}", duration_text(secret.max_age_ms), schedule_text(secret))
         }
-        _ => rotates(secret),
+        _ => schedule_text(secret),
     }
 }
 
-/// `90d`, or Docker's format for durations that are not whole days.
-fn days(milliseconds: u64) -> String {
+fn schedule_source(secret: &v1::Secret) -> Option<&schedule::Source> {
+    secret.schedule.as_ref()?.source.as_ref()
+}
+
+/// Formats whole days as `90d`, and other durations as Docker does.
+fn duration_text(milliseconds: u64) -> String {
     const DAY_MS: u64 = 86_400_000;
     match (milliseconds / DAY_MS, milliseconds % DAY_MS) {
         (days, 0) if days > 0 => format!("{days}d"),
@@ -112,11 +117,16 @@ fn days(milliseconds: u64) -> String {
     }
 }
 
+/// Formats a limit for which 0 means that there is none.
+fn limit_text(milliseconds: u64) -> String {
+    if milliseconds == 0 { "none".to_owned() } else { duration_text(milliseconds) }
+}
+
 pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Report> {
     session.check_confirmable()?;
     let mut request = prune_request(prune);
     let name = match prune.references.as_slice() {
-        [one] => one.as_str(),
+        [reference] => reference.as_str(),
         _ => "all",
     };
     let which = if prune.references.is_empty() { "all secrets".to_owned() } else { prune.references.join(", ") };
@@ -126,19 +136,21 @@ pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Rep
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
-    let before = match prune.references.as_slice() {
-        [one] => session.find::<v1::Secret>(one).await.ok(),
+
+    let only_secret = match prune.references.as_slice() {
+        [reference] => session.find::<v1::Secret>(reference).await.ok(),
         _ => None,
     };
-    let done = session.call_about(request, Kind::Secret, name).await?;
-    session.output.done(pruned(&done.destroyed, before.as_ref()));
+    let answer = session.call_about(request, Kind::Secret, name).await?;
+
+    session.output.done(prune_summary(&answer.destroyed, only_secret.as_ref()));
     if session.output.is_json() {
-        return session.output.json(&json!({ "destroyed": done.destroyed, "index": done.index }));
+        return session.output.json(&json!({ "destroyed": answer.destroyed, "index": answer.index }));
     }
-    for version in &done.destroyed {
+    for version in &answer.destroyed {
         session.output.line(version)?;
     }
-    if done.destroyed.is_empty() {
+    if answer.destroyed.is_empty() {
         session.output.note(
             "no version can be deleted: each one is current, kept for rollback or still in use; --plan \
              shows the reasons",
@@ -147,40 +159,43 @@ pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Rep
     Ok(())
 }
 
-/// `db: v1 destroyed, v2 in use`. `destroyed` has the names of versions, and that of a first one is the secret's.
-fn pruned(destroyed: &[String], only: Option<&v1::Secret>) -> String {
-    match only {
-        _ if destroyed.is_empty() => "no version was destroyed".to_owned(),
-        Some(secret) => {
-            let gone = secret.versions.iter().filter(|version| destroyed.contains(&version.name));
-            let gone = wardroom_view::secrets::version_names(gone.map(|version| version.number));
-            let current = if secret.current == 0 { String::new() } else { format!(", v{} in use", secret.current) };
-            format!("{}: {gone} destroyed{current}", secret.name)
-        }
-        None => format!("{} destroyed", count(destroyed.len(), "old version")),
+/// Summarizes the result of `secret prune`, given the names of the destroyed versions. If only one secret was pruned,
+/// the summary lists its versions, as in `db: v1 destroyed, v2 in use`.
+fn prune_summary(destroyed: &[String], only_secret: Option<&v1::Secret>) -> String {
+    if destroyed.is_empty() {
+        return "no version was destroyed".to_owned();
     }
+    let Some(secret) = only_secret else {
+        return format!("{} destroyed", count(destroyed.len(), "old version"));
+    };
+    let versions = secret.versions.iter().filter(|version| destroyed.contains(&version.name));
+    let versions = version_names(versions.map(|version| version.number));
+    let current = if secret.current == 0 { String::new() } else { format!(", v{} in use", secret.current) };
+    format!("{}: {versions} destroyed{current}", secret.name)
 }
 
 /// Lists the settings that the request changes.
 fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     let mut plan = Plan::new(format!("Edit {}", secret.name), "save it", &secret.name);
-    let span = |ms: u64| if ms == 0 { "none".to_owned() } else { days(ms) };
-    let spans = [
+    let limits = [
         ("maximum age", secret.max_age_ms, request.max_age_ms),
         ("lease", secret.lease_ms, request.lease_ms),
         ("age limit of old versions", secret.keep_ms, request.keep_ms),
     ];
-    for (setting, before, after) in spans {
+    for (setting, before, after) in limits {
         if let Some(after) = after {
-            plan.step(PlanAction::Swap, setting, format!("{} (was {})", span(after), span(before)));
+            plan.step(PlanAction::Swap, setting, format!("{} (was {})", limit_text(after), limit_text(before)));
         }
     }
     if let Some(keep) = request.keep_versions {
         plan.step(PlanAction::Swap, "old versions", format!("{keep} kept (was {})", secret.keep_versions));
     }
-    if request.keep_versions.is_some_and(|keep| keep < secret.keep_versions) || request.keep_ms > Some(0) {
+    let keeps_fewer_versions = request.keep_versions.is_some_and(|keep| keep < secret.keep_versions);
+    let sets_age_limit = request.keep_ms.is_some_and(|keep_ms| keep_ms > 0);
+    if keeps_fewer_versions || sets_age_limit {
         plan.warn("old versions beyond the new limit are destroyed");
     }
+
     match request.ends_at_ms {
         None => {}
         Some(at_ms) if at_ms > 0 => plan.step(PlanAction::Swap, "expiry date", wardroom_view::time::date(at_ms)),
@@ -189,7 +204,7 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     if request.schedule.is_some() || request.schedule_off {
         let max_age_ms = request.max_age_ms.unwrap_or(secret.max_age_ms);
         let after = v1::Secret { schedule: request.schedule.clone(), max_age_ms, ..v1::Secret::default() };
-        let rotation = if request.schedule_off { "off".to_owned() } else { rotates(&after) };
+        let rotation = if request.schedule_off { "off".to_owned() } else { schedule_text(&after) };
         plan.step(PlanAction::Swap, "automatic rotation", rotation);
     }
     match request.retire_hook.as_deref() {
@@ -200,9 +215,10 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     if let Some(hours) = &request.rotate_hours {
         plan.step(PlanAction::Swap, "rotation hours", wardroom_view::alerts::or_any(hours));
     }
-    for text in warnings(secret, request) {
+    for text in update_warnings(secret, request) {
         plan.warn(text);
     }
+
     for (key, value) in &request.label_add {
         plan.step(PlanAction::Swap, format!("label {key}"), value);
     }
@@ -213,48 +229,60 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     plan
 }
 
-/// Names the old values that stay valid without their retire hook, and a schedule that can never run.
-fn warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Vec<String> {
+/// Warns about old keys that stay valid because the update removes their retire hook, and about a schedule that will
+/// not work after the update.
+fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Vec<String> {
     let name = &secret.name;
     let mut warnings = Vec::new();
-    let mut keys = credentials::unfinished(secret);
-    keys.retain(|credential| credentials::is_key(credential) && !credentials::is_current_again(credential));
-    if let (Some(""), Some(first)) = (request.retire_hook.as_deref(), keys.first()) {
-        let versions = version_names(keys.iter().map(|key| key.version));
-        warnings
-            .push(format!("hook {} will not retire {name} {versions}: revoke it at the provider yourself", first.hook));
+
+    let removes_hook = request.retire_hook.as_deref() == Some("");
+    let mut old_keys = credentials::unfinished(secret);
+    old_keys.retain(|credential| credentials::is_key(credential) && !credentials::is_current_again(credential));
+    if removes_hook && let Some(first) = old_keys.first() {
+        let hook = &first.hook;
+        let versions = version_names(old_keys.iter().map(|key| key.version));
+        warnings.push(format!("hook {hook} will not retire {name} {versions}: revoke it at the provider yourself"));
     }
-    if request.max_age_ms == Some(0) && secret.due_at_ms > 0 && !request.schedule_off && request.schedule.is_none() {
-        warnings
-            .push(format!("without a maximum age, {name} is never rotated automatically, even if its value expires"));
+
+    let removes_max_age = request.max_age_ms == Some(0);
+    let keeps_schedule = secret.due_at_ms > 0 && !request.schedule_off && request.schedule.is_none();
+    if removes_max_age && keeps_schedule {
+        let text = format!("without a maximum age, {name} is never rotated automatically, even if its value expires");
+        warnings.push(text);
     }
-    if request.schedule.is_some() || request.max_age_ms > Some(0) {
-        warnings.extend(super::name_warning(name));
+
+    let plans_rotations = request.schedule.is_some() || request.max_age_ms.is_some_and(|max_age_ms| max_age_ms > 0);
+    if plans_rotations && let Some(text) = super::long_name_warning(name) {
+        warnings.push(text);
     }
     warnings
 }
 
 pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
-    check_can_expire(update.expires, session).await?;
-    check_can_retire(update.retire_hook.is_some(), session).await?;
-    super::check_has_hours(update.next.rotate_hours.as_deref(), session).await?;
+    check_expiry_supported(update.expires, session).await?;
+    check_retire_hook_supported(update.retire_hook.is_some(), session).await?;
+    check_rotate_hours_supported(update.next.rotate_hours.as_deref(), session).await?;
     let message = update_request(update)?;
     let secret = whole_secret(&update.reference, session).await?;
     if !session.approve(Ask::Never, Calls::of(&message), async { Ok(update_plan(&secret, &message)) }).await? {
         return Ok(());
     }
-    let warnings = warnings(&secret, &message);
+
+    let warnings = update_warnings(&secret, &message);
     let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
     for text in warnings {
         session.output.warn(&text);
     }
     session.output.done(format!("updated the settings of {}", secret.name));
-    note_past(update.expires, &session.output);
-    for (what, span) in
-        [("maximum age", update.max_age), ("old versions are kept for", update.keep_for), ("lease", update.lease)]
-    {
-        if let Some(span) = span.filter(|span| !span.is_zero()) {
-            session.output.info(&format!("{what}: {}", days(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))));
+    note_if_expired(update.expires, &session.output);
+    let limits =
+        [("maximum age", update.max_age), ("old versions are kept for", update.keep_for), ("lease", update.lease)];
+    for (label, limit) in limits {
+        if let Some(limit) = limit
+            && !limit.is_zero()
+        {
+            let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
+            session.output.info(&format!("{label}: {}", duration_text(limit_ms)));
         }
     }
     if update.lease.is_some() {
@@ -263,14 +291,15 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
     session.output.line_or_json(&update.reference, &json!({ "id": answer.id, "index": answer.index }))
 }
 
-/// A worker that is down keeps its files under the lease that it knows.
+/// Warns that a new lease does not apply to the workers that are down, because they know only the previous lease.
 async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
     let view = session.view(&[Kind::Node, Kind::FileRecord]).await?;
-    let is_down = |file: &&v1::FileRecord| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down);
-    let places = holders::places(Copies::of(&view, secret_id, 0).awaited.into_iter().filter(is_down), &view);
-    if !places.is_empty() {
-        let places = copies::list(&places);
-        session.output.warn(&format!("the new lease does not apply to {places} until the node is back online"));
+    let mut files = Copies::of(&view, secret_id, 0).awaited;
+    files.retain(|file| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down));
+    let locations = copies::places(&view, files);
+    if !locations.is_empty() {
+        let locations = copies::list(&locations);
+        session.output.warn(&format!("the new lease does not apply to {locations} until the node is back online"));
     }
     Ok(())
 }
@@ -285,26 +314,26 @@ mod tests {
     #[test]
     fn a_rotation_schedule_is_described_in_short() {
         let mut secret = v1::Secret::default();
-        assert_eq!(rotates(&secret), "");
+        assert_eq!(schedule_text(&secret), "");
         secret.max_age_ms = 90 * 86_400_000;
-        assert_eq!(rotates(&secret), "90d, manual");
-        let made_by = RotationSchedule { rotate_hook: Some("vault".to_owned()), ..RotationSchedule::default() };
-        secret.schedule = schedule(&made_by);
+        assert_eq!(schedule_text(&secret), "90d, manual");
+        let options = RotationSchedule { rotate_hook: Some("vault".to_owned()), ..RotationSchedule::default() };
+        secret.schedule = schedule(&options);
         secret.schedule_error = "hook vault: exit 1".into();
-        assert_eq!(rotates(&secret), "90d, hook vault, failed");
+        assert_eq!(schedule_text(&secret), "90d, hook vault, failed");
         secret.max_age_ms = 3_600_000;
-        let made_by = RotationSchedule { rotate_generate: Some(32), ..RotationSchedule::default() };
-        secret.schedule = schedule(&made_by);
+        let options = RotationSchedule { rotate_generate: Some(32), ..RotationSchedule::default() };
+        secret.schedule = schedule(&options);
         secret.schedule_error.clear();
-        assert_eq!(rotates(&secret), "1h0m0s, 32 generated");
-        let made_by =
+        assert_eq!(schedule_text(&secret), "1h0m0s, 32 generated");
+        let options =
             RotationSchedule { from: Some("vault:kv/app#password".to_owned()), ..RotationSchedule::default() };
-        secret.schedule = schedule(&made_by);
-        assert_eq!(rotates(&secret), "from vault:kv/app#password");
-        for (every_ms, shown) in [(0, "1h0m0s, from source:path"), (300_000, "from source:path")] {
+        secret.schedule = schedule(&options);
+        assert_eq!(schedule_text(&secret), "from vault:kv/app#password");
+        for (every_ms, expected) in [(0, "1h0m0s, from source:path"), (300_000, "from source:path")] {
             let follow = v1::Follow { from: "source:path".to_owned(), every_ms };
             secret.schedule = Some(v1::Schedule { source: Some(schedule::Source::Follow(follow)) });
-            assert_eq!(rotates_with_interval(&secret), shown);
+            assert_eq!(schedule_text_with_interval(&secret), expected);
         }
         assert_eq!(schedule(&RotationSchedule::default()), None);
     }

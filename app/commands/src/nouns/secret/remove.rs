@@ -1,4 +1,4 @@
-//! `wardroom secret rm`: removes secrets that no service uses. Describes what the removal of a secret destroys.
+//! `wardroom secret rm`: removes secrets that no service uses. `config rm` and `stack rm` share the plan of a removal.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, Kind, PlanAction, VersionState};
@@ -27,59 +27,67 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
         if !session.approve(Ask::on_terminal_if(is_generated(&secret)), calls, plan(&secret, session)).await? {
             return Ok(None);
         }
-        let before = services_without_rollback(&session.services().await?, &secret.id);
+
+        let affected_services = services_without_rollback(&session.services().await?, &secret.id);
         let answer = RemovedSecret::remove(secret.clone(), &secret.id, session).await;
         removed.push(session.explained(answer, Kind::Secret, reference).await?);
+
         session.output.done(format!("removed {}", secret.name));
-        // Older managers remove a secret whose key still works.
-        if let Some(text) = working_key(&secret).filter(|_| secret.credentials.is_empty()) {
+        // Older managers do not track credentials, so they remove a secret even if its key still works.
+        if secret.credentials.is_empty()
+            && let Some(text) = working_key(&secret)
+        {
             session.output.warn(&format!("{text}: revoke it at the provider yourself"));
         }
-        if !before.is_empty() {
+        if !affected_services.is_empty() {
             session.output.note(&format!(
                 "these services can no longer be rolled back, because their previous configuration used \
-                     {reference}: {before}"
+                 {reference}: {affected_services}"
             ));
         }
         Ok(Some(secret.id))
     })
     .await;
-    let left = unconfirmed_copies::check_removed(removed, session).await;
-    batch::combine_errors(outcome.err().into_iter().chain(left.err()).collect())
+
+    let leftovers = unconfirmed_copies::check_removed(removed, session).await;
+    let errors = [outcome, leftovers].into_iter().filter_map(Result::err).collect();
+    batch::combine_errors(errors)
 }
 
-/// Whether the value may exist nowhere else.
+/// Whether wardroom has generated the current value, which may therefore exist nowhere else.
 pub fn is_generated(secret: &v1::Secret) -> bool {
     secret.current_version().is_some_and(|version| version.generated)
 }
 
-/// The plan of removing one secret or config.
+/// Plans the removal of one secret or config, with the reasons why it would be refused.
 pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report> {
     let name = shown(&secret.name);
     let mut plan = Plan::new(format!("Remove {name}"), "remove it", name);
     let view = session.view_for_plan(PLAN_KINDS).await?;
     add_to_plan(secret, &view, &mut plan);
+
     let users = remaining_users(secret, &[], &view);
-    if users.is_empty() {
-        let left = Copies::of_secret(&view, secret).all_places(&view);
-        if !left.is_empty() {
-            plan.warn(format!("its erasure is not confirmed: {}", copies::list(&left)));
-        }
-        let mut in_swarm = copies::swarm::users(view.unconfirmed_copies.of(&secret.id));
-        if let Some(user) = in_swarm.find(|user| user.service.tasks > 0 && !user.copy.revoked) {
-            let service = &user.service.name;
-            let command = format!("wardroom secret write-off {}", secret.name);
-            plan.refuse(format!("service {service} on the Docker Swarm still uses {name}: run `{command}` first"));
-        }
-        if let Some(text) = working_key(secret) {
-            plan.refuse(format!(
-                "{text}: run `wardroom secret revoke {name}` first, or keep the key with `wardroom secret update \
-                 --retire-off {name}`"
-            ));
-        }
-    } else {
+    if !users.is_empty() {
         let refusal = PlanRefusal::InUse { name, services: &users.join(", ") };
         plan.refuse(format!("{refusal}: remove it from those services first"));
+        return Ok(plan);
+    }
+
+    let remaining_copies = Copies::of_secret(&view, secret).all_places(&view);
+    if !remaining_copies.is_empty() {
+        plan.warn(format!("its erasure is not confirmed: {}", copies::list(&remaining_copies)));
+    }
+    let mut swarm_users = copies::swarm::users(view.unconfirmed_copies.of(&secret.id));
+    if let Some(user) = swarm_users.find(|user| user.service.tasks > 0 && !user.copy.revoked) {
+        let service = &user.service.name;
+        let command = format!("wardroom secret write-off {}", secret.name);
+        plan.refuse(format!("service {service} on the Docker Swarm still uses {name}: run `{command}` first"));
+    }
+    if let Some(text) = working_key(secret) {
+        plan.refuse(format!(
+            "{text}: run `wardroom secret revoke {name}` first, or keep the key with `wardroom secret update \
+             --retire-off {name}`"
+        ));
     }
     Ok(plan)
 }
@@ -88,7 +96,7 @@ fn is_config(secret: &v1::Secret) -> bool {
     secret.name.starts_with(CONFIG)
 }
 
-/// Adds the destruction of a secret or config.
+/// Adds the steps that destroy a secret or config to the plan.
 pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
     let name = shown(&secret.name);
     let stored = secret.versions.iter().filter(|version| version.state() != VersionState::Destroyed);
@@ -105,30 +113,48 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
         format!("a secret, {versions}{origin}; {backup}")
     };
     plan.step(PlanAction::Destroy, name, detail);
-    if secret.credentials.iter().any(|it| !credentials::is_key(it) && credentials::is_open(it)) {
+
+    let has_open_account = secret
+        .credentials
+        .iter()
+        .any(|credential| !credentials::is_key(credential) && credentials::is_open(credential));
+    if has_open_account {
         plan.step(PlanAction::Cut, format!("accounts of {name}"), "are disabled, and their sessions are ended");
     }
 }
 
-/// Names a key of the secret that its retire hook has not revoked.
+/// Returns a message if the secret has a key that its retire hook has not revoked yet.
+// RENAME: unretired_key_message
 pub fn working_key(secret: &v1::Secret) -> Option<String> {
     let hook = secret.retire_hook.as_ref()?;
-    let mut keys = credentials::of(secret).into_iter().filter(|it| credentials::is_key(it) && credentials::is_open(it));
-    let version = keys.next_back().map_or(secret.current, |key| key.version);
-    (version > 0).then(|| format!("hook {} has not retired {} v{version}", hook.name, secret.name))
+    let last_open_key = credentials::of(secret)
+        .into_iter()
+        .rfind(|credential| credentials::is_key(credential) && credentials::is_open(credential));
+    let version = match last_open_key {
+        Some(key) => key.version,
+        None => secret.current,
+    };
+    if version == 0 {
+        return None;
+    }
+    Some(format!("hook {} has not retired {} v{version}", hook.name, secret.name))
 }
 
-/// The services that use the secret and are not `removed_too`. They prevent its removal.
+/// Returns the names of the services that prevent the secret's removal: all that use it, except those in `removed_too`.
 pub fn remaining_users<'a>(secret: &'a v1::Secret, removed_too: &[v1::Service], view: &'a ClusterView) -> Vec<&'a str> {
-    let stays = |service: &&v1::Service| removed_too.iter().all(|removed| removed.id != service.id);
-    view.services_granted(&secret.id).filter(stays).map(service_name).collect()
+    view.services_granted(&secret.id)
+        .filter(|service| removed_too.iter().all(|removed| removed.id != service.id))
+        .map(service_name)
+        .collect()
 }
 
-/// The services whose previous spec uses the secret. They cannot be rolled back once the secret is removed.
+/// Lists the services whose previous spec uses the secret. They cannot be rolled back once the secret is removed.
 fn services_without_rollback(services: &[v1::Service], secret_id: &str) -> String {
-    let names = services.iter().filter_map(|service| {
-        let before = service.previous_spec.as_ref()?;
-        before.grants_secret(secret_id).then_some(before.name.as_str())
-    });
-    names.collect::<Vec<_>>().join(", ")
+    let names: Vec<&str> = services
+        .iter()
+        .filter_map(|service| service.previous_spec.as_ref())
+        .filter(|previous_spec| previous_spec.grants_secret(secret_id))
+        .map(|previous_spec| previous_spec.name.as_str())
+        .collect();
+    names.join(", ")
 }

@@ -16,7 +16,7 @@ use crate::nouns::secret::rotate::SecretRotate;
 use crate::nouns::secret::unconfirmed_copies::SecretWriteOff;
 use crate::time::End;
 
-/// The request without the value.
+/// Builds the request for `secret create`. The caller adds the value.
 pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, Report> {
     let labels = labels::parse(&create.labels)?;
     let schedule = schedule(&RotationSchedule { from: source_path(create), ..create.next.clone() });
@@ -33,18 +33,25 @@ pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, 
         schedule,
         ends_at_ms: create.expires.map_or(0, End::at_ms),
         retire_hook: create.retire_hook.clone().unwrap_or_default(),
-        rotate_hours: hours(&create.next).unwrap_or_default(),
+        rotate_hours: rotate_hours(&create.next).unwrap_or_default(),
     })
 }
 
-/// The path at the source. With `--trim`, the managers trim each value that they read.
+/// Returns the path from `--from`. With `--trim`, it gets a suffix that tells the managers to trim each value.
 pub fn source_path(create: &SecretCreate) -> Option<String> {
-    let end = if create.source.trim { TRIMMED } else { "" };
-    create.next.from.as_ref().map(|from| format!("{from}{end}"))
+    let from = create.next.from.as_ref()?;
+    let suffix = if create.source.trim { TRIMMED } else { "" };
+    Some(format!("{from}{suffix}"))
 }
 
-/// The request for the given options. Omitted options change nothing.
+/// Builds the request for `secret update`. Omitted options change nothing, but at least one option is required.
 pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, Report> {
+    let retire_hook = match &update.retire_hook {
+        Some(name) => Some(name.clone()),
+        // An empty name removes the hook.
+        None if update.retire_off => Some(String::new()),
+        None => None,
+    };
     let request = v1::UpdateSecretRequest {
         reference: update.reference.clone(),
         label_add: labels::parse(&update.label_add)?,
@@ -56,9 +63,10 @@ pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, 
         schedule: schedule(&update.next),
         schedule_off: update.rotate_off,
         ends_at_ms: update.expires.map(End::at_ms),
-        retire_hook: update.retire_hook.clone().or_else(|| update.retire_off.then(String::new)),
-        rotate_hours: hours(&update.next),
+        retire_hook,
+        rotate_hours: rotate_hours(&update.next),
     };
+
     let unchanged = v1::UpdateSecretRequest { reference: update.reference.clone(), ..Default::default() };
     if request == unchanged {
         return Err(Report::usage("nothing to change").hint(
@@ -70,23 +78,23 @@ pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, 
     Ok(request)
 }
 
-/// Empty for any time.
-fn hours(schedule: &RotationSchedule) -> Option<String> {
+/// Returns `--rotate-hours` in the form that the API expects, where an empty text means any time.
+fn rotate_hours(schedule: &RotationSchedule) -> Option<String> {
     let hours = schedule.rotate_hours.as_deref()?;
     Some(if hours == wardroom_view::alerts::ANY { String::new() } else { hours.to_owned() })
 }
 
-/// The schedule from the options. The parser accepts only one of them.
-pub fn schedule(made_by: &RotationSchedule) -> Option<v1::Schedule> {
-    let generate = made_by.rotate_generate.map(schedule::Source::Generate);
-    let hook = || made_by.rotate_hook.clone().map(schedule::Source::Hook);
-    let follow = |from: &String| {
-        schedule::Source::Follow(v1::Follow {
-            from: from.clone(),
-            every_ms: made_by.check_every.map_or(0, duration::millis),
-        })
+/// Builds the schedule from `--rotate-generate`, `--rotate-hook` or `--from`. The parser accepts only one of them.
+pub fn schedule(options: &RotationSchedule) -> Option<v1::Schedule> {
+    let source = if let Some(length) = options.rotate_generate {
+        schedule::Source::Generate(length)
+    } else if let Some(hook) = &options.rotate_hook {
+        schedule::Source::Hook(hook.clone())
+    } else {
+        let from = options.from.clone()?;
+        let every_ms = options.check_every.map_or(0, duration::millis);
+        schedule::Source::Follow(v1::Follow { from, every_ms })
     };
-    let source = generate.or_else(hook).or_else(|| made_by.from.as_ref().map(follow))?;
     Some(v1::Schedule { source: Some(source) })
 }
 
@@ -99,7 +107,7 @@ pub fn prune_request(prune: &SecretPrune) -> v1::PruneVersionsRequest {
     }
 }
 
-/// The request without the value.
+/// Builds the request for `secret rotate`. The caller adds the value.
 pub fn rotate_request(arguments: &SecretRotate) -> v1::RotateSecretRequest {
     v1::RotateSecretRequest {
         reference: arguments.name.clone(),
@@ -109,30 +117,35 @@ pub fn rotate_request(arguments: &SecretRotate) -> v1::RotateSecretRequest {
     }
 }
 
-/// The version to which a rollback returns. The managers check one that is named.
-pub fn rollback_version(secret: &v1::Secret, named: Option<u32>) -> Result<u32, Report> {
-    let previous = || wardroom_view::secrets::rollback_target(secret).map(|version| version.number);
-    named.or_else(previous).ok_or_else(|| {
-        let hint = match followed(secret) {
-            Some(_) => "rotate it without a value, to get the next one from its source",
-            None => "rotate it with a file that contains the value you want",
-        };
-        Report::new(Exit::Conflict, format!("{} has no earlier value to roll back to", secret.name)).hint(hint)
-    })
+/// Returns the version to roll back to: the `requested` one, which the managers will check, or else the previous one.
+pub fn rollback_version(secret: &v1::Secret, requested: Option<u32>) -> Result<u32, Report> {
+    if let Some(number) = requested {
+        return Ok(number);
+    }
+    if let Some(previous) = wardroom_view::secrets::rollback_target(secret) {
+        return Ok(previous.number);
+    }
+    let hint = match followed(secret) {
+        Some(_) => "rotate it without a value, to get the next one from its source",
+        None => "rotate it with a file that contains the value you want",
+    };
+    Err(Report::new(Exit::Conflict, format!("{} has no earlier value to roll back to", secret.name)).hint(hint))
 }
 
-/// The version that `NAME@N` names. Without a number it is the current one, or the last that was current.
+/// Finds the version for `secret exposure NAME@N`. The number 0 selects the current version, or the newest version if
+/// none is current.
 pub fn exposed_version(secret: &v1::Secret, number: u32) -> Result<&v1::Version, Report> {
-    let found = if number == 0 { secret.current_version().or(secret.versions.last()) } else { secret.version(number) };
-    found.ok_or_else(|| no_version(secret, number))
+    let version =
+        if number == 0 { secret.current_version().or(secret.versions.last()) } else { secret.version(number) };
+    version.ok_or_else(|| missing_version_error(secret, number))
 }
 
-pub fn no_version(secret: &v1::Secret, number: u32) -> Report {
+pub fn missing_version_error(secret: &v1::Secret, number: u32) -> Report {
     Report::new(Exit::NotFound, format!("{} has no version {number}", secret.name))
         .hint(format!("`wardroom secret versions {}` lists the versions", secret.name))
 }
 
-/// Splits `NAME@N`. Version 0 means all versions.
+/// Splits `NAME@N` into the name and the version number. Without `@N`, the number is 0.
 pub fn split_version(reference: &str) -> Result<(&str, u32), Report> {
     let Some((name, number)) = reference.split_once('@') else {
         return Ok((reference, 0));

@@ -9,7 +9,7 @@ use wardroom_view::copies::{self, Erasure};
 use wardroom_view::exposure::remains::{self, Remainder};
 use wardroom_view::plan_text::Revoked;
 
-use super::exposure::report_erased;
+use super::exposure::report_after_erasure;
 use super::holders;
 use crate::nouns::secret;
 use crate::nouns::secret::requests::split_version;
@@ -34,25 +34,30 @@ pub struct SecretRevoke {
 
 pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), Report> {
     let (name, version) = split_version(&arguments.name)?;
-
     let secret = if version == 0 { secret::whole_secret(name, session).await? } else { session.secret(name).await? };
-    let shown = arguments.name.replacen(name, secret::shown(name, &secret), 1);
+    let display_name = arguments.name.replacen(name, secret::display_name(name, &secret), 1);
     session.check_confirmable()?;
-    let mut request =
-        v1::RevokeSecretRequest { reference: secret.id.clone(), version, shred: arguments.shred, ..Default::default() };
-    // With --detach, the managers wait for the first attempt.
-    request.follows_credentials = !arguments.detach;
+    let mut request = v1::RevokeSecretRequest {
+        reference: secret.id.clone(),
+        version,
+        shred: arguments.shred,
+        // With --detach, this command does not follow the withdrawal of credentials, so the managers wait for the
+        // first attempt before they answer.
+        follows_credentials: !arguments.detach,
+        ..Default::default()
+    };
+
     let verb = if arguments.shred { "revoke and shred it" } else { "revoke it" };
-    let what = if version == 0 { secret.name.clone() } else { format!("{} v{version}", secret.name) };
+    let subject = if version == 0 { secret.name.clone() } else { format!("{} v{version}", secret.name) };
     let caution = if session.target.capabilities().destroys_revoked_values {
         "this cannot be undone: the encrypted value is destroyed immediately"
     } else {
         "services lose access to the secret; Docker stores the value until the secret is removed"
     };
-    let mut plan = Plan::new(format!("Revoke {what}"), verb, &shown).about(Kind::Secret).caution(caution);
+    let mut plan = Plan::new(format!("Revoke {subject}"), verb, &display_name).about(Kind::Secret).caution(caution);
     plan.revoked.push(Revoked { secret_id: secret.id.clone(), version });
     if session.shows_plan(Ask::Always)? && session.target.capabilities().confirms_erasures {
-        let failure = foresee(&mut plan, &secret, version, session).await?;
+        let failure = predict_leftovers(&mut plan, &secret, version, session).await?;
         if session.only_plans() && session.waits(arguments.detach) {
             plan.failure = failure;
         }
@@ -60,11 +65,14 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
+
     let answer = session.call(request).await?;
     if let Some(hook) = &secret.retire_hook
         && session.cluster().await?.format < CREDENTIALS_FORMAT
     {
-        session.output.warn(&format!("hook {} will not retire {what}: revoke it at the provider yourself", hook.name));
+        session
+            .output
+            .warn(&format!("hook {} will not retire {subject}: revoke it at the provider yourself", hook.name));
     }
     let change = Change::Erasure {
         secret_id: secret.id.clone(),
@@ -78,8 +86,9 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
         if arguments.shred {
             document["order"] = answer.order.into();
         }
-        return session.output.line_or_json(&shown, &document);
+        return session.output.line_or_json(&display_name, &document);
     }
+
     let command = format!("wardroom secret holders {}", secret.name);
     let (verdict, ending) = follow::change::wait(&change, answer.index, &command, session).await?;
     ending.with_facts(|facts| print_result(facts, &verdict, &secret, version, &answer, &session.output))?;
@@ -87,8 +96,9 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     verdict.into_result()
 }
 
-/// Adds to the plan what the revocation will leave. Returns the error for what it is known not to erase.
-async fn foresee(
+/// Adds to the plan where the value will remain after the revocation. If it is already known that some copies will not
+/// be erased, returns the error with which the revocation would end.
+async fn predict_leftovers(
     plan: &mut Plan,
     secret: &v1::Secret,
     version: u32,
@@ -97,25 +107,27 @@ async fn foresee(
     let mut evidence = session.take_evidence().await?;
     evidence.view.secrets.insert(secret.id.clone(), secret.clone());
     let view = &evidence.view;
-    plan.remains =
-        remains::of_revocation(view, secret, version, &evidence.records.iter().flatten().collect::<Vec<_>>());
+    let records: Vec<&v1::AuditRecord> = evidence.records.iter().flatten().collect();
+    plan.remains = remains::of_revocation(view, secret, version, &records);
     if let Err(error) = &evidence.records {
         plan.remains.push(Remainder { what: "other backups may contain it".to_owned(), advice: error.message.clone() });
     }
-    let left = Erasure::after_revoke(view, &secret.id, version);
+    let erasure = Erasure::after_revoke(view, &secret.id, version);
     session.keep_evidence(evidence);
+
     let done = format!("{} would be revoked", plan.name);
     let mut reports = Vec::new();
-    if !left.lost.is_empty() {
-        reports.push(leftovers::lost(&done, &plan.name, &left.lost));
+    if !erasure.lost.is_empty() {
+        reports.push(leftovers::lost(&done, &plan.name, &erasure.lost));
     }
-    if !left.stored.is_empty() {
+    if !erasure.stored.is_empty() {
         let done = format!("{done}, but the same value would still be stored in");
-        reports.push(leftovers::stored(&done, &secret.name, &left.stored));
+        reports.push(leftovers::stored(&done, &secret.name, &erasure.stored));
     }
     Ok(crate::batch::combine_errors(reports).err())
 }
 
+/// Prints how far the revocation has got, as text or JSON. `version` is 0 if all versions were revoked.
 fn print_result(
     facts: &Facts<'_>,
     verdict: &Verdict,
@@ -129,6 +141,7 @@ fn print_result(
     let is_complete = view.index >= answer.index && revocation.is_complete(view);
     let history = revocation.history(facts);
     let files = holders::sorted(revocation.files.iter().copied().cloned().collect(), view);
+
     let mut document = json!({
         "secret": secret.name,
         "version": if version == 0 { Value::Null } else { version.into() },
@@ -142,32 +155,36 @@ fn print_result(
         "written_off": history.written_off,
         "was_in_swarm": history.was_in_swarm,
     });
-    report_erased(facts, secret, version, &mut document, output)?;
+    report_after_erasure(facts, secret, version, &mut document, output)?;
     if let Some((order, managers)) = &revocation.shredding {
         document["shred"] = json!({ "order": order, "complete": managers.is_complete(), "managers": managers.json() });
     }
     if output.is_json() {
         return output.json(&document);
     }
+
     if matches!(verdict.state, State::Done) {
         output.line(&verdict.text)?;
     } else if is_complete {
         output.line(&revocation.erased_text(facts))?;
     }
-    // The managers' newest records may still have the value for its retire hook.
+    // Until a retire hook has revoked the value, the managers may still store it for that hook in their newest records.
     let is_withdrawn = wardroom_view::credentials::unfinished_in(view, &secret.id, version).is_empty();
     if let Some((_, managers)) = &revocation.shredding
         && is_withdrawn
     {
-        managers.done().filter_map(unreadable).try_for_each(|line| output.line(&line))?;
+        for line in managers.done().filter_map(shredded_line) {
+            output.line(&line)?;
+        }
     }
     Ok(())
 }
 
-/// When the last record of a manager that could contain the value became unreadable.
-fn unreadable(part: &ManagerProgress) -> Option<String> {
-    let hostname = &part.hostname;
-    match part.stage {
+/// Says since when a manager's old records, which may contain the value, have been unreadable. Returns `None` if the
+/// manager has not finished shredding.
+fn shredded_line(progress: &ManagerProgress) -> Option<String> {
+    let hostname = &progress.hostname;
+    match progress.stage {
         Stage::Done(0) => Some(format!("{hostname}: old records are unreadable")),
         Stage::Done(at_ms) => {
             Some(format!("{hostname}: old records have been unreadable since {}", time::rfc3339(at_ms)))
@@ -182,17 +199,17 @@ mod tests {
 
     use super::*;
 
-    fn part(hostname: &str, stage: Stage) -> ManagerProgress {
+    fn progress(hostname: &str, stage: Stage) -> ManagerProgress {
         ManagerProgress { node_id: hostname.into(), hostname: hostname.into(), stage, keys: None }
     }
 
     #[test]
     fn each_manager_reports_when_its_old_records_became_unreadable() {
         assert_eq!(
-            unreadable(&part("m1", Stage::Done(1_767_323_045_595))).unwrap(),
+            shredded_line(&progress("m1", Stage::Done(1_767_323_045_595))).unwrap(),
             "m1: old records have been unreadable since 2026-01-02T03:04:05.595Z"
         );
-        assert_eq!(unreadable(&part("m1", Stage::Done(0))).unwrap(), "m1: old records are unreadable");
-        assert_eq!(unreadable(&part("m1", Stage::Down)), None);
+        assert_eq!(shredded_line(&progress("m1", Stage::Done(0))).unwrap(), "m1: old records are unreadable");
+        assert_eq!(shredded_line(&progress("m1", Stage::Down)), None);
     }
 }

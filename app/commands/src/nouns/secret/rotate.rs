@@ -10,8 +10,8 @@ use wardroom_spec::config_name::shown;
 use wardroom_view::copies::Erasure;
 use wardroom_view::plan_text::{self, Rotated};
 
-use super::exposure::report_erased;
-use super::note_past;
+use super::exposure::report_after_erasure;
+use super::note_if_expired;
 use super::unconfirmed_copies;
 use crate::arguments::Source;
 use crate::follow;
@@ -62,47 +62,46 @@ fn version_number(text: &str) -> Result<u32, std::num::ParseIntError> {
 }
 
 pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), Report> {
-    // First, because the rotation of a missing secret needs no confirmation.
+    // The lookup comes first, so that a missing secret is reported instead of a missing confirmation.
     let secret = session.secret(&arguments.name).await?;
-    let name = secret::shown(&arguments.name, &secret);
+    let name = secret::display_name(&arguments.name, &secret);
     session.check_confirmable()?;
-    secret::check_can_expire(arguments.expires, session).await?;
-    // The source path to read now, if the secret follows one and the options give no other value.
-    let is_given = arguments.source.file.is_some() || arguments.source.generate.is_some();
-    let followed = followed(&secret).filter(|_| !is_given).map(|follow| follow.from.clone());
-    let is_config = secret.name.starts_with(CONFIG);
-    // Findings print this command without a value, so a person is asked for one.
-    let prompt = Source { file: Some("-".into()), ..Source::default() };
-    let source = if is_given || is_config || !session.input.is_terminal() { &arguments.source } else { &prompt };
-    let mut request = rotate_request(arguments);
-    // The plan has the value, because the managers refuse some. But a source would make a login for it.
-    request.value = match &source.file {
-        _ if followed.is_some() => None,
-        Some(_) if secret::create::is_typed_later(source, session) => None,
-        Some(file) if is_config => Some(config_data::read(file, &session.input, &session.output)?),
-        _ => Some(secret_value::read(source, &session.input, &session.output)?),
+    secret::check_expiry_supported(arguments.expires, session).await?;
+
+    // A secret that follows a source gets its new value from there, unless the options provide one.
+    let source_path = match followed(&secret) {
+        Some(follow) if !provides_value(&arguments.source) => Some(follow.from.clone()),
+        _ => None,
     };
+    let mut request = rotate_request(arguments);
+    // The request for the plan contains the value, because the managers refuse some values. A source's path is added
+    // only after the approval, because reading it could already create new credentials.
+    if source_path.is_none() {
+        request.value = read_new_value(&arguments.source, &secret, session)?;
+    }
     let capabilities = session.target.capabilities();
     if let Some(value) = &request.value
         && !capabilities.has_expiry_dates
     {
         secret_value::note_certificate(value, capabilities, &session.output);
     }
-    note_past(arguments.expires, &session.output);
-    let rotated = Rotated { secrets: vec![secret.id.clone()], erases_old: arguments.erase_old, value_of: None };
-    let plan = Plan::new(format!("Rotate {}", shown(&secret.name)), "rotate it", name).about(Kind::Secret);
-    let lacks_value = request.value.is_none() && followed.is_none();
-    if !session.approve_request(Ask::Always, &mut request, Plan { rotated: Some(rotated), lacks_value, ..plan }).await?
-    {
+    note_if_expired(arguments.expires, &session.output);
+
+    let mut plan = Plan::new(format!("Rotate {}", shown(&secret.name)), "rotate it", name).about(Kind::Secret);
+    plan.rotated = Some(Rotated { secrets: vec![secret.id.clone()], erases_old: arguments.erase_old, value_of: None });
+    plan.lacks_value = request.value.is_none() && source_path.is_none();
+    if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
-    if let Some(from) = &followed {
-        request.value = Some(v1::Value::at_source(from));
+
+    if let Some(path) = &source_path {
+        request.value = Some(v1::Value::at_source(path));
         request.if_changed = true;
     }
     let answer = session.call_about(request, Kind::Secret, &arguments.name).await?;
-    if let Some(from) = followed.filter(|_| answer.version == 0) {
-        let text = format!("{name}: the value in {from} has not changed");
+    let is_unchanged = answer.version == 0;
+    if is_unchanged && let Some(path) = source_path {
+        let text = format!("{name}: the value in {path} has not changed");
         session.output.done(&text);
         if arguments.erase_old {
             unconfirmed_copies::check_earlier_values(&secret.id, &text, session).await?;
@@ -110,21 +109,45 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         }
         return session.output.line_or_json(&text, &json!({ "version": 0, "index": answer.index }));
     }
-    report(&secret, &answer, arguments.detach, session).await
+    wait_and_report(&secret, &answer, arguments.detach, session).await
 }
 
-/// Rotates the secret to the value of a version that is kept.
+fn provides_value(options: &Source) -> bool {
+    options.file.is_some() || options.generate.is_some()
+}
+
+/// Reads the new value of a secret or config as the options specify. Returns `None` if the user would have to type it
+/// and the command only shows its plan.
+fn read_new_value(options: &Source, secret: &v1::Secret, session: &Session) -> Result<Option<v1::Value>, Report> {
+    let is_config = secret.name.starts_with(CONFIG);
+    // Findings suggest `secret rotate NAME` without a value, so on a terminal the command prompts for one.
+    let should_prompt = !provides_value(options) && !is_config && session.input.is_terminal();
+    let prompt = Source { file: Some("-".into()), ..Source::default() };
+    let options = if should_prompt { &prompt } else { options };
+    if secret::create::is_typed_later(options, session) {
+        return Ok(None);
+    }
+
+    let value = match &options.file {
+        Some(file) if is_config => config_data::read(file, &session.input, &session.output)?,
+        _ => secret_value::read(options, &session.input, &session.output)?,
+    };
+    Ok(Some(value))
+}
+
+/// Rotates the secret to the value of an earlier version that the managers still store.
 pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mut Session) -> Result<(), Report> {
     let secret = session.secret(reference).await?;
-    let name = secret::shown(reference, &secret);
+    let name = secret::display_name(reference, &secret);
     let earlier = rollback_version(&secret, arguments.to)?;
     let value = v1::Value::earlier(earlier);
     let mut request =
         v1::RotateSecretRequest { reference: reference.to_owned(), value: Some(value), ..Default::default() };
     if session.check_confirmable().is_err() {
-        // That a version cannot come back is the more useful error.
+        // The command will fail for lack of a confirmation. If the rollback itself is impossible, report that instead.
         session.leader_plan(&request, Kind::Secret, reference).await?;
     }
+
     let title = format!("Roll {} back to the value of v{earlier}", shown(&secret.name));
     let mut plan = Plan::new(title, "roll it back", name).about(Kind::Secret);
     plan.rotated = Some(Rotated { secrets: vec![secret.id.clone()], erases_old: false, value_of: Some(earlier) });
@@ -135,46 +158,52 @@ pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mu
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
+
     let answer = session.call_about(request, Kind::Secret, reference).await?;
     session.output.info(&format!("v{} has the same value as v{earlier}", answer.version));
-    report(&secret, &answer, arguments.detach, session).await
+    wait_and_report(&secret, &answer, arguments.detach, session).await
 }
 
-async fn report(
+/// Waits for the rotation that the cluster has accepted, unless `detach` is set, and prints its result.
+async fn wait_and_report(
     secret: &v1::Secret,
     answer: &v1::RotateSecretResponse,
     detach: bool,
     session: &mut Session,
 ) -> Result<(), Report> {
-    for warning in answer.plan.iter().flat_map(plan_text::value_warnings) {
-        session.output.warn(&format!("{}", sanitize(&warning)));
+    if let Some(plan) = &answer.plan {
+        for warning in plan_text::value_warnings(plan) {
+            session.output.warn(&sanitize(&warning));
+        }
     }
     let change = Change::Rotation { id: answer.rotation_id.clone(), secret_id: secret.id.clone(), is_cancelled: false };
     session.output.accepted(answer.index, change.clone());
     if !session.waits(detach) {
-        return session.output.line_or_json(
-            &answer.version_name,
-            &json!({
-                "version": answer.version,
-                "version_name": answer.version_name,
-                "rotation_id": answer.rotation_id,
-                "index": answer.index,
-            }),
-        );
+        let document = json!({
+            "version": answer.version,
+            "version_name": answer.version_name,
+            "rotation_id": answer.rotation_id,
+            "index": answer.index,
+        });
+        return session.output.line_or_json(&answer.version_name, &document);
     }
+
     let command = format!("wardroom rotation inspect {}", answer.rotation_id);
     let (verdict, ending) = follow::change::wait(&change, answer.index, &command, session).await?;
     let Some(rotation) = ending.view.rotations.get(&answer.rotation_id) else { return verdict.into_result() };
+
     let is_done = matches!(verdict.state, State::Done);
     let output = &session.output;
     let mut document = document(answer, rotation, &Proof::of_version(&ending.view, &secret.id, rotation.to));
-    if rotation.erases_old && rotation.from > 0 && rotation.phase() == v1::RotationPhase::Done {
+    let erases_old_version = rotation.erases_old && rotation.from > 0;
+    if erases_old_version && rotation.phase() == v1::RotationPhase::Done {
         document["never_confirmed"] = json!(Erasure::after_rotation(&ending.view, rotation).lost);
         if session.target.capabilities().confirms_erasures {
             document["old_erased"] = is_done.into();
-            ending.with_facts(|facts| report_erased(facts, secret, rotation.from, &mut document, output))?;
+            ending.with_facts(|facts| report_after_erasure(facts, secret, rotation.from, &mut document, output))?;
         }
     }
+
     if output.is_json() {
         output.json(&document)?;
     } else if is_done {

@@ -1,4 +1,5 @@
-//! Implements `wardroom secret write-off`, and reports the copies that a removal or an unchanged value leaves.
+//! Implements `wardroom secret write-off`. Also reports the copies of a value that remain after a secret was removed,
+//! or after `secret rotate --erase-old` has found no new value.
 
 use std::time::Duration;
 
@@ -29,8 +30,8 @@ pub struct SecretWriteOff {
     pub name: Option<String>,
 }
 
-/// How long to wait for receipts that are not needed for success.
-const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for erasure receipts after a removal. It is short, because the removal succeeds without them.
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Result<(), Report> {
     session.check_confirmable()?;
@@ -40,19 +41,21 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
         None => (Kind::Node, request.hostname.clone()),
     };
     let which = match &arguments.name {
-        Some(typed) => format!("of {typed}"),
+        Some(reference) => format!("of {reference}"),
         None => format!("on {name}"),
     };
     let plan = Plan::new(format!("Write off copies {which}"), "write them off", &name).about(kind);
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
+
     let answer = session.call(request).await?;
     session.output.done(format!("wrote off the copies {which}"));
-    // Otherwise the plan has shown them.
-    if !session.needs_plan(Ask::Always)? {
-        let checks = answer.plan.iter().flat_map(|plan| &plan.checks);
-        for warning in checks.filter(|check| check.level() == v1::CheckLevel::Warn) {
+    // If no plan was shown, the user has not seen its warnings yet.
+    if !session.needs_plan(Ask::Always)?
+        && let Some(plan) = &answer.plan
+    {
+        for warning in plan.checks.iter().filter(|check| check.level() == v1::CheckLevel::Warn) {
             session.output.warn(&warning.text);
         }
     }
@@ -62,39 +65,45 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
     answer.written_off.iter().try_for_each(|copy| session.output.line(&format!("written off: {copy}")))
 }
 
-/// Fails if an earlier value of the secret is left, after `--erase-old` has found nothing to replace.
+/// Fails if an earlier value of the secret is still stored, or if its erasure is not confirmed. This is for
+/// `--erase-old` when the value has not changed. Each error message begins with the text `done`.
 pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session) -> Result<(), Report> {
     let view = session.view(copies::KINDS).await?;
     let Some(secret) = view.secrets.get(secret_id) else { return Ok(()) };
-    let left = Erasure::of_earlier_values(&view, secret);
+    let erasure = Erasure::of_earlier_values(&view, secret);
     let name = &secret.name;
     let mut reports = Vec::new();
-    if !left.stored.is_empty() {
-        reports.push(stored(&format!("{done}, and an earlier value is still stored as"), name, &left.stored));
+    if !erasure.stored.is_empty() {
+        reports.push(stored(&format!("{done}, and an earlier value is still stored as"), name, &erasure.stored));
     }
-    if !left.pending.is_empty() {
-        let places = copies::list(&Vec::from_iter(left.pending));
-        let text = format!("{done}, and the erasure of an earlier value is not confirmed yet: {places}");
+    if !erasure.pending.is_empty() {
+        let locations = copies::list(&Vec::from_iter(erasure.pending));
+        let text = format!("{done}, and the erasure of an earlier value is not confirmed yet: {locations}");
         reports.push(
             Report::new(Exit::Timeout, text).hint(format!("follow the erasure with `wardroom secret holders {name}`")),
         );
     }
-    if let Some(oldest) = left.versions.first().filter(|_| !left.lost.is_empty()) {
-        reports.push(lost(done, &format!("{name}@{oldest}"), &left.lost));
+    if !erasure.lost.is_empty()
+        && let Some(oldest) = erasure.versions.first()
+    {
+        reports.push(lost(done, &format!("{name}@{oldest}"), &erasure.lost));
     }
     crate::batch::combine_errors(reports)
 }
 
-/// A secret as it was until its removal at that index.
+/// A secret that the cluster has removed.
 pub struct RemovedSecret {
+    /// The secret as it was before the removal.
     pub secret: v1::Secret,
+    /// The Raft index of the removal, or 0 if it is unknown.
     index: u64,
-    /// Names an account that may still have access.
+    /// The error if one of the secret's accounts may still have access to its database.
     unfinished: Option<Report>,
 }
 
 impl RemovedSecret {
-    /// Fails only if the secret may still exist.
+    /// Removes the secret. Fails only if it may still exist; an account that could not be disabled is reported later,
+    /// by [`check_removed`].
     pub async fn remove(secret: v1::Secret, reference: &str, session: &Session) -> Result<Self, CallError> {
         match session.call(v1::RemoveSecretRequest { reference: reference.to_owned() }).await {
             Ok(answer) => Ok(Self { secret, index: answer.index, unfinished: None }),
@@ -106,33 +115,48 @@ impl RemovedSecret {
 
 /// Reports what removed secrets have left behind: a copy is a warning, and an account with access is an error.
 pub async fn check_removed(mut removed: Vec<RemovedSecret>, session: &mut Session) -> Result<(), Report> {
-    let unfinished = removed.iter_mut().filter_map(|it| it.unfinished.take()).collect();
+    let unfinished = removed.iter_mut().filter_map(|removal| removal.unfinished.take()).collect();
     warn_of_copies(removed, session).await;
     crate::batch::combine_errors(unfinished)
 }
 
+/// Waits briefly for the workers to confirm the erasure of removed secrets, and warns about the copies that remain.
 async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) {
-    removed.retain(|it| !it.secret.name.starts_with(CONFIG) && session.target.capabilities().confirms_erasures);
-    let Some(index) = removed.iter().map(|it| it.index).max().filter(|_| session.waits(false)) else { return };
-    let observe =
-        |view: &ClusterView| match removed.iter().map(|it| Copies::of(view, &it.secret.id, 0).awaited.len()).sum() {
-            0_usize => Observation::Done(Box::new(view.clone())),
-            awaited => Observation::Pending { progress: awaited, timeout: SHORT_TIMEOUT },
-        };
+    if !session.target.capabilities().confirms_erasures {
+        return;
+    }
+    removed.retain(|removal| !removal.secret.name.starts_with(CONFIG));
+    let Some(index) = removed.iter().map(|removal| removal.index).max() else { return };
+    let detach = false;
+    if !session.waits(detach) {
+        return;
+    }
+
     let kinds = [Kind::Cluster, Kind::FileRecord, Kind::Node, Kind::Task];
-    let (Ok(view) | Err(view)) = wait::until_stalled(&session.client, &kinds, index, observe, |_| {}).await;
+    let (Ok(view) | Err(view)) =
+        wait::until_stalled(&session.client, &kinds, index, |view| observe_erasures(&removed, view), |_| {}).await;
+
     for RemovedSecret { secret, .. } in removed {
         let name = &secret.name;
-        let left = Copies::of_secret(&view, &secret);
-        if left.is_empty() {
+        let remaining = Copies::of_secret(&view, &secret);
+        if remaining.is_empty() {
             continue;
         }
-        let has_holders = !left.awaited.is_empty() || !left.lost.is_empty();
+        let has_holders = !remaining.awaited.is_empty() || !remaining.lost.is_empty();
         let command =
             if has_holders { format!("wardroom secret holders {name}") } else { "wardroom status".to_owned() };
         session.output.warn(&format!(
             "{name} was removed, but its erasure is not confirmed: {}; `{command}` shows the remaining copies",
-            copies::list(&left.all_places(&view))
+            copies::list(&remaining.all_places(&view))
         ));
     }
+}
+
+/// Counts the erasures that the workers have yet to confirm. When there are none, the wait ends with this view.
+fn observe_erasures(removed: &[RemovedSecret], view: &ClusterView) -> Observation<usize, Box<ClusterView>> {
+    let pending: usize = removed.iter().map(|removal| Copies::of(view, &removal.secret.id, 0).awaited.len()).sum();
+    if pending == 0 {
+        return Observation::Done(Box::new(view.clone()));
+    }
+    Observation::Pending { progress: pending, timeout: RECEIPT_TIMEOUT }
 }
