@@ -1,5 +1,5 @@
-//! Finds the login to a source in options, environment and the files of the store's own client. The result is the same
-//! login that the store's own command line would use on this machine.
+//! Finds the credentials for a new source in the options, the environment and the files of the store's own client. The
+//! result is the same credentials that this client, such as `vault` or `psql`, would use on this machine.
 
 use std::path::{Path, PathBuf};
 
@@ -13,321 +13,468 @@ use crate::nouns::source::SourceAdd;
 
 type Text = Zeroizing<String>;
 
-/// Returns the first of these variables that is set. An empty variable counts as not set.
+/// A function that returns the value of the first of several environment variables that is set.
 type Variables<'a> = &'a dyn Fn(&[&str]) -> Option<Text>;
 
+/// Builds the definition of a source, with its address and credentials, for `source add`.
 pub fn definition(add: &SourceAdd, input: &Input) -> Result<Definition, Report> {
-    let variable = |names: &[&str]| {
-        let mut values = names.iter().filter_map(|name| std::env::var(name).ok());
-        values.find(|value| !value.is_empty()).map(Zeroizing::new)
-    };
-    described(add, &variable, input)
+    build_definition(add, &first_variable, input)
 }
 
+/// Returns the value of the first of these environment variables that is set and not empty.
+fn first_variable(names: &[&str]) -> Option<Text> {
+    let mut values = names.iter().filter_map(|name| std::env::var(name).ok());
+    values.find(|value| !value.is_empty()).map(Zeroizing::new)
+}
+
+/// Refuses an address that contains a user name or a password.
 fn check_address(address: &str) -> Result<(), Report> {
     if wardroom_sources::has_login(address) {
-        // Without the address, which has the password.
+        // The message does not quote the address, because it contains the password.
         return Err(Report::usage("the source's address contains credentials, which every viewer could read")
             .hint("remove everything up to the @; `wardroom source add --help` explains how to provide credentials"));
     }
     Ok(())
 }
 
-fn described(add: &SourceAdd, variable: Variables<'_>, input: &Input) -> Result<Definition, Report> {
-    let kind = add.kind;
-    let mut definition = Definition::new(kind);
-    if let Some(endpoint) = &add.endpoint {
-        check_address(endpoint)?;
-        let is_address = endpoint.starts_with("https://") || endpoint.starts_with("http://");
-        if kind.makes() && endpoint.contains('/') {
-            return Err(Report::usage(format!("{endpoint} is not a valid host")).hint("use --endpoint HOST:PORT"));
-        }
-        if !kind.makes() && !is_address {
-            return Err(Report::usage(format!("{endpoint} is not a valid address")).hint("use --endpoint https://HOST"));
-        }
-        definition.set(Key::Endpoint, Zeroizing::new(endpoint.clone()));
+/// Checks that `--endpoint` has the form that this kind of source needs: `HOST:PORT` for a database, or else a URL.
+fn check_endpoint(endpoint: &str, kind: Kind) -> Result<(), Report> {
+    check_address(endpoint)?;
+    let is_url = endpoint.starts_with("https://") || endpoint.starts_with("http://");
+    if kind.makes() && endpoint.contains('/') {
+        return Err(Report::usage(format!("{endpoint} is not a valid host")).hint("use --endpoint HOST:PORT"));
     }
-    set(&mut definition, Key::Role, given(add.role.as_deref()));
-    set(&mut definition, Key::RoleEndpoint, given(add.role_endpoint.as_deref()));
+    if !kind.makes() && !is_url {
+        return Err(Report::usage(format!("{endpoint} is not a valid address")).hint("use --endpoint https://HOST"));
+    }
+    Ok(())
+}
+
+/// Like [`definition`], but reads the environment through `variable`, so that tests can replace it.
+fn build_definition(add: &SourceAdd, variable: Variables<'_>, input: &Input) -> Result<Definition, Report> {
+    let mut definition = Definition::new(add.kind);
+    if let Some(endpoint) = &add.endpoint {
+        check_endpoint(endpoint, add.kind)?;
+        definition.set(Key::Endpoint, to_text(endpoint));
+    }
+    set_optional(&mut definition, Key::Role, add.role.as_deref().map(to_text));
+    set_optional(&mut definition, Key::RoleEndpoint, add.role_endpoint.as_deref().map(to_text));
     if let Some(path) = &add.ca_file {
         definition.set(Key::Roots, text_file::read(path, input)?);
     }
-    match kind {
-        Kind::Vault => vault(add, variable, input, &mut definition)?,
-        Kind::AwsSm | Kind::AwsSsm => aws(add, variable, input, &mut definition)?,
-        Kind::AzureKv => azure(variable, &mut definition)?,
+
+    match add.kind {
+        Kind::Vault => configure_vault(add, variable, input, &mut definition)?,
+        Kind::AwsSm | Kind::AwsSsm => configure_aws(add, variable, input, &mut definition)?,
+        Kind::AzureKv => configure_azure(variable, &mut definition)?,
         Kind::Exec => {
-            let missing = || {
-                Report::usage("--program is required")
-                    .hint("add --program NAME, a file in the managers' hooks directory")
+            let Some(program) = &add.program else {
+                return Err(Report::usage("--program is required")
+                    .hint("add --program NAME, a file in the managers' hooks directory"));
             };
-            let program = add.program.clone().ok_or_else(missing)?;
-            definition.set(Key::Program, Zeroizing::new(program));
+            definition.set(Key::Program, to_text(program));
         }
-        Kind::Postgres | Kind::Mariadb => database(add, variable, input, &mut definition)?,
+        Kind::Postgres | Kind::Mariadb => configure_database(add, variable, input, &mut definition)?,
         Kind::Certificate => {
-            let made = wardroom_sources::authority(&add.name).map_err(|error| Report::failure(error.to_string()))?;
-            definition.set(Key::Certificate, made);
+            let ca = wardroom_sources::authority(&add.name).map_err(|error| Report::failure(error.to_string()))?;
+            definition.set(Key::Certificate, ca);
         }
     }
-    // An address may also come from a variable.
-    [Key::Endpoint, Key::RoleEndpoint].into_iter().filter_map(|key| definition.get(key)).try_for_each(check_address)?;
+
+    // The addresses are checked again, because they may have come from an environment variable.
+    for key in [Key::Endpoint, Key::RoleEndpoint] {
+        if let Some(address) = definition.get(key) {
+            check_address(address)?;
+        }
+    }
     Ok(definition)
 }
 
-fn given(option: Option<&str>) -> Option<Text> {
-    option.map(|text| Zeroizing::new(text.to_owned()))
+fn to_text(text: &str) -> Text {
+    Zeroizing::new(text.to_owned())
 }
 
-/// Sets a key that may have no value.
-fn set(definition: &mut Definition, key: Key, value: Option<Text>) {
+/// Returns the value of a command-line option if it was specified, and otherwise the result of `fallback`.
+fn option_or(option: Option<&str>, fallback: impl FnOnce() -> Option<Text>) -> Option<Text> {
+    match option {
+        Some(text) => Some(to_text(text)),
+        None => fallback(),
+    }
+}
+
+fn set_optional(definition: &mut Definition, key: Key, value: Option<Text>) {
     if let Some(value) = value {
         definition.set(key, value);
     }
 }
 
-/// Takes the login from options, and from the variables and files of `psql` and `mariadb`.
-fn database(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut Definition) -> Result<(), Report> {
-    let is_postgres = add.kind == Kind::Postgres;
-    let home = variable(&["HOME"]).map(|home| PathBuf::from(home.as_str()));
-    let options =
-        home.as_ref().and_then(|home| text_file::read(&home.join(".my.cnf"), input).ok()).filter(|_| !is_postgres);
-    let option = |key: &str| options.as_ref().and_then(|file| mariadb_option(file, key));
-    let found = |names: &[&str], key: &str| if is_postgres { variable(names) } else { option(key) };
-    if to.get(Key::Endpoint).is_none() {
-        let host = found(&["PGHOST"], "host").filter(|host| !host.starts_with('/'));
-        let host = host.ok_or_else(|| Report::usage("--endpoint is required").hint("add --endpoint HOST:PORT"))?;
-        let port = found(&["PGPORT"], "port").map_or_else(String::new, |port| format!(":{}", port.as_str()));
-        to.set(Key::Endpoint, Zeroizing::new(format!("{}{port}", host.as_str())));
+fn path_from_variable(variable: Variables<'_>, names: &[&str]) -> Option<PathBuf> {
+    variable(names).map(|path| PathBuf::from(path.as_str()))
+}
+
+/// Reads a file in the user's home directory. Returns `None` if it is missing or cannot be read.
+fn read_home_file(name: &str, variable: Variables<'_>, input: &Input) -> Option<Text> {
+    let home = path_from_variable(variable, &["HOME"])?;
+    text_file::read(&home.join(name), input).ok()
+}
+
+/// Reads the file that the environment variable `path_variable` names. If that is not set, reads `default_name` in the
+/// home directory. Returns `None` if the file is missing or cannot be read.
+fn read_client_file(path_variable: &str, default_name: &str, variable: Variables<'_>, input: &Input) -> Option<Text> {
+    match path_from_variable(variable, &[path_variable]) {
+        Some(path) => text_file::read(&path, input).ok(),
+        None => read_home_file(default_name, variable, input),
     }
-    let user = given(add.user.as_deref()).or_else(|| found(&["PGUSER"], "user"));
-    let user = user.ok_or_else(|| {
-        Report::usage("--user is required").hint("add --user NAME, an account that can create other accounts")
-    })?;
-    let in_file = || {
-        let path = variable(&["PGPASSFILE"]).map(|path| PathBuf::from(path.as_str()));
-        let path = path.or_else(|| home.as_ref().map(|home| home.join(".pgpass")))?;
-        in_pgpass(&text_file::read(&path, input).ok().filter(|_| is_postgres)?, to.get(Key::Endpoint)?, &user)
+}
+
+/// Where the database's own client finds the settings that are not on its command line.
+enum DatabaseDefaults<'a> {
+    /// `psql` reads environment variables.
+    Postgres(Variables<'a>),
+    /// `mariadb` reads `~/.my.cnf`. This is the content of that file, if it exists.
+    Mariadb(Option<Text>),
+}
+
+impl DatabaseDefaults<'_> {
+    /// Looks up a setting under the name that it has for this database.
+    fn get(&self, postgres_variable: &str, mariadb_name: &str) -> Option<Text> {
+        match self {
+            Self::Postgres(variable) => variable(&[postgres_variable]),
+            Self::Mariadb(file) => mariadb_option(file.as_ref()?, mariadb_name),
+        }
+    }
+
+    /// Returns `HOST` or `HOST:PORT`. The path of a local socket is ignored, because the managers connect over TCP.
+    fn endpoint(&self) -> Option<Text> {
+        let host = self.get("PGHOST", "host")?;
+        if host.starts_with('/') {
+            return None;
+        }
+        match self.get("PGPORT", "port") {
+            Some(port) => Some(Zeroizing::new(format!("{}:{}", host.as_str(), port.as_str()))),
+            None => Some(host),
+        }
+    }
+}
+
+/// Sets the address and login of a database from the options, or from the variables and files of `psql` or `mariadb`.
+fn configure_database(
+    add: &SourceAdd,
+    variable: Variables<'_>,
+    input: &Input,
+    definition: &mut Definition,
+) -> Result<(), Report> {
+    let is_postgres = add.kind == Kind::Postgres;
+    let my_cnf = read_home_file(".my.cnf", variable, input);
+    let defaults = if is_postgres { DatabaseDefaults::Postgres(variable) } else { DatabaseDefaults::Mariadb(my_cnf) };
+
+    if definition.get(Key::Endpoint).is_none() {
+        let Some(endpoint) = defaults.endpoint() else {
+            return Err(Report::usage("--endpoint is required").hint("add --endpoint HOST:PORT"));
+        };
+        definition.set(Key::Endpoint, endpoint);
+    }
+    let Some(user) = option_or(add.user.as_deref(), || defaults.get("PGUSER", "user")) else {
+        return Err(
+            Report::usage("--user is required").hint("add --user NAME, an account that can create other accounts")
+        );
     };
-    let password = match &add.password_file {
-        Some(path) => Some(text_file::read(path, input)?),
-        None => found(&["PGPASSWORD"], "password").or_else(in_file),
+
+    let password = if let Some(path) = &add.password_file {
+        text_file::read(path, input)?
+    } else if let Some(password) = defaults.get("PGPASSWORD", "password") {
+        password
+    } else if let Some(pgpass) = read_client_file("PGPASSFILE", ".pgpass", variable, input)
+        && is_postgres
+        && let Some(endpoint) = definition.get(Key::Endpoint)
+        && let Some(password) = pgpass_password(&pgpass, endpoint, &user)
+    {
+        password
+    } else {
+        return Err(Report::usage("no password was found for the database")
+            .hint("add --password-file FILE, or - for standard input"));
     };
-    let missing = || {
-        Report::usage("no password was found for the database")
-            .hint("add --password-file FILE, or - for standard input")
-    };
-    to.set(Key::Password, password.ok_or_else(missing)?);
-    to.set(Key::User, user);
-    set(to, Key::Database, given(add.database.as_deref()).or_else(|| found(&["PGDATABASE"], "database")));
+    definition.set(Key::Password, password);
+    definition.set(Key::User, user);
+
+    let database = option_or(add.database.as_deref(), || defaults.get("PGDATABASE", "database"));
+    set_optional(definition, Key::Database, database);
     if add.no_tls {
-        to.set(Key::Plain, Zeroizing::new("yes".to_owned()));
+        definition.set(Key::Plain, to_text("yes"));
     }
     if add.expire_accounts {
-        to.set(Key::ExpireAccounts, Zeroizing::new("yes".to_owned()));
+        definition.set(Key::ExpireAccounts, to_text("yes"));
     }
     Ok(())
 }
 
-/// Finds the password in lines `host:port:database:user:password`. `*` matches everything, and `\` escapes a separator.
-fn in_pgpass(file: &str, endpoint: &str, user: &str) -> Option<Text> {
+/// Finds the password for this endpoint and user in a `.pgpass` file, whose lines have the form
+/// `host:port:database:user:password`. The first line that matches is used, whatever its database is.
+fn pgpass_password(file: &str, endpoint: &str, user: &str) -> Option<Text> {
     let (host, port) = endpoint.rsplit_once(':').unwrap_or((endpoint, "5432"));
-    file.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
-        let mut fields = vec![Zeroizing::new(String::new())];
-        let mut letters = line.chars();
-        while let Some(letter) = letters.next() {
-            let last = fields.len() - 1;
-            match letter {
-                ':' if last < 4 => fields.push(Zeroizing::new(String::new())),
-                '\\' => fields[last].extend(letters.next()),
-                letter => fields[last].push(letter),
-            }
+    for line in file.lines().filter(|line| !line.starts_with('#')) {
+        let mut fields = pgpass_fields(line);
+        if let [line_host, line_port, _database, line_user, ..] = fields.as_slice()
+            && pgpass_field_matches(line_host, host)
+            && pgpass_field_matches(line_port, port)
+            && pgpass_field_matches(line_user, user)
+        {
+            return fields.pop();
         }
-        let fits = |at: usize, value: &str| fields.get(at).is_some_and(|field| ["*", value].contains(&field.as_str()));
-        (fits(0, host) && fits(1, port) && fits(3, user)).then(|| fields.pop())?
-    })
+    }
+    None
 }
 
-/// Takes the login from options, and from the variables and files of `vault` and `bao`.
-fn vault(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut Definition) -> Result<(), Report> {
+fn pgpass_field_matches(field: &str, value: &str) -> bool {
+    field == "*" || field == value
+}
+
+/// Splits a line of a `.pgpass` file at colons, into at most five fields. A backslash escapes the next character.
+fn pgpass_fields(line: &str) -> Vec<Text> {
+    let mut fields = vec![Zeroizing::new(String::new())];
+    let mut letters = line.chars();
+    while let Some(letter) = letters.next() {
+        let last = fields.len() - 1;
+        match letter {
+            ':' if last < 4 => fields.push(Zeroizing::new(String::new())),
+            '\\' => {
+                if let Some(escaped) = letters.next() {
+                    fields[last].push(escaped);
+                }
+            }
+            letter => fields[last].push(letter),
+        }
+    }
+    fields
+}
+
+/// Sets the address and credentials of a Vault from the options, or from the variables and files of `vault` and `bao`.
+fn configure_vault(
+    add: &SourceAdd,
+    variable: Variables<'_>,
+    input: &Input,
+    definition: &mut Definition,
+) -> Result<(), Report> {
     if add.endpoint.is_none() {
-        let missing =
-            || Report::usage("--endpoint is required").hint("add --endpoint https://HOST:8200, or set VAULT_ADDR");
-        to.set(Key::Endpoint, variable(&["VAULT_ADDR", "BAO_ADDR"]).ok_or_else(missing)?);
+        let Some(address) = variable(&["VAULT_ADDR", "BAO_ADDR"]) else {
+            return Err(
+                Report::usage("--endpoint is required").hint("add --endpoint https://HOST:8200, or set VAULT_ADDR")
+            );
+        };
+        definition.set(Key::Endpoint, address);
     }
     if add.ca_file.is_none()
         && let Some(path) = variable(&["VAULT_CACERT", "BAO_CACERT"])
     {
-        to.set(Key::Roots, text_file::read(Path::new(path.as_str()), input)?);
+        definition.set(Key::Roots, text_file::read(Path::new(path.as_str()), input)?);
     }
-    let namespace = || variable(&["VAULT_NAMESPACE", "BAO_NAMESPACE"]);
-    set(to, Key::Namespace, given(add.namespace.as_deref()).or_else(namespace));
-    set(to, Key::KvVersion, given(add.kv.as_deref()));
+    let namespace = option_or(add.namespace.as_deref(), || variable(&["VAULT_NAMESPACE", "BAO_NAMESPACE"]));
+    set_optional(definition, Key::Namespace, namespace);
+    set_optional(definition, Key::KvVersion, add.kv.as_deref().map(to_text));
+
     if let (Some(role), Some(path)) = (&add.role_id, &add.secret_id_file) {
-        to.set(Key::RoleId, Zeroizing::new(role.clone()));
-        to.set(Key::SecretId, text_file::read(path, input)?);
-        return Ok(());
-    }
-    if let Some(path) = &add.token_file {
-        to.set(Key::Token, text_file::read(path, input)?);
-        return Ok(());
-    }
-    let given = add.cert_file.clone().zip(add.key_file.clone());
-    let path_in = |names: &[&str]| variable(names).map(|path| PathBuf::from(path.as_str()));
-    let certificate = given.or_else(|| {
-        let certificate = path_in(&["VAULT_CLIENT_CERT", "BAO_CLIENT_CERT"])?;
-        Some((certificate, path_in(&["VAULT_CLIENT_KEY", "BAO_CLIENT_KEY"])?))
-    });
-    if let Some((certificate, key)) = certificate {
-        let both =
-            format!("{}\n{}", text_file::read(&certificate, input)?.as_str(), text_file::read(&key, input)?.as_str());
-        to.set(Key::Certificate, Zeroizing::new(both));
-        return Ok(());
-    }
-    let in_home = || {
-        let home = variable(&["HOME"])?;
-        text_file::read(&Path::new(home.as_str()).join(".vault-token"), input).ok()
-    };
-    let missing = || {
-        Report::usage("no Vault credentials were found").hint(
+        definition.set(Key::RoleId, to_text(role));
+        definition.set(Key::SecretId, text_file::read(path, input)?);
+    } else if let Some(path) = &add.token_file {
+        definition.set(Key::Token, text_file::read(path, input)?);
+    } else if let Some((certificate_path, key_path)) = vault_certificate_paths(add, variable) {
+        let certificate = text_file::read(&certificate_path, input)?;
+        let key = text_file::read(&key_path, input)?;
+        definition.set(Key::Certificate, Zeroizing::new(format!("{}\n{}", certificate.as_str(), key.as_str())));
+    } else if let Some(token) = variable(&["VAULT_TOKEN", "BAO_TOKEN"]) {
+        definition.set(Key::Token, token);
+    } else if let Some(token) = read_home_file(".vault-token", variable, input) {
+        definition.set(Key::Token, token);
+    } else {
+        return Err(Report::usage("no Vault credentials were found").hint(
             "log in with `vault login` first, or use --token-file, --role-id with --secret-id-file, or --cert-file \
              with --key-file",
-        )
-    };
-    let token = variable(&["VAULT_TOKEN", "BAO_TOKEN"]).or_else(in_home);
-    to.set(Key::Token, token.ok_or_else(missing)?);
+        ));
+    }
     Ok(())
 }
 
-/// Takes the login from the variables or files of `aws`.
-fn aws(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut Definition) -> Result<(), Report> {
-    let home = variable(&["HOME"]).map(|home| PathBuf::from(home.as_str()).join(".aws"));
-    let file = |names: &[&str], name: &str| {
-        let path = variable(names).map(|path| PathBuf::from(path.as_str()));
-        let path = path.or_else(|| home.as_ref().map(|home| home.join(name)));
-        path.and_then(|path| text_file::read(&path, input).ok()).unwrap_or_default()
+/// Returns the paths of the client certificate and its private key, from the options or else from the environment.
+fn vault_certificate_paths(add: &SourceAdd, variable: Variables<'_>) -> Option<(PathBuf, PathBuf)> {
+    if let (Some(certificate), Some(key)) = (&add.cert_file, &add.key_file) {
+        return Some((certificate.clone(), key.clone()));
+    }
+    let certificate = path_from_variable(variable, &["VAULT_CLIENT_CERT", "BAO_CLIENT_CERT"])?;
+    let key = path_from_variable(variable, &["VAULT_CLIENT_KEY", "BAO_CLIENT_KEY"])?;
+    Some((certificate, key))
+}
+
+/// A profile of the `aws` command, with the content of the two files that can define it.
+struct AwsProfile<'a> {
+    name: Text,
+    /// Whether the user has chosen the profile with `--profile`.
+    is_explicit: bool,
+    credentials_file: Text,
+    config_file: Text,
+    variable: Variables<'a>,
+}
+
+impl<'a> AwsProfile<'a> {
+    fn load(add: &SourceAdd, variable: Variables<'a>, input: &Input) -> Self {
+        let name = option_or(add.profile.as_deref(), || variable(&["AWS_PROFILE"]));
+        let credentials_file = read_client_file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials", variable, input);
+        let config_file = read_client_file("AWS_CONFIG_FILE", ".aws/config", variable, input);
+        Self {
+            name: name.unwrap_or_else(|| to_text("default")),
+            is_explicit: add.profile.is_some(),
+            credentials_file: credentials_file.unwrap_or_default(),
+            config_file: config_file.unwrap_or_default(),
+            variable,
+        }
+    }
+
+    /// Looks up a key of the profile, first in the credentials file and then in the config file.
+    fn setting(&self, key: &str) -> Option<Text> {
+        let name = self.name.as_str();
+        if let Some(value) = aws_file_value(&self.credentials_file, name, key) {
+            return Some(value);
+        }
+        if let Some(value) = aws_file_value(&self.config_file, &format!("profile {name}"), key) {
+            return Some(value);
+        }
+        aws_file_value(&self.config_file, name, key)
+    }
+
+    /// Looks up a credential in the environment, and then in the profile. As with `aws`, the environment is ignored if
+    /// the profile was chosen explicitly.
+    fn credential(&self, variable_name: &str, key: &str) -> Option<Text> {
+        if !self.is_explicit
+            && let Some(value) = (self.variable)(&[variable_name])
+        {
+            return Some(value);
+        }
+        self.setting(key)
+    }
+
+    /// Fails if the profile has one of these keys, each of which selects a way to log in that wardroom cannot use.
+    fn refuse_unsupported(&self, keys: &[&str]) -> Result<(), Report> {
+        let Some(key) = keys.iter().find(|key| self.setting(key).is_some()) else { return Ok(()) };
+        let name = self.name.as_str();
+        Err(Report::usage(format!("profile {name} gets its credentials through {key}, which is not supported")).hint(
+            "specify a profile with long-term access keys (--profile), or use the managers' own role with --role \
+             instance",
+        ))
+    }
+}
+
+/// Sets the region and credentials for AWS from the options, or from the variables and files of `aws`.
+fn configure_aws(
+    add: &SourceAdd,
+    variable: Variables<'_>,
+    input: &Input,
+    definition: &mut Definition,
+) -> Result<(), Report> {
+    let profile = AwsProfile::load(add, variable, input);
+    let region = option_or(add.region.as_deref(), || variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]));
+    let Some(region) = region.or_else(|| profile.setting("region")) else {
+        return Err(Report::usage("--region is required").hint("add --region NAME, or set AWS_REGION"));
     };
-    let profile = given(add.profile.as_deref());
-    let is_named = profile.is_some();
-    let profile = profile.or_else(|| variable(&["AWS_PROFILE"]));
-    let profile = profile.as_ref().map_or("default", |name| name.as_str());
-    let credentials = file(&["AWS_SHARED_CREDENTIALS_FILE"], "credentials");
-    let config = file(&["AWS_CONFIG_FILE"], "config");
-    let kept = |key: &str| {
-        let found = in_section(&credentials, profile, key);
-        found
-            .or_else(|| in_section(&config, &format!("profile {profile}"), key))
-            .or_else(|| in_section(&config, profile, key))
-    };
-    // As in `aws`, an explicit profile has priority over the environment.
-    let of_login = |names: &[&str], key: &str| {
-        let existing = if is_named { None } else { variable(names) };
-        existing.or_else(|| kept(key))
-    };
-    let region = given(add.region.as_deref());
-    let region = region.or_else(|| variable(&["AWS_REGION", "AWS_DEFAULT_REGION"])).or_else(|| kept("region"));
-    let no_region = || Report::usage("--region is required").hint("add --region NAME, or set AWS_REGION");
-    to.set(Key::Region, region.ok_or_else(no_region)?);
+    definition.set(Key::Region, region);
     if add.endpoint.is_none() {
-        set(to, Key::Endpoint, variable(&["AWS_ENDPOINT_URL"]));
+        set_optional(definition, Key::Endpoint, variable(&["AWS_ENDPOINT_URL"]));
     }
     if add.role.is_some() {
         return Ok(());
     }
-    let unsupported =
-        |keys: &[&str]| {
-            let key = keys.iter().find(|key| kept(key).is_some())?;
-            Some(Report::usage(format!("profile {profile} gets its credentials through {key}, which is not \
-             supported")).hint(
-                "specify a profile with long-term access keys (--profile), or use the managers' own role with --role \
-                 instance",
-            ))
-        };
-    let access_key = of_login(&["AWS_ACCESS_KEY_ID"], "aws_access_key_id");
-    // Like `aws`, does not use a profile's keys if the profile also names a role or a single sign-on.
-    let is_in_environment = !is_named && variable(&["AWS_ACCESS_KEY_ID"]).is_some();
-    if !is_in_environment && let Some(report) = unsupported(&["role_arn", "sso_session", "sso_start_url"]) {
-        return Err(report);
+
+    // `aws` does not use a profile's keys if the profile also names a role or a single sign-on.
+    let uses_environment = !profile.is_explicit && variable(&["AWS_ACCESS_KEY_ID"]).is_some();
+    if !uses_environment {
+        profile.refuse_unsupported(&["role_arn", "sso_session", "sso_start_url"])?;
     }
-    let (Some(access_key), Some(secret_key)) =
-        (access_key, of_login(&["AWS_SECRET_ACCESS_KEY"], "aws_secret_access_key"))
-    else {
-        let missing = || {
-            Report::usage(format!("no AWS credentials were found in the environment or in profile {profile}")).hint(
+    let access_key = profile.credential("AWS_ACCESS_KEY_ID", "aws_access_key_id");
+    let secret_key = profile.credential("AWS_SECRET_ACCESS_KEY", "aws_secret_access_key");
+    let (Some(access_key), Some(secret_key)) = (access_key, secret_key) else {
+        profile.refuse_unsupported(&["credential_process", "login_session"])?;
+        let name = profile.name.as_str();
+        return Err(Report::usage(format!("no AWS credentials were found in the environment or in profile {name}"))
+            .hint(
                 "set up long-term credentials with `aws configure`, or use the managers' own role with --role instance",
-            )
-        };
-        return Err(unsupported(&["credential_process", "login_session"]).unwrap_or_else(missing));
+            ));
     };
-    to.set(Key::AccessKey, access_key);
-    to.set(Key::SecretKey, secret_key);
-    set(to, Key::SessionToken, of_login(&["AWS_SESSION_TOKEN"], "aws_session_token"));
+    definition.set(Key::AccessKey, access_key);
+    definition.set(Key::SecretKey, secret_key);
+    set_optional(definition, Key::SessionToken, profile.credential("AWS_SESSION_TOKEN", "aws_session_token"));
     Ok(())
 }
 
-fn azure(variable: Variables<'_>, to: &mut Definition) -> Result<(), Report> {
-    if to.get(Key::Endpoint).is_none() {
+/// Sets the credentials for Azure from the environment, unless the managers use their own role.
+fn configure_azure(variable: Variables<'_>, definition: &mut Definition) -> Result<(), Report> {
+    if definition.get(Key::Endpoint).is_none() {
         return Err(Report::usage("--endpoint is required").hint("add --endpoint https://NAME.vault.azure.net"));
     }
-    if to.get(Key::Role).is_some() {
+    if definition.get(Key::Role).is_some() {
         return Ok(());
     }
-    for (key, name) in
-        [(Key::Tenant, "AZURE_TENANT_ID"), (Key::Client, "AZURE_CLIENT_ID"), (Key::ClientSecret, "AZURE_CLIENT_SECRET")]
-    {
-        let missing = || {
-            Report::usage(format!("{name} is not set")).hint(
+
+    let required_variables = [
+        (Key::Tenant, "AZURE_TENANT_ID"),
+        (Key::Client, "AZURE_CLIENT_ID"),
+        (Key::ClientSecret, "AZURE_CLIENT_SECRET"),
+    ];
+    for (key, name) in required_variables {
+        let Some(value) = variable(&[name]) else {
+            return Err(Report::usage(format!("{name} is not set")).hint(
                 "set an application's credentials (AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_CLIENT_SECRET), or use \
                  --role instance",
-            )
+            ));
         };
-        to.set(key, variable(&[name]).ok_or_else(missing)?);
+        definition.set(key, value);
     }
-    set(to, Key::Authority, variable(&["AZURE_AUTHORITY_HOST"]));
+    set_optional(definition, Key::Authority, variable(&["AZURE_AUTHORITY_HOST"]));
     Ok(())
 }
 
-/// Finds a key in a section of an AWS file: `[section]`, then `key = value`.
-fn in_section(file: &str, section: &str, key: &str) -> Option<Text> {
+/// Finds the value of a key in an AWS file, which has `[section]` headers followed by `key = value` lines.
+fn aws_file_value(file: &str, section: &str, key: &str) -> Option<Text> {
     let mut lines = file.lines().map(str::trim);
-    let is_head = |line: &str| {
-        let head = line.strip_prefix('[').and_then(|line| line.split(']').next());
-        head.is_some_and(|head| head.split_whitespace().eq(section.split_whitespace()))
-    };
-    lines.find(|line| is_head(line))?;
+    lines.find(|line| is_section_header(line, section))?;
     let mut pairs = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
     let (_, value) = pairs.find(|(name, _)| name.trim() == key)?;
-    Some(Zeroizing::new(value.trim().to_owned()))
+    Some(to_text(value.trim()))
 }
 
-/// The groups that `mariadb` reads.
-const GROUPS: [&str; 5] = ["client", "client-server", "client-mariadb", "mariadb-client", "mysql"];
+/// Whether the line is `[section]`. The amount of white space between the brackets does not matter.
+fn is_section_header(line: &str, section: &str) -> bool {
+    let Some(after_bracket) = line.strip_prefix('[') else { return false };
+    let name = after_bracket.split(']').next().unwrap_or_default();
+    name.split_whitespace().eq(section.split_whitespace())
+}
 
-/// Returns the last value of the option, which has priority.
+/// The groups of an option file that the `mariadb` client reads.
+const CLIENT_GROUPS: [&str; 5] = ["client", "client-server", "client-mariadb", "mariadb-client", "mysql"];
+
+/// Finds an option in the client groups of a MariaDB option file. If it is set more than once, the last value is used.
 fn mariadb_option(file: &str, option: &str) -> Option<Zeroizing<String>> {
-    let mut is_read = false;
-    let mut found = None;
+    let mut is_in_client_group = false;
+    let mut last_value = None;
     for line in file.lines().map(str::trim) {
-        if let Some(group) = line.strip_prefix('[') {
-            is_read = GROUPS.contains(&group.split(']').next().unwrap_or_default().trim_end());
-        } else if is_read
+        if let Some(after_bracket) = line.strip_prefix('[') {
+            let group = after_bracket.split(']').next().unwrap_or_default().trim_end();
+            is_in_client_group = CLIENT_GROUPS.contains(&group);
+        } else if is_in_client_group
             && !line.starts_with([';', '!'])
             && let Some((name, value)) = without_comment(line).split_once('=')
             && name.trim_end() == option
         {
-            found = Some(unescaped(value.trim()));
+            last_value = Some(unescape(value.trim()));
         }
     }
-    found
+    last_value
 }
 
 /// Cuts the line at the first `#` outside quotes.
 fn without_comment(line: &str) -> &str {
     let mut quote = None;
     let mut is_escaped = false;
-    for (at, letter) in line.char_indices() {
+    for (index, letter) in line.char_indices() {
         match letter {
-            '#' if quote.is_none() => return &line[..at],
+            '#' if quote.is_none() => return &line[..index],
             '"' | '\'' if !is_escaped && quote.is_none() => quote = Some(letter),
             '"' | '\'' if !is_escaped && quote == Some(letter) => quote = None,
             _ => {}
@@ -337,10 +484,21 @@ fn without_comment(line: &str) -> &str {
     line
 }
 
-/// Removes the quotes around a value, and replaces its escape sequences.
-fn unescaped(value: &str) -> Zeroizing<String> {
-    let inside = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
-    let value = inside('"').or_else(|| inside('\'')).unwrap_or(value);
+/// Removes a pair of matching quotes around a value.
+fn without_quotes(value: &str) -> &str {
+    for quote in ['"', '\''] {
+        if let Some(after_quote) = value.strip_prefix(quote)
+            && let Some(inner) = after_quote.strip_suffix(quote)
+        {
+            return inner;
+        }
+    }
+    value
+}
+
+/// Removes the quotes around the value of a MariaDB option, and replaces its escape sequences.
+fn unescape(value: &str) -> Zeroizing<String> {
+    let value = without_quotes(value);
     let mut text = Zeroizing::new(String::with_capacity(value.len()));
     let mut letters = value.chars();
     while let Some(letter) = letters.next() {
@@ -352,7 +510,7 @@ fn unescaped(value: &str) -> Zeroizing<String> {
             Some('r') => '\r',
             Some('b') => '\u{8}',
             Some('s') => ' ',
-            Some(sign @ ('"' | '\'' | '\\')) => sign,
+            Some(symbol @ ('"' | '\'' | '\\')) => symbol,
             Some(other) => {
                 text.push('\\');
                 other

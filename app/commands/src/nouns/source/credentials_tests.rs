@@ -1,4 +1,4 @@
-//! Tests that logins are found where the store's own command line finds them.
+//! Tests that credentials are found where the store's own client finds them.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs;
@@ -11,19 +11,19 @@ use crate::nouns::grammar::Noun;
 use crate::nouns::source::Sources;
 
 fn add(line: &str) -> SourceAdd {
-    let words = ["wardroom", "source", "add"].into_iter().chain(line.split(' '));
-    match Arguments::try_parse_from(words).unwrap().command {
+    let args = ["wardroom", "source", "add"].into_iter().chain(line.split(' '));
+    match Arguments::try_parse_from(args).unwrap().command {
         Some(Noun::Source(Sources::Add(add))) => *add,
         _ => panic!("{line} adds a source"),
     }
 }
 
-fn of(line: &str, set: &[(&str, &str)]) -> Result<Definition, String> {
+fn definition_for(line: &str, set: &[(&str, &str)]) -> Result<Definition, String> {
     let variable = |names: &[&str]| {
-        let mut found = names.iter().filter_map(|name| set.iter().find(|(known, _)| known == name));
-        found.next().map(|(_, value)| Zeroizing::new((*value).to_owned()))
+        let mut definition = names.iter().filter_map(|name| set.iter().find(|(set_name, _)| set_name == name));
+        definition.next().map(|(_, value)| Zeroizing::new((*value).to_owned()))
     };
-    described(&add(line), &variable, &Input::Standard).map_err(|report| report.message)
+    build_definition(&add(line), &variable, &Input::Standard).map_err(|report| report.message)
 }
 
 #[test]
@@ -31,17 +31,20 @@ fn vault_logins_come_from_its_variables_and_files() {
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join(".vault-token"), "from-home\n").unwrap();
     let home = ("HOME", home.path().to_str().unwrap());
-    let found = of("v vault", &[home, ("VAULT_ADDR", "https://v:8200")]).unwrap();
-    assert_eq!((found.get(Key::Endpoint), found.get(Key::Token)), (Some("https://v:8200"), Some("from-home")));
-    let found = of("v vault --endpoint https://w --kv 1", &[home, ("BAO_TOKEN", "t")]).unwrap();
-    assert_eq!((found.get(Key::KvVersion), found.get(Key::Token)), (Some("1"), Some("t")));
-    assert_eq!(of("v vault", &[home]).err().unwrap(), "--endpoint is required");
-    assert_eq!(of("v vault --endpoint https://w", &[]).err().unwrap(), "no Vault credentials were found");
+    let definition = definition_for("v vault", &[home, ("VAULT_ADDR", "https://v:8200")]).unwrap();
+    assert_eq!(
+        (definition.get(Key::Endpoint), definition.get(Key::Token)),
+        (Some("https://v:8200"), Some("from-home"))
+    );
+    let definition = definition_for("v vault --endpoint https://w --kv 1", &[home, ("BAO_TOKEN", "t")]).unwrap();
+    assert_eq!((definition.get(Key::KvVersion), definition.get(Key::Token)), (Some("1"), Some("t")));
+    assert_eq!(definition_for("v vault", &[home]).err().unwrap(), "--endpoint is required");
+    assert_eq!(definition_for("v vault --endpoint https://w", &[]).err().unwrap(), "no Vault credentials were found");
     for (line, address) in [("v vault --endpoint http://u:PW@w", "x"), ("v vault", "https://u:PW@w")] {
-        let refused = of(line, &[("VAULT_ADDR", address), ("VAULT_TOKEN", "t")]).err().unwrap();
+        let refused = definition_for(line, &[("VAULT_ADDR", address), ("VAULT_TOKEN", "t")]).err().unwrap();
         assert!(refused.contains("contains credentials") && !refused.contains("PW"), "{refused}");
     }
-    assert!(of("v vault --endpoint w:8200", &[]).err().unwrap().contains("not a valid address"));
+    assert!(definition_for("v vault --endpoint w:8200", &[]).err().unwrap().contains("not a valid address"));
 }
 
 #[test]
@@ -54,16 +57,16 @@ fn aws_logins_come_from_variables_and_profiles() {
     fs::write(home.path().join(".aws/credentials"), credentials).unwrap();
     fs::write(home.path().join(".aws/config"), "[profile ci]\nregion = eu-west-1\n").unwrap();
     let home = ("HOME", home.path().to_str().unwrap());
-    let keys = |found: &Definition| {
-        let text = |key| found.get(key).unwrap_or("-").to_owned();
+    let keys = |definition: &Definition| {
+        let text = |key| definition.get(key).unwrap_or("-").to_owned();
         [Key::Region, Key::AccessKey, Key::SecretKey, Key::SessionToken].map(text).join(" ")
     };
     let environment = [home, ("AWS_ACCESS_KEY_ID", "X"), ("AWS_SECRET_ACCESS_KEY", "Y"), ("AWS_REGION", "r")];
-    assert_eq!(keys(&of("a aws-sm", &[home, ("AWS_REGION", "r")]).unwrap()), "r A B -");
-    assert_eq!(keys(&of("a aws-sm", &environment).unwrap()), "r X Y -");
-    assert_eq!(keys(&of("a aws-sm --profile ci", &[home]).unwrap()), "eu-west-1 C D= E");
-    assert_eq!(keys(&of("a aws-ssm --profile ci --region q", &environment).unwrap()), "q C D= E");
-    assert_eq!(of("a aws-sm", &[home]).err().unwrap(), "--region is required");
+    assert_eq!(keys(&definition_for("a aws-sm", &[home, ("AWS_REGION", "r")]).unwrap()), "r A B -");
+    assert_eq!(keys(&definition_for("a aws-sm", &environment).unwrap()), "r X Y -");
+    assert_eq!(keys(&definition_for("a aws-sm --profile ci", &[home]).unwrap()), "eu-west-1 C D= E");
+    assert_eq!(keys(&definition_for("a aws-ssm --profile ci --region q", &environment).unwrap()), "q C D= E");
+    assert_eq!(definition_for("a aws-sm", &[home]).err().unwrap(), "--region is required");
 }
 
 #[test]
@@ -75,30 +78,30 @@ fn aws_profiles_without_permanent_keys_are_named_as_not_supported() {
     fs::write(home.path().join(".aws/config"), config).unwrap();
     let set = [("HOME", home.path().to_str().unwrap()), ("AWS_REGION", "r")];
     for (profile, key) in [("role", "role_arn"), ("sso", "sso_session"), ("tool", "credential_process")] {
-        let why = of(&format!("a aws-sm --profile {profile}"), &set).err().unwrap();
+        let why = definition_for(&format!("a aws-sm --profile {profile}"), &set).err().unwrap();
         assert_eq!(why, format!("profile {profile} gets its credentials through {key}, which is not supported"));
     }
-    let why = of("a aws-sm --profile none", &set).err().unwrap();
+    let why = definition_for("a aws-sm --profile none", &set).err().unwrap();
     assert_eq!(why, "no AWS credentials were found in the environment or in profile none");
     let environment =
         [set[0], set[1], ("AWS_PROFILE", "role"), ("AWS_ACCESS_KEY_ID", "X"), ("AWS_SECRET_ACCESS_KEY", "Y")];
-    assert_eq!(of("a aws-sm", &environment).unwrap().get(Key::AccessKey), Some("X"));
+    assert_eq!(definition_for("a aws-sm", &environment).unwrap().get(Key::AccessKey), Some("X"));
 }
 
 #[test]
 fn mariadb_logins_come_from_its_option_file() {
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join(".my.cnf"), "[client]\nhost=db\nuser=ada # admin\npassword=\"a#b\"\n").unwrap();
-    let found = of("m mariadb", &[("HOME", home.path().to_str().unwrap())]).unwrap();
-    let credentials = [Key::Endpoint, Key::User, Key::Password].map(|key| found.get(key).unwrap_or("-"));
+    let definition = definition_for("m mariadb", &[("HOME", home.path().to_str().unwrap())]).unwrap();
+    let credentials = [Key::Endpoint, Key::User, Key::Password].map(|key| definition.get(key).unwrap_or("-"));
     assert_eq!(credentials, ["db", "ada", "a#b"]);
 }
 
 #[test]
 fn errors_for_azure_and_programs_name_the_missing_option() {
-    assert_eq!(of("a azure-kv", &[]).err().unwrap(), "--endpoint is required");
-    let missing = of("a azure-kv --endpoint https://n.vault.azure.net", &[("AZURE_TENANT_ID", "t")]);
+    assert_eq!(definition_for("a azure-kv", &[]).err().unwrap(), "--endpoint is required");
+    let missing = definition_for("a azure-kv --endpoint https://n.vault.azure.net", &[("AZURE_TENANT_ID", "t")]);
     assert_eq!(missing.err().unwrap(), "AZURE_CLIENT_ID is not set");
-    assert_eq!(of("a exec", &[]).err().unwrap(), "--program is required");
-    assert_eq!(of("a exec --program sops", &[]).unwrap().get(Key::Program), Some("sops"));
+    assert_eq!(definition_for("a exec", &[]).err().unwrap(), "--program is required");
+    assert_eq!(definition_for("a exec --program sops", &[]).unwrap().get(Key::Program), Some("sops"));
 }

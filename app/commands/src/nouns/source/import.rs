@@ -14,6 +14,7 @@ use wardroom_spec::duration::millis;
 
 use super::{call_test, test_request};
 use crate::batch;
+use crate::nouns::secret::requests::followed;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::Table;
@@ -32,142 +33,205 @@ pub struct SourceImport {
     pub check_every: Option<Duration>,
 }
 
-/// A limit that detects a wrong prefix. The managers do not list more values either.
+/// More values than this suggest a wrong prefix. The managers do not list more values either.
 const VALUES_MAX: usize = 1_000;
+
+/// The result of reading all entries under the prefix.
+#[derive(Default)]
+struct Scan {
+    /// Maps the name of each secret to the `SOURCE:PATH[#FIELD]` of its value.
+    secrets: BTreeMap<String, String>,
+    /// The entries that could not be read, each with the reason.
+    unreadable: Vec<(String, String)>,
+    /// The errors for those entries. The command fails with them after it has imported the others.
+    errors: Vec<Report>,
+}
+
+impl Scan {
+    /// Adds the secret for a value. If two values would get the same name, drops one that a secret is already
+    /// synced from, because it needs no import. Fails if neither is synced yet.
+    fn add_secret(&mut self, name: String, from: &str, synced_paths: &BTreeSet<String>) -> Result<(), Report> {
+        let Some(other) = self.secrets.insert(name.clone(), from.to_owned()) else { return Ok(()) };
+        if synced_paths.contains(&other) {
+            return Ok(());
+        }
+        if synced_paths.contains(from) {
+            self.secrets.insert(name, other);
+            return Ok(());
+        }
+        Err(Report::failure(format!("{other} and {from} would both be named {name}"))
+            .hint("create one of them manually with `wardroom secret create NAME --from SOURCE:PATH`"))
+    }
+
+    fn add_unreadable(&mut self, location: &str, mut report: Report) {
+        let reason = format!("cannot be read: {}", sanitize(&report.message));
+        report.message = format!("{location} {reason}");
+        self.unreadable.push((location.to_owned(), reason));
+        self.errors.push(report);
+    }
+}
 
 pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Report> {
     let Some((_, prefix)) = import.from.split_once(':') else {
         return Err(Report::usage(format!("{} has no path", sanitize(&import.from))).hint("use SOURCE:PREFIX"));
     };
     session.check_confirmable()?;
-    let list = v1::TestSourceRequest { list: true, ..test_request(&import.from) };
-    let mut places = call_test(list, session).await?.places;
-    if places.is_empty() {
-        places.push(single(&import.from, session).await?);
-    }
-    if places.len() > VALUES_MAX {
-        return Err(Report::failure(format!(
-            "there are more than {VALUES_MAX} values under {}",
-            sanitize(&import.from)
-        ))
-        .hint("use a longer prefix, and import the values in several parts"));
-    }
-    let secrets = session.secrets().await?;
-    let followed = secrets.iter().filter_map(crate::nouns::secret::requests::followed);
-    let followed: BTreeSet<String> = followed.map(|follow| follow.from.clone()).collect();
-    let mut found: BTreeMap<String, String> = BTreeMap::new();
-    let mut missed = Vec::new();
-    let mut unread = Vec::new();
-    for place in &places {
-        let read = match call_test(test_request(place), session).await {
-            Ok(read) => read,
-            Err(mut report) if concerns_value(&report) => {
-                // Skips only this entry, unless the source itself fails.
-                let source = place.split(':').next().unwrap_or_default();
-                call_test(test_request(source), session).await?;
-                let reason = format!("cannot be read: {}", sanitize(&report.message));
-                report.message = format!("{place} {reason}");
-                unread.push((place, reason));
-                missed.push(report);
-                continue;
-            }
-            Err(report) => return Err(report),
-        };
-        let fields: Vec<Option<&String>> = match read.fields.as_slice() {
-            [] => vec![None],
-            fields => fields.iter().map(Some).collect(),
-        };
-        for field in fields {
-            let below = place.split_once(':').map_or("", |(_, path)| path);
-            let below = below.trim_start_matches('/');
-            // AWS lists `production/db` for the prefix `prod`, although the path differs.
-            let rest = below.strip_prefix(prefix.trim_matches('/'));
-            let is_cut =
-                |rest: &&str| prefix.ends_with(char::is_alphanumeric) && rest.starts_with(char::is_alphanumeric);
-            let rest = rest.filter(|rest| !is_cut(rest));
-            let below = match rest {
-                // A value without fields is named after the last part of its path.
-                Some("") if field.is_none() => below.rsplit('/').next().unwrap_or(below),
-                rest => rest.unwrap_or(below),
-            };
-            let name = name(&import.prefix, below, field.map_or("", String::as_str));
-            let from = field.map_or_else(|| place.clone(), |field| format!("{place}#{field}"));
-            if let Some(other) = found.insert(name.clone(), from.clone()) {
-                // The secret for one of the two values exists already.
-                if followed.contains(&other) {
-                    continue;
-                }
-                if followed.contains(&from) {
-                    found.insert(name, other);
-                    continue;
-                }
-                return Err(Report::failure(format!("{other} and {from} would both be named {name}"))
-                    .hint("create one of them manually with `wardroom secret create NAME --from SOURCE:PATH`"));
-            }
+    let locations = list_locations(&import.from, session).await?;
+    let existing = session.secrets().await?;
+    let scan = scan_entries(&locations, prefix, import, &existing, session).await?;
+
+    let is_approved = session.approve_plan(Ask::Always, plan(import, &scan, &existing)).await?;
+    let Scan { secrets: mut new_secrets, mut errors, .. } = scan;
+    new_secrets.retain(|name, _| !is_name_taken(name, &existing));
+    if !is_approved {
+        if let Err(report) = session.check_new_secrets(new_secrets.keys().map(String::as_str)).await {
+            errors.push(report);
         }
+        return batch::combine_errors(errors);
     }
-    let present: Vec<String> = secrets.into_iter().map(|secret| secret.name).collect();
-    let exists = |name: &str| present.iter().any(|existing| existing.eq_ignore_ascii_case(name));
-    let mut table = Table::new(&["SECRET", "FROM", "STATE"]);
-    let mut plan = Plan::new(format!("Import from {}", import.from), "import it", &import.from);
-    for (name, from) in &found {
-        let (action, state) =
-            if exists(name) { (PlanAction::Keep, "exists already") } else { (PlanAction::Create, "new") };
-        table.row([name.as_str(), from, state]);
-        plan.step(action, name, if exists(name) { state.to_owned() } else { format!("synced from {from}") });
-    }
-    for (place, reason) in &unread {
-        table.row(["-", place, reason]);
-    }
-    plan.listing = Some(table.into());
-    if !session.approve_plan(Ask::Always, plan).await? {
-        let new = found.keys().map(String::as_str).filter(|name| !exists(name));
-        missed.extend(session.check_new_secrets(new).await.err());
-        return batch::combine_errors(missed);
-    }
-    for (name, from) in found.iter().filter(|(name, _)| !exists(name)) {
+
+    for (name, from) in &new_secrets {
         match create(name, from, import, session).await {
             Ok(index) => session.output.line_or_json(name, &json!({ "name": name, "from": from, "index": index }))?,
-            Err(report) => missed.push(report),
+            Err(report) => errors.push(report),
         }
     }
-    batch::combine_errors(missed)?;
+    batch::combine_errors(errors)?;
     session.output.done(format!("imported {}", import.from));
     Ok(())
 }
 
-/// Whether the source has answered that it cannot return this value.
+/// Returns the `SOURCE:PATH` of each entry under `from`. If there are none, returns `from` itself, if it has a value.
+async fn list_locations(from: &str, session: &Session) -> Result<Vec<String>, Report> {
+    let request = v1::TestSourceRequest { list: true, ..test_request(from) };
+    let mut locations = call_test(request, session).await?.places;
+    if locations.is_empty() {
+        locations.push(single_location(from, session).await?);
+    }
+    if locations.len() > VALUES_MAX {
+        return Err(Report::failure(format!("there are more than {VALUES_MAX} values under {}", sanitize(from)))
+            .hint("use a longer prefix, and import the values in several parts"));
+    }
+    Ok(locations)
+}
+
+/// Has a manager read each entry, and chooses a secret name for each of its values. `prefix` is the path to import.
+async fn scan_entries(
+    locations: &[String],
+    prefix: &str,
+    import: &SourceImport,
+    existing: &[v1::Secret],
+    session: &Session,
+) -> Result<Scan, Report> {
+    let synced_paths: BTreeSet<String> =
+        existing.iter().filter_map(followed).map(|follow| follow.from.clone()).collect();
+    let mut scan = Scan::default();
+    for location in locations {
+        let entry = match call_test(test_request(location), session).await {
+            Ok(entry) => entry,
+            Err(report) if concerns_value(&report) => {
+                // Only this entry is skipped, unless the source itself fails its test.
+                let source = location.split(':').next().unwrap_or_default();
+                call_test(test_request(source), session).await?;
+                scan.add_unreadable(location, report);
+                continue;
+            }
+            Err(report) => return Err(report),
+        };
+
+        let has_fields = !entry.fields.is_empty();
+        let path = path_for_name(location, prefix, has_fields);
+        if !has_fields {
+            scan.add_secret(secret_name(&import.prefix, path, ""), location, &synced_paths)?;
+        }
+        for field in &entry.fields {
+            scan.add_secret(secret_name(&import.prefix, path, field), &format!("{location}#{field}"), &synced_paths)?;
+        }
+    }
+    Ok(scan)
+}
+
+/// Returns the part of an entry's `SOURCE:PATH` from which its secrets are named. That is usually the part after the
+/// imported `prefix`.
+fn path_for_name<'a>(location: &'a str, prefix: &str, has_fields: bool) -> &'a str {
+    let (_, path) = location.split_once(':').unwrap_or_default();
+    let path = path.trim_start_matches('/');
+    let Some(after_prefix) = path.strip_prefix(prefix.trim_matches('/')) else { return path };
+
+    // For the prefix `prod`, AWS also lists `production/db`. That entry must not be named `uction_db`.
+    let splits_word = prefix.ends_with(char::is_alphanumeric) && after_prefix.starts_with(char::is_alphanumeric);
+    if splits_word {
+        return path;
+    }
+    // An entry at the prefix itself would get an empty name if it has no fields, so the last part of its path is used.
+    if after_prefix.is_empty() && !has_fields {
+        return path.rsplit('/').next().unwrap_or(path);
+    }
+    after_prefix
+}
+
+fn is_name_taken(name: &str, existing: &[v1::Secret]) -> bool {
+    existing.iter().any(|secret| secret.name.eq_ignore_ascii_case(name))
+}
+
+fn plan(import: &SourceImport, scan: &Scan, existing: &[v1::Secret]) -> Plan {
+    let mut table = Table::new(&["SECRET", "FROM", "STATE"]);
+    let mut plan = Plan::new(format!("Import from {}", import.from), "import it", &import.from);
+    for (name, from) in &scan.secrets {
+        if is_name_taken(name, existing) {
+            table.row([name.as_str(), from, "exists already"]);
+            plan.step(PlanAction::Keep, name, "exists already");
+        } else {
+            table.row([name.as_str(), from, "new"]);
+            plan.step(PlanAction::Create, name, format!("synced from {from}"));
+        }
+    }
+    for (location, reason) in &scan.unreadable {
+        table.row(["-", location, reason]);
+    }
+    plan.listing = Some(table.into());
+    plan
+}
+
+/// Whether the error is the source's answer that it cannot return one value, and not a failure to reach the source.
 fn concerns_value(report: &Report) -> bool {
     matches!(report.exit, Exit::Conflict | Exit::NotFound | Exit::Permission)
 }
 
-/// Checks that the path itself has a value, because a list contains only the paths below.
-async fn single(from: &str, session: &Session) -> Result<String, Report> {
+/// Returns `from` without trailing slashes if it has a value itself. A source's list has only the entries below a path.
+async fn single_location(from: &str, session: &Session) -> Result<String, Report> {
     let from = from.trim_end_matches('/');
-    let missing = |reason: &str| {
-        Report::new(Exit::NotFound, format!("{} has no values{reason}", sanitize(from)))
-            .hint("check the path; `wardroom source test SOURCE:PATH` reads a single value")
-    };
-    if from.ends_with(':') {
-        return Err(missing(""));
+    let has_path = !from.ends_with(':');
+    if !has_path {
+        return Err(no_values_error(from, ""));
     }
     match call_test(test_request(from), session).await {
         Ok(_) => Ok(from.to_owned()),
-        Err(report) if concerns_value(&report) => Err(missing(&format!(": {}", report.message))),
+        Err(report) if concerns_value(&report) => Err(no_values_error(from, &format!(": {}", report.message))),
         Err(report) => Err(report),
     }
 }
 
-/// Converts a path to a name. Letters, digits and hyphens are kept; other characters become an underscore.
-fn name(prefix: &str, path: &str, field: &str) -> String {
-    let parts = [path, field].map(|part| {
-        let plain = part.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-', "_");
-        plain.trim_matches(['_', '-']).to_owned()
-    });
-    let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+fn no_values_error(from: &str, reason: &str) -> Report {
+    Report::new(Exit::NotFound, format!("{} has no values{reason}", sanitize(from)))
+        .hint("check the path; `wardroom source test SOURCE:PATH` reads a single value")
+}
+
+/// Builds a secret's name from a path and a field, either of which may be empty. Letters, digits and hyphens are kept;
+/// other characters become an underscore.
+fn secret_name(prefix: &str, path: &str, field: &str) -> String {
+    let mut parts = Vec::new();
+    for text in [path, field] {
+        let cleaned = text.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-', "_");
+        let part = cleaned.trim_matches(['_', '-']);
+        if !part.is_empty() {
+            parts.push(part.to_owned());
+        }
+    }
     format!("{prefix}{}", parts.join("_"))
 }
 
+/// Creates a secret that is kept in sync with the value at `from`. Returns the Raft index of the change.
 async fn create(name: &str, from: &str, import: &SourceImport, session: &Session) -> Result<u64, Report> {
     let follow = Follow { from: from.to_owned(), every_ms: import.check_every.map_or(0, millis) };
     let message = v1::CreateSecretRequest {
@@ -181,12 +245,12 @@ async fn create(name: &str, from: &str, import: &SourceImport, session: &Session
 
 #[cfg(test)]
 mod tests {
-    use super::name;
+    use super::secret_name;
 
     #[test]
     fn a_path_is_converted_to_a_name() {
-        assert_eq!(name("", "/db", "password"), "db_password");
-        assert_eq!(name("shop_", "team/a b", ""), "shop_team_a_b");
-        assert_eq!(name("", "", "user"), "user");
+        assert_eq!(secret_name("", "/db", "password"), "db_password");
+        assert_eq!(secret_name("shop_", "team/a b", ""), "shop_team_a_b");
+        assert_eq!(secret_name("", "", "user"), "user");
     }
 }

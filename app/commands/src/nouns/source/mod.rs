@@ -1,5 +1,5 @@
-//! `wardroom source`: manages the external stores, databases and CAs that secrets take their values from. The login is
-//! stored as a secret whose name begins with [`SOURCE`]. It is tested before it is stored.
+//! `wardroom source`: manages the external stores, databases and CAs that secrets take their values from. A source's
+//! credentials are tested first, and then stored as a secret whose name begins with [`SOURCE`].
 
 mod credentials;
 pub mod import;
@@ -9,12 +9,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::Subcommand;
-use serde_json::json;
+use serde_json::{Value, json};
 use wardroom_api::v1::PlanAction;
 use wardroom_api::{SOURCE, v1};
 use wardroom_report::{Exit, Report, sanitize};
-use wardroom_sources::Key;
-use wardroom_sources::Kind;
+use wardroom_sources::{Definition, Key, Kind};
 use wardroom_view::copies;
 use wardroom_view::sources::{self, ADDRESS_LABEL, KIND_LABEL};
 
@@ -36,7 +35,7 @@ use crate::session::{Calls, Session};
 pub enum Sources {
     Add(Box<SourceAdd>),
     Ls(List),
-    #[command(mut_arg("references", |it| it.help("Source name, or SOURCE:PATH to test one value")))]
+    #[command(mut_arg("references", |arg| arg.help("Source name, or SOURCE:PATH to test one value")))]
     Test(References),
     Import(SourceImport),
     Ca {
@@ -60,13 +59,13 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Sources, session: &mut Session) -> Result<(), Report> {
     match command {
-        Sources::Ls(it) => list(it, session).await,
+        Sources::Ls(arguments) => list(arguments, session).await,
         _ if !session.target.capabilities().has_sources => Err(Session::not_on_docker_swarm("sources")),
-        Sources::Add(it) => add(it, session).await,
-        Sources::Test(it) => test(&it.references, session).await,
-        Sources::Import(it) => import::run(it, session).await,
-        Sources::Ca { name } => certificate(name, session).await,
-        Sources::Rm(it) => remove(&it.references, session).await,
+        Sources::Add(arguments) => add(arguments, session).await,
+        Sources::Test(arguments) => test(&arguments.references, session).await,
+        Sources::Import(arguments) => import::run(arguments, session).await,
+        Sources::Ca { name } => print_certificate(name, session).await,
+        Sources::Rm(arguments) => remove(&arguments.references, session).await,
     }
 }
 
@@ -182,27 +181,30 @@ pub struct SourceAdd {
     pub replace: bool,
 }
 
-/// The label with the certificate of a CA.
-const CERTIFICATE: &str = "certificate";
+/// The label that contains the certificate of a source that is a CA.
+const CERTIFICATE_LABEL: &str = "certificate";
 
-pub async fn test(places: &[String], session: &mut Session) -> Result<(), Report> {
-    batch::each(places, session, async |session, from| {
-        let (text, size) = tested(from, session).await?;
-        session.output.line_or_json(&text, &json!({ "from": from, "size": size }))
+pub async fn test(references: &[String], session: &mut Session) -> Result<(), Report> {
+    batch::each(references, session, async |session, from| {
+        let answer = call_test(test_request(from), session).await?;
+        session.output.line_or_json(&test_result_text(from, &answer), &json!({ "from": from, "size": answer.size }))
     })
     .await
 }
 
-pub async fn certificate(name: &str, session: &mut Session) -> Result<(), Report> {
-    let source = one(name, session).await?;
-    let missing =
-        || Report::usage(format!("source {name} is not a CA")).hint("only sources of the kind `certificate` are CAs");
-    session.output.text(source.labels.get(CERTIFICATE).ok_or_else(missing)?)
+pub async fn print_certificate(name: &str, session: &mut Session) -> Result<(), Report> {
+    let source = find_source(name, session).await?;
+    let Some(certificate) = source.labels.get(CERTIFICATE_LABEL) else {
+        return Err(
+            Report::usage(format!("source {name} is not a CA")).hint("only sources of the kind `certificate` are CAs")
+        );
+    };
+    session.output.text(certificate)
 }
 
 pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(names, session, async |session, name| {
-        let source = one(name, session).await?;
+        let source = find_source(name, session).await?;
         let message = v1::RemoveSecretRequest { reference: source.id.clone() };
         if !session.approve(Ask::Never, Calls::of(&message), removal_plan(&source, session)).await? {
             return Ok(None);
@@ -234,12 +236,13 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
     Ok(plan)
 }
 
-/// A plan sends no credentials anywhere, so it checks only the caller and the name.
-async fn approve_addition(name: &str, present: Option<&v1::Secret>, session: &Session) -> Result<bool, Report> {
-    let (calls, plan) = if let Some(present) = present {
+/// Returns whether to add the source, or to replace the credentials of the `existing` one. A plan must not send
+/// credentials anywhere, so the managers check only the caller's permissions and the name.
+async fn approve_addition(name: &str, existing: Option<&v1::Secret>, session: &Session) -> Result<bool, Report> {
+    let (calls, plan) = if let Some(existing) = existing {
         let plan = Plan::new(format!("New credentials for source {name}"), "test and save them", name);
         let detail = "the new credentials are saved only if they work; its secrets are kept";
-        let request = v1::UpdateSecretRequest { reference: present.id.clone(), ..Default::default() };
+        let request = v1::UpdateSecretRequest { reference: existing.id.clone(), ..Default::default() };
         (Calls::of(&request), plan.with_step(PlanAction::Swap, name, detail))
     } else {
         let plan = Plan::new(format!("New source {name}"), "test and save it", name);
@@ -251,86 +254,132 @@ async fn approve_addition(name: &str, present: Option<&v1::Secret>, session: &Se
 }
 
 pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
-    let present = all(session).await?;
-    let present = present.into_iter().find(|source| sources::name(source) == add.name);
-    if present.is_some() && !add.replace {
+    let name = &add.name;
+    let existing = all_sources(session).await?.into_iter().find(|source| sources::name(source) == name);
+    if existing.is_some() && !add.replace {
         let effect = if matches!(add.kind, Kind::Certificate) { "create a new CA" } else { "change its credentials" };
-        return Err(Report::failure(format!("source {} already exists", add.name))
+        return Err(Report::failure(format!("source {name} already exists"))
             .hint(format!("add --replace to {effect}; its secrets are kept")));
     }
-    let name = &add.name;
+
+    // A command that only shows its plan does not prompt for credentials.
     let files = [&add.ca_file, &add.token_file, &add.secret_id_file, &add.cert_file, &add.key_file, &add.password_file];
-    if files.into_iter().flatten().any(|file| session.is_typed_later(file)) {
-        return approve_addition(name, present.as_ref(), session).await.map(drop);
-    }
-    let definition = credentials::definition(add, &session.input)?;
-    if !approve_addition(name, present.as_ref(), session).await? {
+    if files.iter().any(|file| file.as_ref().is_some_and(|file| session.is_typed_later(file))) {
+        approve_addition(name, existing.as_ref(), session).await?;
         return Ok(());
     }
-    let endpoint = definition.get(Key::Endpoint).or(definition.get(Key::Program));
-    let endpoint = endpoint.unwrap_or_default().to_owned();
+    let definition = credentials::definition(add, &session.input)?;
+    if !approve_addition(name, existing.as_ref(), session).await? {
+        return Ok(());
+    }
+
+    test_definition(name, &definition, session).await?;
+    match existing {
+        Some(existing) => replace_source(name, existing, &definition, session).await,
+        None => create_source(name, &definition, session).await,
+    }
+}
+
+/// Has a manager log in with the new credentials, and prints any warnings about them.
+async fn test_definition(name: &str, definition: &Definition, session: &Session) -> Result<(), Report> {
     if definition.is_unencrypted() {
         session.output.note("the credentials and all values are sent unencrypted; use https:// if possible");
     }
-    let bytes = || v1::Value::from_bytes(definition.to_bytes().expose().to_vec());
-    let message = v1::TestSourceRequest { definition: Some(bytes()), ..test_request(&add.name) };
-    let tested = call_test(message, session)
+    let message = v1::TestSourceRequest { definition: Some(encode(definition)), ..test_request(name) };
+    let answer = call_test(message, session)
         .await
         .map_err(|report| report.hint("the source was not added; fix the problem, then add the source again"))?;
     if definition.kind.makes() {
-        tested.remark.lines().for_each(|warning| session.output.warn(warning));
+        for warning in answer.remark.lines() {
+            session.output.warn(warning);
+        }
     }
-    let kind = serde_json::to_value(definition.kind).unwrap_or_default();
-    let labels = [
-        (KIND_LABEL, kind.as_str().unwrap_or_default().to_owned()),
-        (ADDRESS_LABEL, endpoint),
-        (CERTIFICATE, definition.root().unwrap_or_default()),
-    ];
-    let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
-    let labels: BTreeMap<String, String> = labels.map(|(key, value)| (key.to_owned(), value)).collect();
-    if let Some(present) = present {
-        let before = [KIND_LABEL, ADDRESS_LABEL, CERTIFICATE].map(str::to_owned).into_iter();
-        let gone = before.filter(|key| present.labels.contains_key(key) && !labels.contains_key(key));
-        let change = v1::UpdateSecretRequest {
-            reference: present.id.clone(),
-            label_rm: gone.collect(),
-            label_add: labels,
-            ..Default::default()
-        };
-        let message = v1::RotateSecretRequest {
-            reference: present.id,
-            value: Some(bytes()),
-            if_changed: true,
-            erase_old: true,
-            ..Default::default()
-        };
-        session.call(message).await?;
-        let changed = session.call(change).await?;
-        session.output.done(format!("updated source {name}; a manager has tested it"));
-        return session.output.line_or_json(&add.name, &json!({ "name": add.name, "index": changed.index }));
-    }
-    let message = v1::CreateSecretRequest {
-        name: format!("{SOURCE}{}", add.name),
-        value: Some(bytes()),
-        labels,
-        ..Default::default()
-    };
-    let response = session.call(message).await?;
-    session.output.created(CreatedKind::Source, name, format!("added source {name}; a manager has tested it"));
-    session.output.line_or_json(&add.name, &json!({ "name": add.name, "id": response.id, "index": response.index }))
+    Ok(())
 }
 
-async fn all(session: &Session) -> Result<Vec<v1::Secret>, Report> {
+async fn create_source(name: &str, definition: &Definition, session: &Session) -> Result<(), Report> {
+    let message = v1::CreateSecretRequest {
+        name: format!("{SOURCE}{name}"),
+        value: Some(encode(definition)),
+        labels: source_labels(definition),
+        ..Default::default()
+    };
+    let answer = session.call(message).await?;
+    session.output.created(CreatedKind::Source, name, format!("added source {name}; a manager has tested it"));
+    session.output.line_or_json(name, &json!({ "name": name, "id": answer.id, "index": answer.index }))
+}
+
+/// Stores a new definition for an existing source, erases the old one, and updates the source's labels.
+async fn replace_source(
+    name: &str,
+    existing: v1::Secret,
+    definition: &Definition,
+    session: &Session,
+) -> Result<(), Report> {
+    let labels = source_labels(definition);
+    let obsolete_labels = [KIND_LABEL, ADDRESS_LABEL, CERTIFICATE_LABEL]
+        .into_iter()
+        .filter(|key| existing.labels.contains_key(*key) && !labels.contains_key(*key))
+        .map(str::to_owned)
+        .collect();
+    let update_labels = v1::UpdateSecretRequest {
+        reference: existing.id.clone(),
+        label_rm: obsolete_labels,
+        label_add: labels,
+        ..Default::default()
+    };
+    let rotate = v1::RotateSecretRequest {
+        reference: existing.id,
+        value: Some(encode(definition)),
+        if_changed: true,
+        erase_old: true,
+        ..Default::default()
+    };
+
+    session.call(rotate).await?;
+    let answer = session.call(update_labels).await?;
+    session.output.done(format!("updated source {name}; a manager has tested it"));
+    session.output.line_or_json(name, &json!({ "name": name, "index": answer.index }))
+}
+
+/// Encodes a definition as the value of the secret that stores the source.
+fn encode(definition: &Definition) -> v1::Value {
+    v1::Value::from_bytes(definition.to_bytes().expose().to_vec())
+}
+
+/// Returns the labels that describe a source. Clients need them, because they cannot read its definition back.
+fn source_labels(definition: &Definition) -> BTreeMap<String, String> {
+    let kind = serde_json::to_value(definition.kind).unwrap_or_default();
+    let address = definition.get(Key::Endpoint).or(definition.get(Key::Program));
+    let mut labels = BTreeMap::from([
+        (KIND_LABEL.to_owned(), kind.as_str().unwrap_or_default().to_owned()),
+        (ADDRESS_LABEL.to_owned(), address.unwrap_or_default().to_owned()),
+        (CERTIFICATE_LABEL.to_owned(), definition.root().unwrap_or_default()),
+    ]);
+    labels.retain(|_, value| !value.is_empty());
+    labels
+}
+
+async fn all_sources(session: &Session) -> Result<Vec<v1::Secret>, Report> {
     let mut sources = session.secrets_below(SOURCE).await?;
     sources.sort_by(|a, b| natural_order(&a.name, &b.name));
     Ok(sources)
 }
 
-async fn one(name: &str, session: &Session) -> Result<v1::Secret, Report> {
-    let found = all(session).await?.into_iter().find(|source| sources::name(source) == name);
-    found.ok_or_else(|| {
+async fn find_source(name: &str, session: &Session) -> Result<v1::Secret, Report> {
+    let source = all_sources(session).await?.into_iter().find(|source| sources::name(source) == name);
+    source.ok_or_else(|| {
         Report::new(Exit::NotFound, format!("source {name} not found")).hint("`wardroom source ls` lists all sources")
     })
+}
+
+/// One row of `source ls`.
+struct Row<'a> {
+    source: &'a v1::Secret,
+    /// The names of the secrets that are synced from the source.
+    followers: &'a [String],
+    /// Whether the source changes no credentials until an operator confirms that the old cluster has stopped.
+    is_suspended: bool,
 }
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
@@ -338,59 +387,76 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     if !session.target.capabilities().has_sources {
         session.output.note(&wardroom_api::not_on_docker_swarm("sources"));
     }
+
     let mut followers: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for secret in session.secrets().await? {
         if let Some(source) = sources::source_of(&secret).map(str::to_owned) {
             followers.entry(source).or_default().push(secret.name);
         }
     }
-    let mut sources = all(session).await?;
+    let mut sources = all_sources(session).await?;
     sources.retain(|source| filters.named(&source.id, sources::name(source), &source.labels));
-    let label = |source: &v1::Secret, key| source.labels.get(key).cloned().unwrap_or_default();
-    let of = |source: &v1::Secret| followers.get(sources::name(source)).cloned().unwrap_or_default();
-    let is_held = session.cluster().await?.outside_held_since_ms > 0;
-    let waits = |source: &v1::Secret| is_held && ["postgres", "mariadb"].contains(&label(source, KIND_LABEL).as_str());
-    let document = |source: &v1::Secret| {
-        json!({
-            "name": sources::name(source),
-            "kind": label(source, KIND_LABEL),
-            "at": label(source, ADDRESS_LABEL),
-            "certificate": label(source, CERTIFICATE),
-            "followed_by": of(source),
-            "waits": waits(source),
+    let old_cluster_may_run = session.cluster().await?.outside_held_since_ms > 0;
+    let rows: Vec<Row<'_>> = sources
+        .iter()
+        .map(|source| Row {
+            source,
+            followers: followers.get(sources::name(source)).map(Vec::as_slice).unwrap_or_default(),
+            is_suspended: old_cluster_may_run && matches!(label(source, KIND_LABEL), "postgres" | "mariadb"),
         })
-    };
-    let table = || {
-        Table::with_rows(&sources)
-            .column("NAME", sources::name)
-            .column("KIND", |source| label(source, KIND_LABEL))
-            .column("ADDRESS", |source| label(source, ADDRESS_LABEL))
-            .column("SECRETS", |source| of(source).join(", "))
-            .build()
-    };
-    session.output.list(&sources, list.quiet, sources::name, document, table)?;
-    let waiting: Vec<&str> = sources.iter().filter(|source| waits(source)).map(sources::name).collect();
-    if !waiting.is_empty() && !list.quiet && !session.output.is_json() {
+        .collect();
+    session.output.list(&rows, list.quiet, |row| sources::name(row.source), list_json, || list_table(&rows))?;
+
+    let suspended: Vec<&str> =
+        rows.iter().filter(|row| row.is_suspended).map(|row| sources::name(row.source)).collect();
+    if !suspended.is_empty() && !list.quiet && !session.output.is_json() {
         session.output.note(&format!(
             "{} will not change any credentials yet, because this cluster's old managers may still be running and \
              using them; after the old managers have stopped, run `wardroom swarm update --old-cluster-gone`",
-            waiting.join(", ")
+            suspended.join(", ")
         ));
     }
     Ok(())
 }
 
-/// `vault: the login works`, or `vault:kv/app#password: 32 bytes`.
-async fn tested(from: &str, session: &Session) -> Result<(String, u32), Report> {
-    let answer = call_test(test_request(from), session).await?;
-    let text = match (from.contains(':'), answer.size) {
-        (false, _) => "the credentials work".to_owned(),
-        (true, 0) => "a value can be created".to_owned(),
-        (true, size) => format!("{size} bytes"),
+fn list_json(row: &Row<'_>) -> Value {
+    json!({
+        "name": sources::name(row.source),
+        "kind": label(row.source, KIND_LABEL),
+        "at": label(row.source, ADDRESS_LABEL),
+        "certificate": label(row.source, CERTIFICATE_LABEL),
+        "followed_by": row.followers,
+        "waits": row.is_suspended,
+    })
+}
+
+fn list_table(rows: &[Row<'_>]) -> Table {
+    Table::with_rows(rows)
+        .column("NAME", |row| sources::name(row.source))
+        .column("KIND", |row| label(row.source, KIND_LABEL))
+        .column("ADDRESS", |row| label(row.source, ADDRESS_LABEL))
+        .column("SECRETS", |row| row.followers.join(", "))
+        .build()
+}
+
+/// Returns the value of a source's label, or an empty text if it has none.
+fn label<'a>(source: &'a v1::Secret, key: &str) -> &'a str {
+    source.labels.get(key).map_or("", String::as_str)
+}
+
+/// Describes a successful test, for example `vault: the credentials work` or `vault:kv/app#password: 32 bytes`.
+fn test_result_text(from: &str, answer: &v1::TestSourceResponse) -> String {
+    let has_path = from.contains(':');
+    let result = if !has_path {
+        "the credentials work".to_owned()
+    } else if answer.size == 0 {
+        "a value can be created".to_owned()
+    } else {
+        format!("{} bytes", answer.size)
     };
-    let mut parts = vec![format!("{from}: {text}")];
+    let mut parts = vec![format!("{from}: {result}")];
     parts.extend(answer.remark.lines().map(|line| sanitize(line).to_string()));
-    Ok((parts.join("; "), answer.size))
+    parts.join("; ")
 }
 
 fn test_request(from: &str) -> v1::TestSourceRequest {
