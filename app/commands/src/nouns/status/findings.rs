@@ -10,7 +10,7 @@ use crate::advice::Advice;
 use crate::output::Table;
 use crate::{object, time};
 
-/// The findings that ask for attention, without the advice.
+/// Returns the findings that need attention: those that are visible, and more severe than advice.
 pub fn attention<'a>(view: &'a ClusterView, findings: &'a [Attention]) -> impl Iterator<Item = &'a Attention> {
     findings.iter().filter(|entry| is_shown(view, entry) && entry.severity != Severity::Advice)
 }
@@ -19,23 +19,30 @@ fn with_command(entry: &Attention, advice: &Advice) -> String {
     format!("{} ({})", entry.text(), advice.complete(&entry.command))
 }
 
-/// The label and the text of each line below the summary.
+/// Returns the label and the text of each line that `wardroom status` prints below its summary.
 pub fn lines(view: &ClusterView, findings: &[Attention], advice: &Advice) -> Vec<(&'static str, String)> {
-    let line =
-        |entry: &Attention| format!("{} [{} {}]", with_command(entry, advice), entry.severity.word(), entry.name);
-    let mut lines: Vec<_> = attention(view, findings).map(|entry| ("Attention:", line(entry))).collect();
+    let mut lines = Vec::new();
+    for entry in attention(view, findings) {
+        let text = format!("{} [{} {}]", with_command(entry, advice), entry.severity.word(), entry.name);
+        lines.push(("Attention:", text));
+    }
     if lines.is_empty() {
         lines.push(("Attention:", "nothing".to_owned()));
     }
-    let hints = findings.iter().filter(|entry| is_shown(view, entry) && entry.severity == Severity::Advice);
-    lines.extend(hints.map(|entry| ("Advice:", with_command(entry, advice))));
+
+    for entry in findings.iter().filter(|entry| is_shown(view, entry) && entry.severity == Severity::Advice) {
+        lines.push(("Advice:", with_command(entry, advice)));
+    }
+
     let muted = findings.iter().filter(|entry| entry.mute.is_some()).count();
-    lines.extend((muted > 0).then(|| {
-        ("Muted:", format!("{} ({})", format::count(muted, "finding"), advice.complete("wardroom status --all")))
-    }));
+    if muted > 0 {
+        let text = format!("{} ({})", format::count(muted, "finding"), advice.complete("wardroom status --all"));
+        lines.push(("Muted:", text));
+    }
     lines
 }
 
+/// Builds the checklist of `wardroom status --all`, which includes muted findings and the checks that have passed.
 pub fn table(view: &ClusterView, findings: &[Attention], now_ms: i64, advice: &Advice) -> Table {
     let mut table = Table::new(&["STATE", "NAME", "SINCE", "TEXT"]);
     for line in checklist(view, findings.to_vec()) {
@@ -53,14 +60,25 @@ pub fn table(view: &ClusterView, findings: &[Attention], now_ms: i64, advice: &A
     table
 }
 
-/// With `--all` the checks that are met, too.
-pub fn add_json(document: &mut Value, view: &ClusterView, findings: &[Attention], is_whole: bool, advice: &Advice) {
+/// Adds the findings to the JSON of `wardroom status`. With `include_passed`, also adds the checks that have passed.
+pub fn add_json(
+    document: &mut Value,
+    view: &ClusterView,
+    findings: &[Attention],
+    include_passed: bool,
+    advice: &Advice,
+) {
     document["attention"] = attention(view, findings).map(Attention::text).collect();
     document["needs"] = attention(view, findings).map(|entry| entry_json(entry, advice)).collect();
     document["findings"] = findings.iter().map(|entry| entry_json(entry, advice)).collect();
-    if is_whole {
-        let name = |line| if let Checked::Met(check) = line { Some(check.name()) } else { None };
-        document["met"] = checklist(view, findings.to_vec()).into_iter().filter_map(name).collect();
+    if include_passed {
+        let mut passed = Vec::new();
+        for line in checklist(view, findings.to_vec()) {
+            if let Checked::Met(check) = line {
+                passed.push(check.name());
+            }
+        }
+        document["met"] = passed.into();
     }
 }
 
@@ -83,8 +101,8 @@ pub fn mute_json(mute: &v1::Mute) -> Value {
 }
 
 /// Fails if a finding that is not muted has this severity, or a worse one.
-pub fn check(view: &ClusterView, findings: &[Attention], least: Severity) -> Result<(), Report> {
-    let failed = attention(view, findings).filter(|entry| entry.severity <= least);
+pub fn check(view: &ClusterView, findings: &[Attention], threshold: Severity) -> Result<(), Report> {
+    let failed = attention(view, findings).filter(|entry| entry.severity <= threshold);
     let names: Vec<String> = failed.map(|entry| entry.name.clone()).collect();
     if names.is_empty() {
         return Ok(());

@@ -17,23 +17,24 @@ use tokio::sync::Mutex;
 use wardroom_api::BoxStream;
 use wardroom_report::Report;
 
-use super::metrics_page::{page, up};
+use super::metrics_page::{page, up_metric};
 use crate::nouns::status;
 use crate::session::Session;
 
 /// Only the owner of a unix socket and its group may read the metrics.
 const SOCKET_MODE: u32 = 0o660;
-/// How many connections may wait there.
+/// How many connections to a unix socket may wait to be accepted.
 const BACKLOG: u32 = 128;
 /// The deadline of one connection.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The deadline for reading the cluster. Shorter than [`CONNECTION_TIMEOUT`], so that the client still receives the
-/// error of a manager that does not answer.
+/// error if a manager is unreachable.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit of simultaneous connections. Further ones wait.
 const CONNECTIONS_MAX: usize = 64;
-const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
+/// Prints the metrics once, or serves them over HTTP at the address `listen` until the command is interrupted.
 pub async fn run(listen: Option<&str>, session: &mut Session) -> Result<(), Report> {
     let Some(address) = listen else {
         let page = page(&status::read(session).await?);
@@ -45,28 +46,32 @@ pub async fn run(listen: Option<&str>, session: &mut Session) -> Result<(), Repo
     })?;
     session.output.line(&listener.url())?;
     session.output.flush()?;
-    // One request at a time reads the cluster.
+
+    // The mutex lets only one request at a time read the cluster.
     let session = Mutex::new(session);
-    let serve = async |stream: BoxStream| {
-        let answer = service_fn(async |request: Request<Incoming>| {
-            Ok::<_, Infallible>(answer(request.uri().path(), *session.lock().await).await)
-        });
-        let mut http = hyper::server::conn::http1::Builder::new();
-        let served = http.keep_alive(false).serve_connection(TokioIo::new(stream), answer);
-        // Ignore errors: a client that disconnects or is too slow can send another request.
-        let _ = tokio::time::timeout(CONNECTION_TIMEOUT, served).await;
-    };
-    let mut served = FuturesUnordered::new();
+    let mut connections = FuturesUnordered::new();
     loop {
         tokio::select! {
-            accepted = listener.accept(), if served.len() < CONNECTIONS_MAX => match accepted {
-                Ok(stream) => served.push(serve(stream)),
-                // Too many files are open. Wait until connections are closed.
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok(stream) => connections.push(serve_connection(stream, &session)),
+                // The usual cause is too many open files, so wait before trying again.
                 Err(_) => tokio::time::sleep(Duration::from_secs(1)).await,
             },
-            Some(()) = served.next() => {}
+            Some(()) = connections.next() => {}
         }
     }
+}
+
+/// Answers one HTTP request, and closes the connection.
+async fn serve_connection(stream: BoxStream, session: &Mutex<&mut Session>) {
+    let service = service_fn(async |request: Request<Incoming>| {
+        let mut session = session.lock().await;
+        Ok::<_, Infallible>(respond(request.uri().path(), &mut session).await)
+    });
+    let mut http = hyper::server::conn::http1::Builder::new();
+    let connection = http.keep_alive(false).serve_connection(TokioIo::new(stream), service);
+    // Ignore errors: a client that disconnects or is too slow can send another request.
+    let _ = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await;
 }
 
 enum Listener {
@@ -76,21 +81,21 @@ enum Listener {
 
 impl Listener {
     /// Listens on an address, or on a socket with a path such as `/run/wardroom/metrics.sock`.
-    async fn bind(place: &str) -> std::io::Result<Self> {
-        let place = place.strip_prefix("unix://").unwrap_or(place);
-        if !place.starts_with('/') {
-            return TcpListener::bind(place).await.map(Self::Tcp);
+    async fn bind(address: &str) -> std::io::Result<Self> {
+        let address = address.strip_prefix("unix://").unwrap_or(address);
+        if !address.starts_with('/') {
+            return TcpListener::bind(address).await.map(Self::Tcp);
         }
-        let is_socket = std::fs::symlink_metadata(place).is_ok_and(|existing| existing.file_type().is_socket());
-        // Removes the socket of a process that was killed. No process listens on it.
-        if is_socket && UnixStream::connect(place).await.is_err() {
-            std::fs::remove_file(place)?;
+        let is_socket = std::fs::symlink_metadata(address).is_ok_and(|existing| existing.file_type().is_socket());
+        // A socket on which nothing listens was left behind by a process that was killed.
+        if is_socket && UnixStream::connect(address).await.is_err() {
+            std::fs::remove_file(address)?;
         }
         // The mode is set before the socket listens, so that no other user connects first, whatever the umask is.
         let socket = UnixSocket::new_stream()?;
-        socket.bind(place)?;
-        std::fs::set_permissions(place, std::fs::Permissions::from_mode(SOCKET_MODE))?;
-        Ok(Self::Unix(socket.listen(BACKLOG)?, place.into()))
+        socket.bind(address)?;
+        std::fs::set_permissions(address, std::fs::Permissions::from_mode(SOCKET_MODE))?;
+        Ok(Self::Unix(socket.listen(BACKLOG)?, address.into()))
     }
 
     fn url(&self) -> String {
@@ -111,24 +116,29 @@ impl Listener {
     }
 }
 
-async fn answer(path: &str, session: &mut Session) -> Response<Full<Bytes>> {
-    let read = tokio::time::timeout(READ_TIMEOUT, status::read(session)).await;
-    let timed_out =
-        || Report::failure(format!("the cluster did not respond within {} seconds", READ_TIMEOUT.as_secs()));
-    let (status, text) = match (path, read.unwrap_or_else(|_elapsed| Err(timed_out()))) {
-        ("/metrics", Ok(read)) => (StatusCode::OK, page(&read)),
-        // A cluster that does not answer is a metric, too.
-        ("/metrics", Err(_)) => (StatusCode::OK, up(false)),
-        ("/healthz", Ok(read)) if read.raft.leader.is_empty() => {
+/// Reads the state of the cluster, and builds the response to a request for `path`.
+async fn respond(path: &str, session: &mut Session) -> Response<Full<Bytes>> {
+    let cluster = match tokio::time::timeout(READ_TIMEOUT, status::read(session)).await {
+        Ok(result) => result,
+        Err(_elapsed) => {
+            Err(Report::failure(format!("the cluster did not respond within {} seconds", READ_TIMEOUT.as_secs())))
+        }
+    };
+    let (status, text) = match (path, cluster) {
+        ("/metrics", Ok(cluster)) => (StatusCode::OK, page(&cluster)),
+        // An unreachable cluster is reported as a metric, not as an HTTP error.
+        ("/metrics", Err(_)) => (StatusCode::OK, up_metric(false)),
+        ("/healthz", Ok(cluster)) if cluster.raft.leader.is_empty() => {
             (StatusCode::SERVICE_UNAVAILABLE, "the cluster has no leader\n".to_owned())
         }
         ("/healthz", Ok(_)) => (StatusCode::OK, "ok\n".to_owned()),
         ("/healthz", Err(report)) => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", report.message)),
         _ => (StatusCode::NOT_FOUND, "not found; use /metrics or /healthz\n".to_owned()),
     };
+
     let mut response = Response::new(Full::new(Bytes::from(text)));
     *response.status_mut() = status;
-    let kind = hyper::header::HeaderValue::from_static(TEXT);
+    let kind = hyper::header::HeaderValue::from_static(METRICS_CONTENT_TYPE);
     response.headers_mut().insert(hyper::header::CONTENT_TYPE, kind);
     response
 }
@@ -139,8 +149,8 @@ mod tests {
 
     #[tokio::test]
     async fn other_users_cannot_connect_to_the_socket() -> std::io::Result<()> {
-        let folder = tempfile::tempdir()?;
-        let path = folder.path().join("m.sock");
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join("m.sock");
         let _listener = Listener::bind(&path.display().to_string()).await?;
         assert_eq!(std::fs::metadata(&path)?.permissions().mode() & 0o777, 0o660);
         UnixStream::connect(&path).await.map(drop)

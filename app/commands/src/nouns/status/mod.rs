@@ -62,7 +62,7 @@ pub struct Status {
 pub struct ClusterStatus {
     pub raft: v1::StatusResponse,
     pub view: ClusterView,
-    /// Also those that are muted.
+    /// All findings, including the muted ones.
     pub findings: Vec<Attention>,
 }
 
@@ -79,30 +79,32 @@ pub async fn read(session: &mut Session) -> Result<ClusterStatus, Report> {
 pub async fn run(arguments: &Status, session: &mut Session) -> Result<(), Report> {
     let ClusterStatus { raft: status, view, findings } = read(session).await?;
     if session.output.is_json() {
-        let mut document = json(&status, &view, &session.client);
+        let mut document = summary_json(&status, &view, &session.client);
         findings::add_json(&mut document, &view, &findings, arguments.all, &session.output.advice);
         session.output.json(&document)?;
     } else {
-        let at = session.target.to_string();
-        let lines = if arguments.all { Vec::new() } else { findings::lines(&view, &findings, &session.output.advice) };
-        session.output.text(&page(&status, &view, &lines, &at))?;
+        let address = session.target.to_string();
+        let advice = &session.output.advice;
+        // With --all, the findings are in the checklist instead of the summary.
+        let lines = if arguments.all { Vec::new() } else { findings::lines(&view, &findings, advice) };
+        session.output.text(&summary_page(&status, &view, &lines, &address))?;
         if arguments.all {
-            session.output.text(&format!(
-                "\n{}",
-                findings::table(&view, &findings, time::now_ms(), &session.output.advice).render()
-            ))?;
+            let checklist = findings::table(&view, &findings, time::now_ms(), advice);
+            session.output.text(&format!("\n{}", checklist.render()))?;
         }
     }
+
     check_leader(&status)?;
-    arguments.fail_on.map_or(Ok(()), |least| findings::check(&view, &findings, least))
+    if let Some(severity) = arguments.fail_on {
+        findings::check(&view, &findings, severity)?;
+    }
+    Ok(())
 }
 
 /// Adds the managers' status to the view. The console receives it as events; this command requests it once.
 pub fn with_managers(mut view: ClusterView, status: &v1::StatusResponse) -> ClusterView {
-    let managers = status.managers.iter();
-    view.managers = managers.map(|manager| (manager.node_id.clone(), manager.clone())).collect();
-    let lost = status.lost.iter();
-    view.lost_managers = lost.map(|lost| (lost.node_id.clone(), lost.reason.clone())).collect();
+    view.managers = status.managers.iter().map(|manager| (manager.node_id.clone(), manager.clone())).collect();
+    view.lost_managers = status.lost.iter().map(|lost| (lost.node_id.clone(), lost.reason.clone())).collect();
     view
 }
 
@@ -127,73 +129,82 @@ fn present_files(view: &ClusterView) -> impl Iterator<Item = &v1::FileRecord> {
     view.file_records.values().filter(|file_record| file_record.state() == FileRecordState::Present)
 }
 
-/// `at` is the address of the cluster.
-fn page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, String)], at: &str) -> String {
+/// Returns the text of `wardroom status`. `findings` are its last lines, and `address` is that of the cluster.
+fn summary_page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, String)], address: &str) -> String {
     let name = view.cluster.as_ref().map_or("", |cluster| cluster.name.as_str());
-    let leader = if status.leader.is_empty() { "none" } else { view.hostname(&status.leader) };
-    let term = status.managers.iter().map(|manager| manager.term).max().unwrap_or(0);
-    let Counts { ready_workers, workers, running_tasks, files } = counts(view);
-    let usable = view.current_secret_count();
-    let revoked = view
-        .secrets
-        .values()
-        .flat_map(|secret| &secret.versions)
-        .filter(|v| v.state() == VersionState::Revoked)
-        .count();
-    let mut page = String::new();
-    let mut line = |label: &str, text: &str| {
-        // Writing to a string cannot fail.
-        let _ = writeln!(page, "{label:<10} {}", sanitize(text));
-    };
-    line("Cluster:", &format!("{name}, index {}", status.index));
-    line("Host:", at);
-    let term = if term == 0 { String::new() } else { format!(", term {term}") };
-    line("Leader:", &format!("{leader}{term}"));
-    line("Managers:", &format!("{} of {} reachable", status.managers.len(), status.managers.len() + status.lost.len()));
+    let reachable_managers = status.managers.len();
+    let mut lines = vec![
+        ("Cluster:", format!("{name}, index {}", status.index)),
+        ("Host:", address.to_owned()),
+        ("Leader:", leader_text(status, view)),
+        ("Managers:", format!("{reachable_managers} of {} reachable", reachable_managers + status.lost.len())),
+    ];
     if let Some(cluster) = &view.cluster {
-        line("Autolock:", &swarm::autolock(cluster));
+        lines.push(("Autolock:", swarm::autolock(cluster)));
     }
-    line("Workers:", &format!("{ready_workers} of {workers} ready"));
-    let owing = if revoked == 0 {
-        String::new()
-    } else {
-        format!(", {} not yet erased", enum_names::count(revoked, "version"))
-    };
-    line("Secrets:", &format!("{usable} of {} have a current version{owing}", view.secret_count()));
-    line("Services:", &format!("{}, {} running", view.services.len(), enum_names::count(running_tasks, "task")));
-    let is_unreachable =
-        |file: &&v1::FileRecord| view.nodes.get(&file.node_id).is_none_or(|it| it.state() != NodeState::Ready);
-    let unreachable = match present_files(view).filter(is_unreachable).count() {
-        0 => String::new(),
-        unreachable => format!(", {unreachable} of them on unreachable nodes"),
-    };
-    line("Files:", &format!("{} in workers' memory{unreachable}", enum_names::count(files, "file")));
+
+    let Counts { ready_workers, workers, running_tasks, files } = counts(view);
+    lines.push(("Workers:", format!("{ready_workers} of {workers} ready")));
+    lines.push(("Secrets:", secrets_text(view)));
+    lines.push(("Services:", format!("{}, {} running", view.services.len(), enum_names::count(running_tasks, "task"))));
+    lines.push(("Files:", files_text(view, files)));
+
     let running = view.rotations.values().filter(|rotation| rotations::is_running(rotation));
     let rotating: Vec<String> = running.map(|rotation| rotation.secret_name.clone()).collect();
     if !rotating.is_empty() {
-        line("Rotating:", &copies::list(&rotating));
+        lines.push(("Rotating:", copies::list(&rotating)));
     }
     let quorum = Quorum::of(view);
     if quorum.members > 0 && !quorum.holds() {
-        line("As of:", &format!("index {}; without a quorum, newer changes are unknown", status.index));
+        lines.push(("As of:", format!("index {}; without a quorum, newer changes are unknown", status.index)));
     }
-    for (label, text) in findings {
-        line(label, text);
+
+    let mut page = String::new();
+    for (label, text) in lines.iter().chain(findings) {
+        // Writing to a string cannot fail.
+        let _ = writeln!(page, "{label:<10} {}", sanitize(text));
     }
     page
 }
 
-fn json(status: &v1::StatusResponse, view: &ClusterView, client: &Client) -> Value {
+fn leader_text(status: &v1::StatusResponse, view: &ClusterView) -> String {
+    let leader = if status.leader.is_empty() { "none" } else { view.hostname(&status.leader) };
+    let term = status.managers.iter().map(|manager| manager.term).max().unwrap_or(0);
+    if term == 0 { leader.to_owned() } else { format!("{leader}, term {term}") }
+}
+
+fn secrets_text(view: &ClusterView) -> String {
+    let text = format!("{} of {} have a current version", view.current_secret_count(), view.secret_count());
+    let versions = view.secrets.values().flat_map(|secret| &secret.versions);
+    let revoked = versions.filter(|version| version.state() == VersionState::Revoked).count();
+    if revoked == 0 { text } else { format!("{text}, {} not yet erased", enum_names::count(revoked, "version")) }
+}
+
+/// Describes the secret files in the workers' memory, of which there are `files` in total.
+fn files_text(view: &ClusterView, files: usize) -> String {
+    let text = format!("{} in workers' memory", enum_names::count(files, "file"));
+    let unreachable = present_files(view).filter(|file| !is_node_ready(view, &file.node_id)).count();
+    if unreachable == 0 { text } else { format!("{text}, {unreachable} of them on unreachable nodes") }
+}
+
+fn is_node_ready(view: &ClusterView, node_id: &str) -> bool {
+    view.nodes.get(node_id).is_some_and(|node| node.state() == NodeState::Ready)
+}
+
+fn cluster_json(cluster: &v1::Cluster) -> Value {
+    object!(cluster =>
+        id, name, root_fingerprint, autolock,
+        unlock_key_epoch: cluster.keys.as_ref().map_or(0, |keys| keys.unlock_key_epoch),
+        audit_length, audit_head,
+    )
+}
+
+/// Returns the JSON of `wardroom status`, without the findings.
+fn summary_json(status: &v1::StatusResponse, view: &ClusterView, client: &Client) -> Value {
     let Counts { ready_workers, workers, running_tasks, files } = counts(view);
     let mut document = status_json(status, view);
     document["host"] = client.address().into();
-    document["cluster"] = view.cluster.as_ref().map_or(Value::Null, |cluster| {
-        object!(cluster =>
-            id, name, root_fingerprint, autolock,
-            unlock_key_epoch: cluster.keys.as_ref().map_or(0, |keys| keys.unlock_key_epoch),
-            audit_length, audit_head,
-        )
-    });
+    document["cluster"] = view.cluster.as_ref().map_or(Value::Null, cluster_json);
     document["workers"] = json!({ "ready": ready_workers, "known": workers });
     document["secrets"] = view.secret_count().into();
     document["services"] = view.services.len().into();
@@ -215,20 +226,19 @@ pub async fn raft(session: &mut Session) -> Result<(), Report> {
 }
 
 /// Whether the connected manager may have outdated data, because there is no leader or the manager reports problems.
+// RENAME: may_be_stale
 pub fn may_be_old(status: &v1::StatusResponse) -> bool {
-    let mut managers = status.managers.iter();
-    let own = managers.find(|manager| manager.node_id == status.answered_by);
-    status.leader.is_empty() || own.is_some_and(|own| !own.troubles.is_empty())
+    let connected_manager = status.managers.iter().find(|manager| manager.node_id == status.answered_by);
+    status.leader.is_empty() || connected_manager.is_some_and(|manager| !manager.troubles.is_empty())
 }
 
-/// Fails if there is no leader. The answer is printed before, so that only the exit code differs.
+/// Fails if the cluster has no leader. Commands call this after printing, so that they show the status in either case.
 pub fn check_leader(status: &v1::StatusResponse) -> Result<(), Report> {
     if !status.leader.is_empty() {
         return Ok(());
     }
-    let answering = status.managers.len();
-    let lost = status.lost.len();
-    let hint = if answering > lost {
+    let has_majority = status.managers.len() > status.lost.len();
+    let hint = if has_majority {
         "enough managers are reachable, so a leader should be elected soon; try again"
     } else {
         "start managers until more than half of them are reachable; if they are permanently lost, `wardroom swarm init \
@@ -242,13 +252,10 @@ const RAFT_HEADINGS: &[&str] =
 
 fn raft_table(status: &v1::StatusResponse, nodes: &ClusterView) -> Table {
     let mut table = Table::new(RAFT_HEADINGS);
-    for manager in sorted(status) {
+    for manager in managers_by_hostname(status) {
         if manager.term == 0 {
             // A Docker Swarm reports only the leader and which managers are reachable.
-            let mut cells = ["-"; 10];
-            cells[0] = &manager.hostname;
-            cells[2] = &manager.role;
-            table.row(cells);
+            table.row([manager.hostname.as_str(), "-", &manager.role, "-", "-", "-", "-", "-", "-", "-"]);
             continue;
         }
         let log = manager.log.unwrap_or_default();
@@ -262,7 +269,7 @@ fn raft_table(status: &v1::StatusResponse, nodes: &ClusterView) -> Table {
             manager.applied.to_string(),
             manager.snapshot_index.to_string(),
             format!("{}/{} us", log.fsync_p50_us, log.fsync_p99_us),
-            Some(manager.digest.clone()).filter(|digest| !digest.is_empty()).unwrap_or_else(|| "-".to_owned()),
+            if manager.digest.is_empty() { "-".to_owned() } else { manager.digest.clone() },
         ]);
     }
     for lost in &status.lost {
@@ -271,7 +278,7 @@ fn raft_table(status: &v1::StatusResponse, nodes: &ClusterView) -> Table {
     table
 }
 
-fn sorted(status: &v1::StatusResponse) -> Vec<&v1::ManagerStatus> {
+fn managers_by_hostname(status: &v1::StatusResponse) -> Vec<&v1::ManagerStatus> {
     let mut managers: Vec<&v1::ManagerStatus> = status.managers.iter().collect();
     managers.sort_by(|a, b| natural_order(&a.hostname, &b.hostname));
     managers
@@ -283,7 +290,7 @@ pub fn status_json(status: &v1::StatusResponse, nodes: &ClusterView) -> Value {
         "answered_by": status.answered_by,
         "leader": status.leader,
         "leader_hostname": if status.leader.is_empty() { "" } else { nodes.hostname(&status.leader) },
-        "managers": sorted(status).into_iter().map(manager_json).collect::<Value>(),
+        "managers": managers_by_hostname(status).into_iter().map(manager_json).collect::<Value>(),
         "lost": status.lost.iter().map(|lost| json!({
             "node_id": lost.node_id,
             "hostname": nodes.hostname(&lost.node_id),
@@ -318,7 +325,7 @@ fn log_json(log: &v1::LogStatus) -> Value {
     )
 }
 
-/// Epochs, ages and check values. The API never returns these keys.
+/// Describes a manager's keys by their epochs, ages and check values. The API never returns the keys themselves.
 fn keys_json(keys: &v1::KeyStatus) -> Value {
     object!(keys =>
         kek_epoch, autolock, kek_check, dek_epoch,
@@ -347,8 +354,12 @@ mod tests {
         };
         view.nodes.insert("w".into(), worker);
         let found = attention::attention(&view, 1);
-        let page =
-            page(&status, &view, &findings::lines(&view, &found, &crate::advice::Advice::default()), "unix:///x");
+        let page = summary_page(
+            &status,
+            &view,
+            &findings::lines(&view, &found, &crate::advice::Advice::default()),
+            "unix:///x",
+        );
         assert!(page.contains("Host:      unix:///x\nLeader:    none\n"), "{page}");
         assert!(page.contains("worker-1 down"), "{page}");
         assert!(page.contains(" (wardroom node ps w) [failure "), "a name could mean another node later: {page}");

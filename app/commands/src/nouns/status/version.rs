@@ -6,16 +6,16 @@ use wardroom_report::Report;
 
 use crate::session::Session;
 
+/// `wardroom version`: prints the client's version even if the cluster is unreachable.
 pub async fn version(session: &mut Session) -> Result<(), Report> {
     let client = env!("CARGO_PKG_VERSION");
-    let server = connected_node(session).await;
-    let known = server.as_ref().ok().map(|(node, _)| json!({ "Version": node.version }));
-    let document = json!({ "Client": { "Version": client }, "Server": known });
-    if is_for_programs(session) {
-        return session.output.json(&document);
+    let server = connected_node(session).await.map(|(node, _)| node.version);
+    if is_machine_readable(session) {
+        let server = server.ok().map(|version| json!({ "Version": version }));
+        return session.output.json(&json!({ "Client": { "Version": client }, "Server": server }));
     }
     session.output.line(&format!("Client: {client}"))?;
-    session.output.line(&format!("Server: {}", server?.0.version))
+    session.output.line(&format!("Server: {}", server?))
 }
 
 pub async fn info(session: &mut Session) -> Result<(), Report> {
@@ -34,7 +34,7 @@ pub async fn info(session: &mut Session) -> Result<(), Report> {
             "Error": "",
         },
     });
-    if is_for_programs(session) {
+    if is_machine_readable(session) {
         return session.output.json(&document);
     }
     let lines = [
@@ -49,11 +49,11 @@ pub async fn info(session: &mut Session) -> Result<(), Report> {
     lines.iter().try_for_each(|(name, value)| session.output.line(&format!("{name}: {value}")))
 }
 
-fn is_for_programs(session: &Session) -> bool {
+fn is_machine_readable(session: &Session) -> bool {
     session.output.format != crate::arguments::Format::Table
 }
 
-/// The connected node, and all nodes.
+/// Returns the node that this session is connected to, and the list of all nodes.
 async fn connected_node(session: &Session) -> Result<(v1::Node, Vec<v1::Node>), Report> {
     let status = session.status().await?;
     let nodes = session.nodes().await?;
