@@ -1,5 +1,5 @@
-//! Implements the changes of services that the console makes from its editor and its matrix of grants. They have no
-//! command line.
+//! Implements the service changes that the console makes from its editor and from its grant matrix. No command line
+//! corresponds to them.
 
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
@@ -22,7 +22,7 @@ pub async fn replace_spec(id: String, spec: v1::ServiceSpec, expected: u64, sess
     Ok(())
 }
 
-/// Changes the grants of several services, all or none. They are named by id.
+/// Changes the grants of several services at once: either all changes are made, or none. Services are given by id.
 pub async fn update_grants(changes: Vec<v1::GrantChange>, session: &Session) -> Result<(), Report> {
     let services: Vec<String> = changes.iter().map(|change| change.service.clone()).collect();
     let edits: usize = changes.iter().map(|change| change.add.len() + change.remove.len()).sum();

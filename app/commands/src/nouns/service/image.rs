@@ -1,6 +1,6 @@
-//! Resolves an image tag to a digest, and finds the login to its registry in Docker's `config.json` or its credential
-//! helpers. The tag is resolved only once, so that all tasks run the same image. The workers receive the login only
-//! with `--with-registry-auth`.
+//! Resolves an image tag to a digest, and finds the credentials for its registry in Docker's `config.json` or its
+//! credential helpers. The tag is resolved only once, so that all tasks run the same image. The workers receive the
+//! credentials only with `--with-registry-auth`.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -32,7 +32,7 @@ pub struct ImageOptions {
     pub no_resolve_image: bool,
 }
 
-/// The login for the new image or the service's current one, if `--with-registry-auth` is set.
+/// With `--with-registry-auth`, returns the registry credentials for the new image, or else for the service's image.
 pub async fn credentials(
     options: &ImageOptions,
     service: &str,
@@ -50,8 +50,8 @@ pub async fn credentials(
     registry_credentials(&image, &endpoint::environment)
 }
 
-/// Adds the digest that the registry has for the image now. If the registry does not answer, the service keeps the
-/// digest of its `current` image, so that the failure replaces no tasks.
+/// Pins `run.image` to the digest that its tag has in the registry. If that fails and the service's `current` image has
+/// the same tag, its digest is kept, so that an unreachable registry does not cause tasks to be replaced.
 pub async fn resolve(
     run: &mut v1::RunSpec,
     current: &str,
@@ -66,27 +66,30 @@ pub async fn resolve(
         Ok(Some(image)) => run.image = image,
         Ok(None) => {}
         Err(reason) => {
-            let is_kept = names_digest_of(current, &run.image);
-            let instead =
-                if is_kept { "the service keeps its current digest" } else { "each node resolves the tag itself" };
-            session.output.note(&format!("image {} cannot be resolved to a digest, so {instead}: {reason}", run.image));
-            if is_kept {
+            let keeps_digest = is_pinned_form_of(current, &run.image);
+            let fallback =
+                if keeps_digest { "the service keeps its current digest" } else { "each node resolves the tag itself" };
+            session
+                .output
+                .note(&format!("image {} cannot be resolved to a digest, so {fallback}: {reason}", run.image));
+            if keeps_digest {
                 current.clone_into(&mut run.image);
             }
         }
     }
 }
 
-fn names_digest_of(resolved: &str, image: &str) -> bool {
-    let rest = resolved.strip_prefix(image);
-    rest.is_some_and(|rest| rest.starts_with('@') || rest.starts_with(":latest@"))
+/// Whether `resolved` is `image` pinned to a digest. An image without a tag means `latest`.
+fn is_pinned_form_of(resolved: &str, image: &str) -> bool {
+    let Some(suffix) = resolved.strip_prefix(image) else { return false };
+    suffix.starts_with('@') || suffix.starts_with(":latest@")
 }
 
-/// What is read of `config.json`, the file of Docker's client.
+/// The fields that wardroom reads from `config.json`, the configuration file of Docker's client.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ClientConfig {
-    /// A [`StoredLogin`] for each registry, in the order of the file.
+    /// A [`StoredCredentials`] for each registry, in the order of the file.
     auths: Option<Map<String, Value>>,
     /// The credential helper of each registry that has its own.
     cred_helpers: Option<BTreeMap<String, String>>,
@@ -95,7 +98,7 @@ struct ClientConfig {
 }
 
 #[derive(Deserialize)]
-struct StoredLogin {
+struct StoredCredentials {
     #[serde(rename = "identitytoken")]
     identity_token: Option<String>,
     /// `NAME:PASSWORD` in base64.
@@ -105,71 +108,79 @@ struct StoredLogin {
 /// The answer of a credential helper.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct HelperLogin {
+struct HelperCredentials {
     /// `<token>` if the secret is an identity token.
     username: Option<String>,
     secret: Option<String>,
 }
 
-/// The address under which Docker's client stores the login of its default registry.
-const HUB: &str = "https://index.docker.io/v1/";
+/// The address under which Docker's client stores the credentials for Docker Hub.
+const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
-/// The login to the registry of `image`, in the engine's format. `None` if there is none, which is enough for public
-/// images.
+/// Returns the credentials for the registry of `image`, in the engine's format. Having none is not an error, because
+/// public images need none.
 pub fn registry_credentials(image: &str, variable: Variable<'_>) -> Result<Option<Confidential>, Report> {
-    let Some(path) = file(variable) else {
+    let Some(path) = docker_config_path(variable) else {
         return Ok(None);
     };
-    let shown = path.display();
+    let display_path = path.display();
     let bytes = match std::fs::read(&path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => {
-            return Err(Report::failure(format!("cannot read {shown}: {error}")).hint("check its permissions"));
+            return Err(Report::failure(format!("cannot read {display_path}: {error}")).hint("check its permissions"));
         }
     };
     let config: Value = serde_json::from_slice(&bytes).map_err(|error| {
-        Report::failure(format!("{shown} is not valid JSON: {error}")).hint("run `docker login` to create it again")
+        Report::failure(format!("{display_path} is not valid JSON: {error}"))
+            .hint("run `docker login` to create it again")
     })?;
-    let server = server(image);
+
+    let server = registry_address(image);
     let config = ClientConfig::deserialize(config).unwrap_or_default();
-    let own_helper = config.cred_helpers.as_ref().and_then(|helpers| helpers.get(server));
-    let helper = own_helper.or(config.creds_store.as_ref());
+    let registry_helper = config.cred_helpers.as_ref().and_then(|helpers| helpers.get(server));
+    let helper = registry_helper.or(config.creds_store.as_ref());
     let credentials = match helper {
         Some(helper) => run_helper(helper, server)?,
-        None => config.auths.and_then(|auths| stored_login(&auths, server)),
+        None => config.auths.and_then(|auths| stored_credentials(&auths, server)),
     };
     Ok(credentials.map(|credentials| Confidential::new(credentials.to_string().into_bytes())))
 }
 
-fn file(variable: Variable<'_>) -> Option<PathBuf> {
-    let folder = variable("DOCKER_CONFIG").map(PathBuf::from);
-    let folder = folder.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".docker")))?;
-    Some(folder.join("config.json"))
-}
-
-/// The part before the first slash if it can be a hostname.
-pub fn server(image: &str) -> &str {
-    match image.split_once('/') {
-        Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => match first {
-            "docker.io" | "index.docker.io" => HUB,
-            server => server,
-        },
-        _ => HUB,
-    }
-}
-
-/// The entry for a server in `auths`. Some keys there have a scheme.
-fn stored_login(auths: &Map<String, Value>, server: &str) -> Option<Value> {
-    let bare = |text: &str| {
-        let text = text.trim_start_matches("https://").trim_start_matches("http://");
-        text.split('/').next().unwrap_or_default().to_owned()
+fn docker_config_path(variable: Variable<'_>) -> Option<PathBuf> {
+    let directory = match variable("DOCKER_CONFIG") {
+        Some(directory) => PathBuf::from(directory),
+        None => PathBuf::from(variable("HOME")?).join(".docker"),
     };
-    let entry = auths.get(server).or_else(|| {
-        let mut entries = auths.iter();
-        entries.find(|(name, _)| bare(name) == bare(server)).map(|(_, entry)| entry)
-    })?;
-    let entry = StoredLogin::deserialize(entry).ok()?;
+    Some(directory.join("config.json"))
+}
+
+/// Returns the registry of an image: the part before the first slash if it looks like a hostname, or else Docker Hub.
+pub fn registry_address(image: &str) -> &str {
+    let Some((host, _)) = image.split_once('/') else { return DOCKER_HUB };
+    let is_hostname = host.contains(['.', ':']) || host == "localhost";
+    let is_hub = matches!(host, "docker.io" | "index.docker.io");
+    if is_hostname && !is_hub { host } else { DOCKER_HUB }
+}
+
+/// Removes the scheme and the path from an address.
+fn host_part(address: &str) -> &str {
+    let address = address.trim_start_matches("https://").trim_start_matches("http://");
+    address.split('/').next().unwrap_or_default()
+}
+
+/// Finds the entry of a server in `auths`, whose keys may have a scheme and a path. An exact match is preferred.
+fn find_auth_entry<'a>(auths: &'a Map<String, Value>, server: &str) -> Option<&'a Value> {
+    if let Some(entry) = auths.get(server) {
+        return Some(entry);
+    }
+    let (_, entry) = auths.iter().find(|(address, _)| host_part(address) == host_part(server))?;
+    Some(entry)
+}
+
+/// Returns the credentials that `config.json` stores for a server, in the engine's format.
+fn stored_credentials(auths: &Map<String, Value>, server: &str) -> Option<Value> {
+    let entry = StoredCredentials::deserialize(find_auth_entry(auths, server)?).ok()?;
     if let Some(token) = entry.identity_token {
         return Some(json!({ "identitytoken": token, "serveraddress": server }));
     }
@@ -181,31 +192,29 @@ fn stored_login(auths: &Map<String, Value>, server: &str) -> Option<Value> {
 /// Runs `docker-credential-NAME get`, which reads the server from standard input and answers with JSON.
 fn run_helper(helper: &str, server: &str) -> Result<Option<Value>, Report> {
     let program = format!("docker-credential-{helper}");
-    let failed = |reason: String| {
-        Report::failure(format!("{program} returned no credentials for {server}: {reason}"))
-            .hint("try `docker login`, or remove --with-registry-auth if the image is public")
-    };
     let mut child = Command::new(&program)
         .arg("get")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
-        .map_err(|error| failed(error.to_string()))?;
+        .map_err(|error| helper_error(&program, server, &error.to_string()))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // Ignore errors: if the helper does not read the input, its exit status tells.
+        // A write error is ignored, because the helper's exit status shows whether it has failed.
         let _ = stdin.write_all(server.as_bytes());
     }
-    let output = child.wait_with_output().map_err(|error| failed(error.to_string()))?;
+
+    let output = child.wait_with_output().map_err(|error| helper_error(&program, server, &error.to_string()))?;
     if !output.status.success() {
         let text = String::from_utf8_lossy(&output.stdout);
         if text.contains("credentials not found") {
             return Ok(None);
         }
-        return Err(failed(text.trim().to_owned()));
+        return Err(helper_error(&program, server, text.trim()));
     }
-    let HelperLogin { username, secret } =
-        serde_json::from_slice(&output.stdout).map_err(|_| failed("its response is not valid JSON".to_owned()))?;
+
+    let HelperCredentials { username, secret } = serde_json::from_slice(&output.stdout)
+        .map_err(|_| helper_error(&program, server, "its response is not valid JSON"))?;
     let credentials = if username.as_deref() == Some("<token>") {
         json!({ "identitytoken": secret, "serveraddress": server })
     } else {
@@ -214,13 +223,18 @@ fn run_helper(helper: &str, server: &str) -> Result<Option<Value>, Report> {
     Ok(Some(credentials))
 }
 
+fn helper_error(program: &str, server: &str, reason: &str) -> Report {
+    Report::failure(format!("{program} returned no credentials for {server}: {reason}"))
+        .hint("try `docker login`, or remove --with-registry-auth if the image is public")
+}
+
 #[cfg(test)]
 mod tests {
-    use super::names_digest_of;
+    use super::is_pinned_form_of;
 
     #[test]
     fn a_digest_is_kept_only_for_the_same_tag() {
-        for (resolved, image, is_kept) in [
+        for (resolved, image, keeps_digest) in [
             ("redis:7@sha256:0", "redis:7", true),
             ("redis:latest@sha256:0", "redis", true),
             ("redis:7@sha256:0", "redis:8", false),
@@ -228,7 +242,7 @@ mod tests {
             ("redis:7", "redis:7", false),
             ("", "redis:7", false),
         ] {
-            assert_eq!(names_digest_of(resolved, image), is_kept, "{resolved} for {image}");
+            assert_eq!(is_pinned_form_of(resolved, image), keeps_digest, "{resolved} for {image}");
         }
     }
 }
@@ -244,14 +258,14 @@ mod registry_auth_tests {
     #[test]
     fn the_registry_is_part_of_the_image_name() {
         for (image, expected) in [
-            ("redis:7", HUB),
-            ("library/redis", HUB),
-            ("docker.io/library/redis", HUB),
+            ("redis:7", DOCKER_HUB),
+            ("library/redis", DOCKER_HUB),
+            ("docker.io/library/redis", DOCKER_HUB),
             ("127.0.0.1:5000/web:1", "127.0.0.1:5000"),
             ("localhost/web", "localhost"),
             ("ghcr.io/a/b@sha256:00", "ghcr.io"),
         ] {
-            assert_eq!(server(image), expected, "{image}");
+            assert_eq!(registry_address(image), expected, "{image}");
         }
     }
 

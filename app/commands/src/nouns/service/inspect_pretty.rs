@@ -16,11 +16,11 @@ use crate::session::Session;
 use crate::time;
 
 pub async fn services(references: &[String], session: &mut Session) -> Result<(), Report> {
-    let mut gap = "";
+    let mut separator = "";
     batch::each(references, session, async |session, reference| {
         let service = session.look_up::<v1::Service>(reference).await?;
-        session.output.text(&format!("{gap}{}", page(&service, time::now_ms())))?;
-        gap = "\n";
+        session.output.text(&format!("{separator}{}", render_page(&service, time::now_ms())))?;
+        separator = "\n";
         Ok(())
     })
     .await
@@ -32,7 +32,7 @@ struct Page(String);
 
 impl Page {
     /// Adds `Name:\t\tweb`, with the values in one column. Adds nothing if the value is empty.
-    fn fact(&mut self, name: &str, value: &str) {
+    fn field(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             let tabs = if name.len() < 7 { "\t\t" } else { "\t" };
             // Writing to a string cannot fail.
@@ -45,46 +45,46 @@ impl Page {
     }
 }
 
-fn page(service: &v1::Service, now_ms: i64) -> String {
+fn render_page(service: &v1::Service, now_ms: i64) -> String {
     let spec = service.spec.clone().unwrap_or_default();
     let run = spec.run.clone().unwrap_or_default();
     let mut page = Page::default();
-    page.fact("ID", &service.id);
-    page.fact("Name", &spec.name);
-    let mut own = spec.labels.clone();
-    own.retain(|label, _| !is_own_label(label));
-    labels(&mut page, "Labels", &own);
+    page.field("ID", &service.id);
+    page.field("Name", &spec.name);
+    let mut user_labels = spec.labels.clone();
+    user_labels.retain(|label, _| !is_own_label(label));
+    add_labels(&mut page, "Labels", &user_labels);
     let mode = if spec.global { "Global" } else { "Replicated" };
-    page.fact("Service Mode", &format!("{mode}{}", if spec.is_job() { " Job" } else { "" }));
+    page.field("Service Mode", &format!("{mode}{}", if spec.is_job() { " Job" } else { "" }));
     if !spec.global {
-        page.fact(" Replicas", &spec.replicas.to_string());
+        page.field(" Replicas", &spec.replicas.to_string());
     }
     if let Some(status) = &service.update_status {
-        update_status(&mut page, status, now_ms);
+        add_update_status(&mut page, status, now_ms);
     }
-    placement(&mut page, &spec);
-    for (heading, is_set) in [
-        ("RestartPolicy", spec.restart.is_some()),
-        ("UpdateConfig", spec.update.is_some()),
-        ("RollbackConfig", spec.rollback.is_some()),
-    ] {
-        if is_set {
-            policy(&mut page, heading, &mut spec.clone());
-        }
+    add_placement(&mut page, &spec);
+    if spec.restart.is_some() {
+        add_policy(&mut page, "RestartPolicy", &mut spec.clone());
     }
-    task(&mut page, &spec, &run);
-    mounts(&mut page, &run);
+    if spec.update.is_some() {
+        add_policy(&mut page, "UpdateConfig", &mut spec.clone());
+    }
+    if spec.rollback.is_some() {
+        add_policy(&mut page, "RollbackConfig", &mut spec.clone());
+    }
+    add_task_settings(&mut page, &spec, &run);
+    add_mounts(&mut page, &run);
     let (configs, secrets): (Vec<_>, Vec<_>) =
         spec.grants.iter().partition(|grant| grant.secret_name.starts_with(CONFIG));
-    files(&mut page, "Secrets", &secrets);
-    files(&mut page, "Configs", &configs);
-    page.fact("Networks", &run.networks.join(" "));
-    ports(&mut page, &run);
-    health(&mut page, &spec);
+    add_grants(&mut page, "Secrets", &secrets);
+    add_grants(&mut page, "Configs", &configs);
+    page.field("Networks", &run.networks.join(" "));
+    add_ports(&mut page, &run);
+    add_health_check(&mut page, &spec);
     page.0
 }
 
-fn labels(page: &mut Page, heading: &str, labels: &std::collections::BTreeMap<String, String>) {
+fn add_labels(page: &mut Page, heading: &str, labels: &std::collections::BTreeMap<String, String>) {
     if labels.is_empty() {
         return;
     }
@@ -94,29 +94,29 @@ fn labels(page: &mut Page, heading: &str, labels: &std::collections::BTreeMap<St
     }
 }
 
-fn update_status(page: &mut Page, status: &v1::UpdateStatus, now_ms: i64) {
+fn add_update_status(page: &mut Page, status: &v1::UpdateStatus, now_ms: i64) {
     page.heading("UpdateStatus");
-    page.fact(" State", status.state().word());
-    page.fact(" Started", &time::ago(status.started_at_ms, now_ms).to_lowercase());
-    page.fact(" Completed", &time::ago(status.completed_at_ms, now_ms).to_lowercase());
-    page.fact(" Message", &status.message);
+    page.field(" State", status.state().word());
+    page.field(" Started", &time::ago(status.started_at_ms, now_ms).to_lowercase());
+    page.field(" Completed", &time::ago(status.completed_at_ms, now_ms).to_lowercase());
+    page.field(" Message", &status.message);
 }
 
-fn placement(page: &mut Page, spec: &v1::ServiceSpec) {
+fn add_placement(page: &mut Page, spec: &v1::ServiceSpec) {
     if spec.constraints.is_empty() && spec.max_per_node == 0 {
         return;
     }
     page.heading("Placement");
     if !spec.constraints.is_empty() {
-        page.fact(" Constraints", &format!("[{}]", spec.constraints.join(" ")));
+        page.field(" Constraints", &format!("[{}]", spec.constraints.join(" ")));
     }
     if spec.max_per_node > 0 {
-        page.fact(" Max Replicas Per Node", &spec.max_per_node.to_string());
+        page.field(" Max Replicas Per Node", &spec.max_per_node.to_string());
     }
 }
 
-/// One of Docker's policies, with Docker's names for its settings.
-fn policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
+/// Adds the settings of the restart, update or rollback policy. `heading` is the policy's name in Docker's JSON.
+fn add_policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
     page.heading(heading);
     let settings = SETTINGS.iter().filter(|setting| setting.field.split('/').any(|part| part == heading));
     for setting in settings {
@@ -128,11 +128,11 @@ fn policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
             _ => format!("{}{}", key[..1].to_uppercase(), key[1..].replace('_', " ")),
         };
         let value = all_texts(&setting.form, spec).concat();
-        page.fact(&format!(" {name}"), if value == "0s" { "" } else { &value });
+        page.field(&format!(" {name}"), if value == "0s" { "" } else { &value });
     }
 }
 
-fn task(page: &mut Page, spec: &v1::ServiceSpec, run: &v1::RunSpec) {
+fn add_task_settings(page: &mut Page, spec: &v1::ServiceSpec, run: &v1::RunSpec) {
     let heading = match spec.executor() {
         Executor::Container => "ContainerSpec",
         Executor::Files => "FilesSpec",
@@ -141,25 +141,26 @@ fn task(page: &mut Page, spec: &v1::ServiceSpec, run: &v1::RunSpec) {
     };
     page.heading(heading);
     if spec.executor() == Executor::Swarm {
-        page.fact(" Take over", if run.take_over { "yes" } else { "no" });
+        page.field(" Take over", if run.take_over { "yes" } else { "no" });
     }
     if let Some(reload) = &run.reload {
-        page.fact(" Reload", &reload_text(reload));
+        page.field(" Reload", &reload_text(reload));
     }
-    // The other settings have their own headings.
-    let is_here = |setting: &&Setting| {
-        !["labels", "healthcheck", "deploy"].contains(&setting.key.split('.').next().unwrap_or_default())
-    };
-    for setting in SETTINGS.iter().filter(is_here) {
+    for setting in SETTINGS.iter().filter(|setting| !has_own_heading(setting)) {
         let name = match (setting.key, setting.field.strip_prefix("/TaskTemplate/ContainerSpec/")) {
-            // Docker calls the program of a container its command.
+            // Docker's JSON calls the entrypoint `Command`, which would be misleading here.
             ("entrypoint", _) => "Entrypoint",
             (_, Some(name)) if !name.contains('/') => name,
             (key, _) => key,
         };
-        page.fact(&format!(" {name}"), &texts(&setting.form, &mut spec.clone()).join(" "));
+        page.field(&format!(" {name}"), &texts(&setting.form, &mut spec.clone()).join(" "));
     }
-    labels(page, " Labels", &run.container_labels);
+    add_labels(page, " Labels", &run.container_labels);
+}
+
+fn has_own_heading(setting: &Setting) -> bool {
+    let section = setting.key.split('.').next().unwrap_or_default();
+    matches!(section, "labels" | "healthcheck" | "deploy")
 }
 
 fn reload_text(reload: &v1::Reload) -> String {
@@ -171,37 +172,37 @@ fn reload_text(reload: &v1::Reload) -> String {
     }
 }
 
-fn mounts(page: &mut Page, run: &v1::RunSpec) {
+fn add_mounts(page: &mut Page, run: &v1::RunSpec) {
     if run.mounts.is_empty() {
         return;
     }
     page.heading("Mounts");
     for mount in &run.mounts {
-        page.fact(" Target", &mount.target);
-        page.fact("  Source", &mount.source);
-        page.fact("  ReadOnly", if mount.read_only { "true" } else { "false" });
-        page.fact("  Type", mount.kind().word());
+        page.field(" Target", &mount.target);
+        page.field("  Source", &mount.source);
+        page.field("  ReadOnly", if mount.read_only { "true" } else { "false" });
+        page.field("  Type", mount.kind().word());
     }
 }
 
-fn files(page: &mut Page, heading: &str, grants: &[&v1::Grant]) {
+fn add_grants(page: &mut Page, heading: &str, grants: &[&v1::Grant]) {
     if grants.is_empty() {
         return;
     }
     page.heading(heading);
     for grant in grants {
-        page.fact(" Target", &grant.target);
-        page.fact("  Source", shown(&grant.secret_name));
+        page.field(" Target", &grant.target);
+        page.field("  Source", shown(&grant.secret_name));
         if grant.pinned > 0 {
-            page.fact("  Version", &grant.pinned.to_string());
+            page.field("  Version", &grant.pinned.to_string());
         }
-        page.fact("  Owner", &format!("{}:{}", grant.uid, grant.gid));
-        page.fact("  Mode", &format!("{:04o}", grant.mode));
-        page.fact("  On change", &enum_names::on_change(grant));
+        page.field("  Owner", &format!("{}:{}", grant.uid, grant.gid));
+        page.field("  Mode", &format!("{:04o}", grant.mode));
+        page.field("  On change", &enum_names::on_change(grant));
     }
 }
 
-fn ports(page: &mut Page, run: &v1::RunSpec) {
+fn add_ports(page: &mut Page, run: &v1::RunSpec) {
     if run.ports.is_empty() {
         return;
     }
@@ -217,14 +218,16 @@ fn ports(page: &mut Page, run: &v1::RunSpec) {
     }
 }
 
-fn health(page: &mut Page, spec: &v1::ServiceSpec) {
+fn add_health_check(page: &mut Page, spec: &v1::ServiceSpec) {
     if spec.run.as_ref().is_none_or(|run| run.health.is_none()) {
         return;
     }
     page.heading("Healthcheck");
     for setting in SETTINGS {
         let value = texts(&setting.form, &mut spec.clone()).join(" ");
-        if let Some((_, name)) = setting.field.split_once("/Healthcheck/").filter(|_| !value.is_empty()) {
+        if let Some((_, name)) = setting.field.split_once("/Healthcheck/")
+            && !value.is_empty()
+        {
             let _ = writeln!(page.0, "  {name} = {}", sanitize(&value));
         }
     }
@@ -268,7 +271,7 @@ mod tests {
             )
         };
         assert_eq!(
-            page(&service, 361_000),
+            render_page(&service, 361_000),
             "ID:\t\tabc\nName:\t\tweb\nLabels:\n tier=front\u{fffd}[2J\nService Mode:\tReplicated\n Replicas:\t2\n\
              UpdateStatus:\n State:\t\tpaused\n Started:\t6 minutes ago\n \
              Message:\tupdate paused due to failure or early termination of task x\n\

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use wardroom_api::ClusterView;
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor, Kind, TaskState};
 use wardroom_docker::is_own_label;
 use wardroom_report::Report;
 use wardroom_spec::enum_names;
 use wardroom_view::format::{image_name, service_name};
-use wardroom_view::service_status;
+use wardroom_view::service_status::{self, ServiceStatus};
 
 use crate::arguments::{List, TaskListing};
 use crate::filter::Filters;
@@ -45,142 +46,162 @@ pub async fn print(
 ) -> Result<(), Report> {
     services.retain(|service| is_selected(service, filters));
     services.sort_by(|a, b| natural_order(service_name(a), service_name(b)));
-    let running = if is_quiet { StatusByService::new() } else { running(session).await? };
-    let table = || table(&services, &running, layout);
-    session.output.list(&services, is_quiet, |service| &service.id, |service| document(service, &running), table)
+    let statuses = if is_quiet { StatusByService::new() } else { read_statuses(session).await? };
+    session.output.list(
+        &services,
+        is_quiet,
+        |service| &service.id,
+        |service| document(service, &statuses),
+        || table(&services, &statuses, layout),
+    )
 }
 
 fn is_selected(service: &v1::Service, filters: &Filters) -> bool {
     let spec = service.spec.clone().unwrap_or_default();
     filters.any("id", |id| service.id.starts_with(id))
         && filters.any("name", |name| spec.name.to_lowercase().starts_with(&name.to_lowercase()))
-        && filters.any("mode", |wanted| spec.mode() == wanted.replace(' ', "-"))
+        && filters.any("mode", |mode| spec.mode() == mode.replace(' ', "-"))
         && filters.labels("label", &spec.labels)
 }
 
-fn table(services: &[v1::Service], running: &StatusByService, layout: Layout) -> Table {
+fn table(services: &[v1::Service], statuses: &StatusByService, layout: Layout) -> Table {
     let services: Vec<_> = services.iter().filter_map(|service| Some((service, service.spec.as_ref()?))).collect();
     let table = Table::with_rows(&services)
         .column("ID", |(service, _)| tasks::short(&service.id))
         .column("NAME", |(_, spec)| &spec.name)
         .column("MODE", |(_, spec)| mode(spec))
-        .column("REPLICAS", |(service, _)| replicas(service, running))
+        .column("REPLICAS", |(service, _)| replicas_text(service, statuses))
         .column("IMAGE", |(_, spec)| image(spec));
     match layout {
-        Layout::StackServices => table.column("PORTS", |(_, spec)| ports(spec)).build(),
+        Layout::StackServices => table.column("PORTS", |(_, spec)| ports_text(spec)).build(),
         Layout::ServiceLs => table
-            .column("SECRETS", |(_, spec)| grants(spec))
+            .column("SECRETS", |(_, spec)| grants_text(spec))
             .column("COMMAND", |(_, spec)| abbreviated(&spec.command().join(" ")))
-            .column("PORTS", |(_, spec)| ports(spec))
-            .column("STATE", |(service, _)| running.get(&service.id).map_or("", |status| status.state))
+            .column("PORTS", |(_, spec)| ports_text(spec))
+            .column("STATE", |(service, _)| statuses.get(&service.id).map(|status| status.state).unwrap_or_default())
             .build(),
     }
 }
 
-pub fn document(service: &v1::Service, running: &StatusByService) -> Value {
+pub fn document(service: &v1::Service, statuses: &StatusByService) -> Value {
     let spec = service.spec.clone().unwrap_or_default();
-    let status = running.get(&service.id).cloned().unwrap_or_default();
+    let status = statuses.get(&service.id).cloned().unwrap_or_default();
     json!({
         "id": service.id,
         "name": spec.name,
         "mode": mode(&spec),
-        "replicas": if spec.global { status.wanted.into() } else { Value::from(spec.replicas) },
-        "running": status.up,
+        "replicas": if spec.global { status.desired_tasks.into() } else { Value::from(spec.replicas) },
+        "running": status.running_tasks,
         "state": status.state,
         "reason": status.reason,
         "secrets": spec.grants.iter().map(|grant| grant.secret_name.clone()).collect::<Vec<_>>(),
         "executor": spec.executor().word(),
-        "image": image_name(spec.run.as_ref().map_or("", |run| &run.image)),
+        "image": image_without_digest(&spec),
         "command": spec.command(),
-        "ports": ports(&spec),
+        "ports": ports_text(&spec),
         "labels": spec.labels.iter().filter(|(label, _)| !is_own_label(label)).collect::<BTreeMap<_, _>>(),
         "update": service.update_status.as_ref().map(|status| status.state().word()),
     })
 }
 
-/// How many tasks of a service run, and why not all.
+/// How many tasks of a service are running, and why any are missing.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaStatus {
-    /// The running tasks.
-    pub up: usize,
-    pub wanted: usize,
+    pub running_tasks: usize,
+    pub desired_tasks: usize,
+    /// The text of the STATE column.
     pub state: &'static str,
+    /// Whether the service has finished its work, as a job does.
+    pub is_done: bool,
     /// The cause if tasks are missing.
     pub reason: Option<String>,
 }
 
-/// The state of each service, by its id.
+/// The status of each service, by its id.
 pub type StatusByService = BTreeMap<String, ReplicaStatus>;
 
-async fn running(session: &Session) -> Result<StatusByService, Report> {
+async fn read_statuses(session: &Session) -> Result<StatusByService, Report> {
     let kinds = [Kind::Service, Kind::Task, Kind::FileRecord, Kind::Node, Kind::Rotation];
     let view = session.view(&kinds).await?;
-    let tasks = service_status::tasks_by_service(&view);
-    let status = |service: &v1::Service| {
-        let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
-        let verdict = service_status::verdict(&view, service, tasks, None, time::now_ms());
-        let wanted = || tasks.iter().filter(|task| task.desired() == TaskState::Running);
-        ReplicaStatus {
-            up: wanted().filter(|task| wardroom_view::members::is_running(&view, task)).count(),
-            wanted: wanted().count(),
-            state: verdict.word(),
-            reason: verdict.failure().map(|failure| failure.reason.clone()),
-        }
-    };
-    Ok(view.services.values().map(|service| (service.id.clone(), status(service))).collect())
+    let tasks_by_service = service_status::tasks_by_service(&view);
+    let mut statuses = StatusByService::new();
+    for service in view.services.values() {
+        let tasks = tasks_by_service.get(service.id.as_str()).map(Vec::as_slice).unwrap_or_default();
+        statuses.insert(service.id.clone(), replica_status(&view, service, tasks));
+    }
+    Ok(statuses)
 }
 
-/// `3/4`. A global service wants one task on each of its nodes. For a job, this also shows the completed tasks, as in
-/// Docker.
-fn replicas(service: &v1::Service, running: &StatusByService) -> String {
-    let status = running.get(&service.id).cloned().unwrap_or_default();
+fn replica_status(view: &ClusterView, service: &v1::Service, tasks: &[&v1::Task]) -> ReplicaStatus {
+    let verdict = service_status::verdict(view, service, tasks, None, time::now_ms());
+    let desired_tasks = tasks.iter().filter(|task| task.desired() == TaskState::Running);
+    ReplicaStatus {
+        running_tasks: desired_tasks.clone().filter(|task| wardroom_view::members::is_running(view, task)).count(),
+        desired_tasks: desired_tasks.count(),
+        state: verdict.word(),
+        is_done: matches!(verdict, ServiceStatus::Done),
+        reason: verdict.failure().map(|failure| failure.reason.clone()),
+    }
+}
+
+/// Formats the numbers of running and desired tasks, such as `3/4`. As in Docker, the text also shows the completed
+/// tasks of a job and the limit per node.
+fn replicas_text(service: &v1::Service, statuses: &StatusByService) -> String {
+    let status = statuses.get(&service.id).cloned().unwrap_or_default();
     let spec = service.spec.clone().unwrap_or_default();
-    let most = match spec.max_per_node {
+    let limit = match spec.max_per_node {
         0 => String::new(),
-        most => format!(" (max {most} per node)"),
+        max => format!(" (max {max} per node)"),
     };
-    let all = if spec.global { status.wanted.to_string() } else { spec.replicas.to_string() };
-    let complete = if status.state == "done" { format!(" ({all}/{all} completed)") } else { String::new() };
-    format!("{}/{all}{complete}{most}", status.up)
+    let total = if spec.global { status.desired_tasks.to_string() } else { spec.replicas.to_string() };
+    let completed = if status.is_done { format!(" ({total}/{total} completed)") } else { String::new() };
+    format!("{}/{total}{completed}{limit}", status.running_tasks)
 }
 
 fn mode(spec: &v1::ServiceSpec) -> String {
     spec.mode().replace('-', " ")
 }
 
-/// `redis:7`, or a placeholder for a service without an image.
+fn image_without_digest(spec: &v1::ServiceSpec) -> &str {
+    let image = spec.run.as_ref().map(|run| run.image.as_str());
+    image_name(image.unwrap_or_default())
+}
+
+/// Returns the text of the IMAGE column, such as `redis:7`, or the executor for a service without an image.
 pub fn image(spec: &v1::ServiceSpec) -> &str {
     match spec.executor() {
-        Executor::Container => image_name(spec.run.as_ref().map_or("", |run| &run.image)),
+        Executor::Container => image_without_digest(spec),
         Executor::Files => "(files)",
         Executor::Swarm => "(swarm)",
         _ => "(process)",
     }
 }
 
-/// `db_password, tls_key->key.pem`.
-pub fn grants(spec: &v1::ServiceSpec) -> String {
-    let shown = |grant: &v1::Grant| {
-        if grant.target == grant.secret_name {
-            grant.secret_name.clone()
-        } else {
-            format!("{}->{}", grant.secret_name, grant.target)
-        }
-    };
-    spec.grants.iter().map(shown).collect::<Vec<_>>().join(", ")
+/// Lists the granted secrets, each with its target if that has another name: `db_password, tls_key->key.pem`.
+pub fn grants_text(spec: &v1::ServiceSpec) -> String {
+    spec.grants.iter().map(grant_text).collect::<Vec<_>>().join(", ")
 }
 
-/// `*:8080->80/tcp`, as in Docker.
-fn ports(spec: &v1::ServiceSpec) -> String {
-    let shown = |port: &v1::Port| {
-        let protocol = enum_names::protocol(port.protocol);
-        match port.published {
-            0 => format!("{}/{protocol}", port.target),
-            published => format!("*:{published}->{}/{protocol}", port.target),
-        }
-    };
-    let ports = spec.run.iter().flat_map(|run| &run.ports);
-    ports.map(shown).collect::<Vec<_>>().join(", ")
+fn grant_text(grant: &v1::Grant) -> String {
+    if grant.target == grant.secret_name {
+        grant.secret_name.clone()
+    } else {
+        format!("{}->{}", grant.secret_name, grant.target)
+    }
+}
+
+/// Lists the ports in Docker's format, such as `*:8080->80/tcp`.
+fn ports_text(spec: &v1::ServiceSpec) -> String {
+    let Some(run) = &spec.run else { return String::new() };
+    run.ports.iter().map(port_text).collect::<Vec<_>>().join(", ")
+}
+
+fn port_text(port: &v1::Port) -> String {
+    let protocol = enum_names::protocol(port.protocol);
+    match port.published {
+        0 => format!("{}/{protocol}", port.target),
+        published => format!("*:{published}->{}/{protocol}", port.target),
+    }
 }
 
 fn abbreviated(text: &str) -> String {
@@ -211,20 +232,21 @@ mod tests {
         let service = |global, max_per_node| {
             testing::service("s", v1::ServiceSpec { global, replicas: 4, max_per_node, ..v1::ServiceSpec::default() })
         };
-        let status = |up, state| ReplicaStatus { up, wanted: 2, state, reason: None };
-        let running = StatusByService::from([("s".to_owned(), status(1, "starting"))]);
-        assert_eq!(replicas(&service(false, 0), &running), "1/4");
-        assert_eq!(replicas(&service(false, 2), &running), "1/4 (max 2 per node)");
-        assert_eq!(replicas(&service(true, 0), &running), "1/2");
-        assert_eq!(replicas(&service(false, 0), &StatusByService::new()), "0/4");
-        let done = StatusByService::from([("s".to_owned(), status(0, "done"))]);
-        assert_eq!(replicas(&service(false, 0), &done), "0/4 (4/4 completed)");
+        let status =
+            |running_tasks, state| ReplicaStatus { running_tasks, desired_tasks: 2, state, ..ReplicaStatus::default() };
+        let statuses = StatusByService::from([("s".to_owned(), status(1, "starting"))]);
+        assert_eq!(replicas_text(&service(false, 0), &statuses), "1/4");
+        assert_eq!(replicas_text(&service(false, 2), &statuses), "1/4 (max 2 per node)");
+        assert_eq!(replicas_text(&service(true, 0), &statuses), "1/2");
+        assert_eq!(replicas_text(&service(false, 0), &StatusByService::new()), "0/4");
+        let done = StatusByService::from([("s".to_owned(), ReplicaStatus { is_done: true, ..status(0, "done") })]);
+        assert_eq!(replicas_text(&service(false, 0), &done), "0/4 (4/4 completed)");
     }
 
     #[test]
     fn images_and_ports_are_shown_as_in_docker() {
         let mut spec = v1::ServiceSpec::default();
-        assert_eq!((image(&spec), ports(&spec).as_str()), ("(process)", ""));
+        assert_eq!((image(&spec), ports_text(&spec).as_str()), ("(process)", ""));
         spec.run = Some(v1::RunSpec {
             executor: Executor::Container.into(),
             image: "redis:7".into(),
@@ -234,6 +256,6 @@ mod tests {
             ],
             ..v1::RunSpec::default()
         });
-        assert_eq!((image(&spec), ports(&spec).as_str()), ("redis:7", "*:8080->80/tcp, 53/udp"));
+        assert_eq!((image(&spec), ports_text(&spec).as_str()), ("redis:7", "*:8080->80/tcp, 53/udp"));
     }
 }

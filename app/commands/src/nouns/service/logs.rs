@@ -7,7 +7,7 @@ use clap::Args;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use serde_json::json;
+use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterView, LogFeed};
 use wardroom_report::{Report, sanitize};
@@ -61,6 +61,7 @@ pub enum Tail {
     Last(u32),
 }
 
+// RENAME: parse_tail
 pub fn tail(text: &str) -> Result<Tail, ValueError> {
     match text {
         "all" => Ok(Tail::All),
@@ -70,11 +71,11 @@ pub fn tail(text: &str) -> Result<Tail, ValueError> {
 
 pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Report> {
     let since_ms = match &logs.since {
-        Some(text) => since(text, time::now_ms())?,
+        Some(text) => parse_since(text, time::now_ms())?,
         None => 0,
     };
     let subject = ServiceOrTask::of(&logs.reference, session).await?;
-    let prefix = Prefix::of(&subject, logs, session).await?;
+    let prefix = Prefix::new(&subject, logs, session).await?;
     let message = v1::LogsRequest {
         references: vec![subject.task_id.clone().unwrap_or(subject.service_id)],
         follow: logs.follow,
@@ -88,54 +89,64 @@ pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Repor
     let mut feed = LogFeed::open(session.client.clone(), message).await?;
     if logs.follow {
         while let Some(line) = feed.line().await {
-            print(&line?, &prefix, session)?;
+            print_line(&line?, &prefix, session)?;
         }
         return Ok(());
     }
-    // Prints the lines at the end, sorted by time, because the workers send one task after another.
+
+    // The workers send the lines of one task after another, so all lines are collected and then sorted by time.
     let mut lines = Vec::new();
-    let mut ended = Ok(());
+    let mut result = Ok(());
     while let Some(line) = feed.line().await {
         match line {
             Ok(line) => lines.push(line),
-            Err(error) => ended = Err(error.into()),
+            Err(error) => result = Err(error.into()),
         }
     }
     lines.sort_by_key(|line| line.at_ms);
     for line in &lines {
-        print(line, &prefix, session)?;
+        print_line(line, &prefix, session)?;
     }
-    ended
+    result
 }
 
+/// Formats the prefix that shows which task and node a log line comes from.
 struct Prefix<'a> {
     options: &'a ServiceLogs,
     service_id: String,
     nodes: ClusterView,
-    /// The width of the longest name so far. Later tasks can have longer names.
+    /// The width to which task labels are padded: that of the longest label when the command started.
     width: usize,
 }
 
 impl<'a> Prefix<'a> {
-    async fn of(subject: &ServiceOrTask, options: &'a ServiceLogs, session: &Session) -> Result<Self, Report> {
+    async fn new(subject: &ServiceOrTask, options: &'a ServiceLogs, session: &Session) -> Result<Self, Report> {
         let nodes = session.view(&[Kind::Node]).await?;
         let mut prefix = Self { options, service_id: subject.service_id.clone(), nodes, width: 0 };
         let request = v1::ListRequest { service: subject.service_id.clone(), ..Default::default() };
         let tasks = tasks::listed(session, request).await?;
-        let selected = tasks.iter().filter(|task| subject.task_id.as_ref().is_none_or(|id| *id == task.id));
-        prefix.width =
-            selected.map(|task| prefix.place(&task.name, &task.id, &task.node_id).chars().count()).max().unwrap_or(0);
+        for task in &tasks {
+            if subject.task_id.as_ref().is_none_or(|id| *id == task.id) {
+                let label = prefix.task_label(&task.name, &task.id, &task.node_id);
+                prefix.width = prefix.width.max(label.chars().count());
+            }
+        }
         Ok(prefix)
     }
 
-    /// `web.1.x3rq5abc1234@worker-1`
-    fn place(&self, name: &str, task_id: &str, node_id: &str) -> String {
-        let id = |id: &'_ str| if self.options.no_trunc { id.to_owned() } else { tasks::short(id).to_owned() };
-        match (self.options.no_resolve, self.options.no_task_ids) {
-            (true, _) => format!("{}@{}", id(task_id), id(node_id)),
-            (false, false) => format!("{name}.{}@{}", id(task_id), self.nodes.hostname(node_id)),
-            (false, true) => format!("{name}@{}", self.nodes.hostname(node_id)),
+    /// Names a task and its node, such as `web.1.x3rq5abc1234@worker-1`.
+    fn task_label(&self, name: &str, task_id: &str, node_id: &str) -> String {
+        if self.options.no_resolve {
+            format!("{}@{}", self.display_id(task_id), self.display_id(node_id))
+        } else if self.options.no_task_ids {
+            format!("{name}@{}", self.nodes.hostname(node_id))
+        } else {
+            format!("{name}.{}@{}", self.display_id(task_id), self.nodes.hostname(node_id))
         }
+    }
+
+    fn display_id(&self, id: &str) -> String {
+        if self.options.no_trunc { id.to_owned() } else { tasks::short(id).to_owned() }
     }
 
     fn text(&self, line: &v1::LogLine) -> String {
@@ -148,45 +159,54 @@ impl<'a> Prefix<'a> {
         } else {
             String::new()
         };
-        let place = self.place(&line.task_name, &line.task_id, &line.node_id);
+        let label = self.task_label(&line.task_name, &line.task_id, &line.node_id);
         let width = self.width;
-        sanitize(&format!("{at}{place:<width$}    |{details} ")).into_owned()
+        sanitize(&format!("{at}{label:<width$}    |{details} ")).into_owned()
     }
 }
 
-/// `web.1 on worker-1 exited: exit code 3`
-fn ending(line: &v1::LogLine, prefix: &Prefix<'_>) -> String {
+/// Describes the exit of a task, such as `web.1 on worker-1 exited: exit code 3`.
+fn exit_message(line: &v1::LogLine, prefix: &Prefix<'_>) -> String {
     let at = if prefix.options.timestamps { format!("{} ", time::rfc3339(line.at_ms)) } else { String::new() };
     let node = prefix.nodes.hostname(&line.node_id);
     let how = String::from_utf8_lossy(&line.text);
     format!("{at}{} on {node} exited: {how}", line.task_name)
 }
 
-fn print(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Result<(), Report> {
-    if line.lost && !session.output.is_json() {
+fn line_json(line: &v1::LogLine, nodes: &ClusterView) -> Value {
+    let stream = if line.ended {
+        "ended"
+    } else if line.error {
+        "stderr"
+    } else {
+        "stdout"
+    };
+    json!({
+        "task": line.task_name,
+        "task_id": line.task_id,
+        "node": nodes.hostname(&line.node_id),
+        "at": time::rfc3339(line.at_ms),
+        "stream": stream,
+        "text": String::from_utf8_lossy(&line.text),
+        "lost": line.lost,
+    })
+}
+
+/// Prints one log line. On the command line, a task's standard error goes to standard error.
+fn print_line(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Result<(), Report> {
+    if session.output.is_json() {
+        return session.output.json_line(&line_json(line, &prefix.nodes));
+    }
+    if line.lost {
         session.output.note(&format!("older lines of {} are no longer available", line.task_name));
     }
-    if session.output.is_json() {
-        return session.output.json_line(&json!({
-            "task": line.task_name,
-            "task_id": line.task_id,
-            "node": prefix.nodes.hostname(&line.node_id),
-            "at": time::rfc3339(line.at_ms),
-            "stream": match (line.ended, line.error) {
-                (true, _) => "ended",
-                (_, true) => "stderr",
-                _ => "stdout",
-            },
-            "text": String::from_utf8_lossy(&line.text),
-            "lost": line.lost,
-        }));
-    }
     if line.ended {
-        // Prints the earlier lines first.
+        // The flush keeps this message after the lines that are still buffered.
         session.output.flush()?;
-        session.output.info(&ending(line, prefix));
+        session.output.info(&exit_message(line, prefix));
         return Ok(());
     }
+
     let mut text = prefix.text(line).into_bytes();
     let terminal = if line.error { io::stderr().is_terminal() } else { io::stdout().is_terminal() };
     if terminal {
@@ -198,7 +218,7 @@ fn print(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Resu
     if !line.error || !session.output.frontend.has_streams() {
         return Ok(session.output.frontend.print(&text)?);
     }
-    // Prints the earlier lines first.
+    // The flush keeps the lines of both streams in order.
     session.output.flush()?;
     Ok(io::stderr().write_all(&text)?)
 }
@@ -209,13 +229,15 @@ fn without_controls(text: &[u8]) -> String {
     text.split('\t').map(sanitize).collect::<Vec<_>>().join("\t")
 }
 
-/// Returns Unix milliseconds. Accepts a time, a number of seconds since 1970, or a duration before now.
-pub fn since(text: &str, now_ms: i64) -> Result<i64, Report> {
+/// Parses the value of `--since` into Unix milliseconds. It is a time, seconds since 1970, or a duration before now.
+pub fn parse_since(text: &str, now_ms: i64) -> Result<i64, Report> {
     if let Ok(at) = text.parse::<Timestamp>() {
         return Ok(at.as_millisecond());
     }
     // A time without a zone is in this machine's zone.
-    if let Some(at) = text.parse::<DateTime>().ok().and_then(|at| at.to_zoned(TimeZone::system()).ok()) {
+    if let Ok(local_time) = text.parse::<DateTime>()
+        && let Ok(at) = local_time.to_zoned(TimeZone::system())
+    {
         return Ok(at.timestamp().as_millisecond());
     }
     if let Ok(seconds) = text.parse::<i64>() {
@@ -266,7 +288,7 @@ mod tests {
     #[test]
     fn the_end_of_a_task_differs_from_its_output() {
         let line = v1::LogLine { text: b"exit code 3".to_vec(), ended: true, ..line() };
-        assert_eq!(ending(&line, &prefix(&ServiceLogs::default(), 30)), "web.1 on worker-1 exited: exit code 3");
+        assert_eq!(exit_message(&line, &prefix(&ServiceLogs::default(), 30)), "web.1 on worker-1 exited: exit code 3");
     }
 
     #[test]
@@ -285,9 +307,9 @@ mod log_range_tests {
 
     #[test]
     fn times_and_durations_are_parsed() {
-        assert_eq!(since("1970-01-01T00:00:05Z", 0).unwrap(), 5_000);
-        assert_eq!(since("1m", 100_000).unwrap(), 40_000);
-        assert_eq!(since("12", 100_000).unwrap(), 12_000);
-        assert_eq!(since("yesterday", 0).unwrap_err().exit, Exit::Usage);
+        assert_eq!(parse_since("1970-01-01T00:00:05Z", 0).unwrap(), 5_000);
+        assert_eq!(parse_since("1m", 100_000).unwrap(), 40_000);
+        assert_eq!(parse_since("12", 100_000).unwrap(), 12_000);
+        assert_eq!(parse_since("yesterday", 0).unwrap_err().exit, Exit::Usage);
     }
 }

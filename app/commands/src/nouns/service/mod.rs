@@ -84,15 +84,15 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Service, session: &mut Session) -> Result<(), Report> {
     match command {
-        Service::Create(it) => create(it, session).await,
-        Service::Ls(it) => list::list(it, session).await,
+        Service::Create(args) => create(args, session).await,
+        Service::Ls(args) => list::list(args, session).await,
         Service::Ps { references, listing } => list::tasks(references, listing, session).await,
-        Service::Inspect(it) => inspect(it, session).await,
-        Service::Update(it) => Box::pin(update::update(it, session)).await,
-        Service::Rollback(it) => update::roll_back(it, session).await,
-        Service::Scale(it) => Box::pin(update::scale(it, session)).await,
-        Service::Logs(it) => logs::logs(it, session).await,
-        Service::Rm(it) => remove::run(&it.references, session).await,
+        Service::Inspect(args) => inspect(args, session).await,
+        Service::Update(args) => Box::pin(update::update(args, session)).await,
+        Service::Rollback(args) => update::roll_back(args, session).await,
+        Service::Scale(args) => Box::pin(update::scale(args, session)).await,
+        Service::Logs(args) => logs::logs(args, session).await,
+        Service::Rm(args) => remove::run(&args.references, session).await,
     }
 }
 
@@ -155,42 +155,21 @@ pub struct ReloadHook {
 }
 
 pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(), Report> {
-    if create.command.is_empty() {
-        let instead = "for a plan, put --plan before the image; to pass it on, put -- right after the image";
-        trailing_words::check(&create.words, instead)?;
-    }
-    if let Some(warning) = trailing_words::misplaced_option(&create.words) {
-        session.output.warn(&warning);
-    }
-    let mut spec = create_spec::spec(create)?;
+    let mut spec = spec_from_arguments(create, session)?;
     let name = spec.name.clone();
-    create.settings.notes.iter().for_each(|note| session.output.note(note));
     let options = &create.image;
     let run = spec.run.get_or_insert_default();
-    // Otherwise the program gets the dashes too, as in Docker.
-    if trailing_words::plan_option(&create.words).is_some() && run.command.first().is_some_and(|word| word == "--") {
-        run.command.remove(0);
-    }
-    let is_file_here = |word: &&String| Path::new(word).is_relative() && Path::new(word).is_file();
-    if run.dir.is_empty()
-        && let Some(file) = create.command.iter().find(is_file_here)
-    {
-        let file = sanitize(file);
-        session.output.warn(&format!("tasks do not start in this directory; if {file} is a file, give its full path"));
-    }
-    let mut problems = Problems::default();
-    let in_files =
-        parse_options::env_files(&create.env_files, &session.input, &|name| std::env::var(name).ok(), &mut problems)?;
-    let warnings = problems.warnings();
-    warnings.for_each(|warning| session.output.note(&warning));
-    run.env = parse_options::last_of_each([in_files, std::mem::take(&mut run.env)].concat());
-    let credentials =
-        options.with_registry_auth.then(|| image::registry_credentials(&run.image, &endpoint::environment));
-    let credentials = credentials.transpose()?.flatten();
+    let credentials = if options.with_registry_auth {
+        image::registry_credentials(&run.image, &endpoint::environment)?
+    } else {
+        None
+    };
+
     let calls = Calls::of(&v1::CreateServiceRequest { spec: Some(spec.clone()), ..Default::default() });
     if !session.approve(Ask::Never, calls, creation_plan(&spec, create.name.is_some(), session)).await? {
         return Ok(());
     }
+
     let run = spec.run.get_or_insert_default();
     if !options.no_resolve_image {
         image::resolve(run, "", credentials.as_ref(), session).await;
@@ -200,32 +179,79 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
         v1::CreateServiceRequest { registry_credentials: credentials, spec: Some(spec), ..Default::default() };
     let response = session.call(message).await?;
     session.output.line_before_end(&response.id)?;
+
     let change = ServiceChange { service_id: response.id.clone(), index: response.index, before: None };
-    let outcome = update::outcome_of(&change, &create.waiting, &mut ServiceWatch::default(), session).await;
+    let outcome = update::wait_for_outcome(&change, &create.waiting, &mut ServiceWatch::default(), session).await;
     update::print_result(json!({ "id": response.id, "name": name, "index": response.index }), outcome, session)
+}
+
+/// Builds the spec of the new service, including the variables from `--env-file`, and warns about likely mistakes.
+fn spec_from_arguments(create: &ServiceCreate, session: &Session) -> Result<v1::ServiceSpec, Report> {
+    if create.command.is_empty() {
+        let hint = "for a plan, put --plan before the image; to pass it on, put -- right after the image";
+        trailing_words::check(&create.words, hint)?;
+    }
+    if let Some(warning) = trailing_words::misplaced_option(&create.words) {
+        session.output.warn(&warning);
+    }
+    let mut spec = create_spec::spec(create)?;
+    for note in &create.settings.notes {
+        session.output.note(note);
+    }
+
+    let run = spec.run.get_or_insert_default();
+    // A `--` that only passes `--plan` on to the program is dropped. Any other `--` reaches the program, as in Docker.
+    if trailing_words::plan_option(&create.words).is_some() && run.command.first().is_some_and(|arg| arg == "--") {
+        run.command.remove(0);
+    }
+    if run.dir.is_empty()
+        && let Some(file) = create.command.iter().find(|arg| is_relative_file(Path::new(arg)))
+    {
+        let file = sanitize(file);
+        session.output.warn(&format!("tasks do not start in this directory; if {file} is a file, give its full path"));
+    }
+
+    let mut problems = Problems::default();
+    let file_variables = parse_options::read_env_files(
+        &create.env_files,
+        &session.input,
+        &|name| std::env::var(name).ok(),
+        &mut problems,
+    )?;
+    for warning in problems.warnings() {
+        session.output.note(&warning);
+    }
+    run.env = parse_options::deduplicate_variables([file_variables, std::mem::take(&mut run.env)].concat());
+    Ok(spec)
+}
+
+fn is_relative_file(path: &Path) -> bool {
+    path.is_relative() && path.is_file()
 }
 
 async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session) -> Result<Plan, Report> {
     let name = &spec.name;
-    // The command would choose another random name than its plan.
-    let (title, shown) =
+    // A random name is not shown, because the real command would choose a different one than this plan.
+    let (title, display_name) =
         if is_named { (name.as_str(), name.as_str()) } else { ("with a random name", "a random name") };
     let mut plan = Plan::new(format!("New service {title}"), "create it", name);
     let tasks = if spec.global { "one task on every node".to_owned() } else { count(spec.replicas, "task") };
-    plan.step(PlanAction::Create, "service", format!("{shown}, with {tasks}"));
+    plan.step(PlanAction::Create, "service", format!("{display_name}, with {tasks}"));
     for grant in &spec.grants {
         let edit = GrantEdit::new(if is_named { name } else { "the new service" }, grant.clone(), true);
         plan.step(PlanAction::Create, &edit.step, format!("delivered to each task as {}", grant.target));
         plan.grants.push(edit);
     }
+
     if !session.nodes().await?.iter().any(|node| node.runs_tasks && node.state() == v1::NodeState::Ready) {
         plan.warn("no node is ready to run tasks");
     }
-    if session.find::<v1::Service>(name).await.is_ok_and(|found| service_name(&found).eq_ignore_ascii_case(name)) {
+    let existing = session.find::<v1::Service>(name).await;
+    if existing.is_ok_and(|service| service_name(&service).eq_ignore_ascii_case(name)) {
         plan.refuse(PlanRefusal::NameTaken { name }.to_string());
         return Ok(plan);
     }
-    // For a manager that cannot rehearse.
+    // A manager that is too old to rehearse the call may still be able to check the spec.
     let objects = v1::CheckDeploymentRequest { secrets: Vec::new(), services: vec![spec.clone()] };
     plan.is_checked = session.check_objects(objects).await?;
     Ok(plan)

@@ -1,4 +1,4 @@
-//! `wardroom service rm`: removes services. Describes what the removal of services stops and keeps.
+//! `wardroom service rm`: removes services. Its plan lists the tasks that stop, and the secrets and volumes that stay.
 
 use std::collections::BTreeSet;
 
@@ -22,9 +22,9 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
         if !session.approve(Ask::Never, Calls::of(&message), plan(reference, session)).await? {
             return Ok(None);
         }
-        let has_synced = session.find::<v1::Service>(reference).await.is_ok_and(|service| swarm::syncs(&service));
+        let syncs_to_swarm = session.find::<v1::Service>(reference).await.is_ok_and(|service| swarm::syncs(&service));
         let answer = session.call_about(message, Kind::Service, reference).await?;
-        if has_synced {
+        if syncs_to_swarm {
             session.output.note(&format!("the Docker Swarm {SWARM_KEEPS}"));
         }
         session.output.done(format!("removed service {reference}"));
@@ -42,27 +42,31 @@ async fn plan(reference: &str, session: &Session) -> Result<Plan, Report> {
     Ok(plan)
 }
 
-/// Adds the tasks that stop, and the volumes and secrets that stay, except the secrets that are `removed_too`.
+/// Adds the effects of removing the services to the plan: the tasks that stop, and the volumes and secrets that stay.
+/// Secrets in `removed_too` are left out, because the same command removes them.
 pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &ClusterView, plan: &mut Plan) {
     let mut secrets = BTreeSet::new();
     let mut volumes = BTreeSet::new();
     for service in services {
         let tasks: Vec<&v1::Task> = view.tasks_of_service(&service.id).filter(|task| is_active(task)).collect();
-        let placed = tasks.iter().filter(|task| !task.node_id.is_empty());
-        let hosts: BTreeSet<String> = placed.map(|task| view.hostname(&task.node_id).to_owned()).collect();
-        let place =
+        let assigned_tasks = tasks.iter().filter(|task| !task.node_id.is_empty());
+        let hosts: BTreeSet<String> = assigned_tasks.map(|task| view.hostname(&task.node_id).to_owned()).collect();
+        let on_hosts =
             if hosts.is_empty() { String::new() } else { format!(" on {}", copies::list(&Vec::from_iter(hosts))) };
-        plan.step(PlanAction::Cut, service_name(service), format!("{}{place}", count(tasks.len(), "task")));
+        plan.step(PlanAction::Cut, service_name(service), format!("{}{on_hosts}", count(tasks.len(), "task")));
         if swarm::syncs(service) {
             plan.step(PlanAction::Keep, DOCKER_SWARM, SWARM_KEEPS);
         }
         let Some(spec) = &service.spec else { continue };
         secrets.extend(spec.grants.iter().map(|grant| (&grant.secret_name, &grant.secret_id)));
-        let mounts = spec.run.iter().flat_map(|run| &run.mounts);
-        for volume in mounts.filter(|mount| mount.kind() == MountKind::Volume && !mount.source.is_empty()) {
-            volumes.insert((&volume.source, place.clone()));
+        let Some(run) = &spec.run else { continue };
+        for mount in &run.mounts {
+            if mount.kind() == MountKind::Volume && !mount.source.is_empty() {
+                volumes.insert((&mount.source, on_hosts.clone()));
+            }
         }
     }
+
     for (name, id) in secrets {
         if removed_too.iter().any(|removed| removed.id == *id) {
             continue;
@@ -76,7 +80,7 @@ pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &
         };
         plan.step(PlanAction::Keep, shown(name), users);
     }
-    for (name, place) in volumes {
-        plan.step(PlanAction::Keep, name, format!("a volume{place}"));
+    for (name, on_hosts) in volumes {
+        plan.step(PlanAction::Keep, name, format!("a volume{on_hosts}"));
     }
 }

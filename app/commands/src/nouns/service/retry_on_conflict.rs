@@ -20,7 +20,8 @@ use crate::session::Session;
 /// After this many conflicts, another program is probably changing the service all the time.
 const ATTEMPTS: usize = 10;
 
-/// Updates the service's spec with `change`. Returns nothing if that was only planned.
+/// Applies `change` to the service's spec and sends the result, retrying after conflicts. Returns `None` if the update
+/// was only planned.
 pub async fn update_with_retry(
     session: &Session,
     reference: &str,
@@ -47,6 +48,7 @@ pub async fn update_with_retry(
         if !session.approve_request(Ask::Never, &mut message, plan).await? {
             return Ok(None);
         }
+
         let answer = session.call(message).await;
         match answer {
             Ok(answer) => {
@@ -55,9 +57,9 @@ pub async fn update_with_retry(
                 return Ok(Some(change));
             }
             Err(error) if error.kind() == CallKind::Conflict => {
-                let now = session.service(&service.id).await?;
-                check_conflict(&service, &spec, &now)?;
-                service = now;
+                let latest = session.service(&service.id).await?;
+                check_conflict(&service, &spec, &latest)?;
+                service = latest;
             }
             Err(error) if error.cause() == Some(Cause::ServiceNotFound) => {
                 return Err(session.explain(error, Kind::Service, reference).await);
@@ -69,33 +71,37 @@ pub async fn update_with_retry(
         .hint("identify the program with `wardroom audit ls`, then run the command again"))
 }
 
-/// The grants that the service gains and loses with this spec.
+/// Lists the grants that the service gains and loses if it gets this spec.
 pub(super) fn grant_edits(service: &v1::Service, spec: &v1::ServiceSpec) -> Vec<GrantEdit> {
-    let before = service.spec.as_ref().map_or(&[][..], |before| &before.grants);
-    GrantEdit::between(service_name(service), before, &spec.grants)
+    let current_grants = match &service.spec {
+        Some(current) => current.grants.as_slice(),
+        None => &[],
+    };
+    GrantEdit::between(service_name(service), current_grants, &spec.grants)
 }
 
-/// Fails if another client has changed a part that `wanted` changes, too.
-fn check_conflict(before: &v1::Service, wanted: &v1::ServiceSpec, now: &v1::Service) -> Result<(), Report> {
-    let nothing = v1::ServiceSpec::default();
-    let spec = |service: &'_ v1::Service| service.spec.clone().unwrap_or_default();
-    let mine = diff(before.spec.as_ref().unwrap_or(&nothing), wanted);
-    let theirs = diff(&spec(before), &spec(now));
-    let both: Vec<&str> = mine.intersection(&theirs).map(String::as_str).collect();
-    if both.is_empty() {
+/// Fails if our change (from `base` to `our_spec`) and another client's change (from `base` to `latest`) touch the same
+/// part of the spec.
+fn check_conflict(base: &v1::Service, our_spec: &v1::ServiceSpec, latest: &v1::Service) -> Result<(), Report> {
+    let base_spec = base.spec.clone().unwrap_or_default();
+    let latest_spec = latest.spec.clone().unwrap_or_default();
+    let our_changes = diff(&base_spec, our_spec);
+    let their_changes = diff(&base_spec, &latest_spec);
+    let conflicts: Vec<&str> = our_changes.intersection(&their_changes).map(String::as_str).collect();
+    if conflicts.is_empty() {
         return Ok(());
     }
     Err(Report::new(
         Exit::Conflict,
-        format!("update out of sequence: another client has just changed {}", both.join(", ")),
+        format!("update out of sequence: another client has just changed {}", conflicts.join(", ")),
     )
     .hint("check the service with `wardroom service inspect --pretty`, then run the command again if necessary"))
 }
 
-/// The parts in which two specs differ, such as `Labels.team` or `Env A`.
+/// Returns the paths of the parts in which two specs differ, such as `Labels.team` or `Env A`.
 fn diff(one: &v1::ServiceSpec, other: &v1::ServiceSpec) -> BTreeSet<String> {
-    let one = parts(one);
-    let other = parts(other);
+    let one = leaves(one);
+    let other = leaves(other);
     one.symmetric_difference(&other).map(|leaf| leaf.path.clone()).collect()
 }
 
@@ -106,25 +112,28 @@ struct Leaf {
     json: String,
 }
 
-fn parts(spec: &v1::ServiceSpec) -> BTreeSet<Leaf> {
+fn leaves(spec: &v1::ServiceSpec) -> BTreeSet<Leaf> {
     let mut parts = BTreeSet::new();
-    collect(&inspect::service::spec(spec), String::new(), &mut parts);
+    collect_leaves(&inspect::service::spec(spec), String::new(), &mut parts);
     parts
 }
 
-fn collect(value: &Value, path: String, parts: &mut BTreeSet<Leaf>) {
-    let below = |key: &str| {
-        if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
-    };
+/// Splits the JSON value at `path` into its leaves, and adds them to `parts`.
+fn collect_leaves(value: &Value, path: String, parts: &mut BTreeSet<Leaf>) {
     match value {
-        Value::Object(fields) => fields.iter().for_each(|(key, value)| collect(value, below(key), parts)),
+        Value::Object(fields) => {
+            for (key, field) in fields {
+                let field_path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+                collect_leaves(field, field_path, parts);
+            }
+        }
         // The order of arguments matters, so a command counts as one part.
         Value::Array(_) if path.ends_with("Command") || path.ends_with("Test") => {
             parts.insert(Leaf { path, json: value.to_string() });
         }
         Value::Array(elements) => {
             for element in elements {
-                parts.insert(Leaf { path: format!("{path} {}", name(element)), json: element.to_string() });
+                parts.insert(Leaf { path: format!("{path} {}", element_name(element)), json: element.to_string() });
             }
         }
         leaf => {
@@ -133,15 +142,19 @@ fn collect(value: &Value, path: String, parts: &mut BTreeSet<Leaf>) {
     }
 }
 
-/// What identifies an element of a list: its target, the name of a variable, or the element itself.
-fn name(element: &Value) -> String {
-    let target = element.get("Target").or_else(|| element.pointer("/File/Name"));
+/// Returns the name that identifies an element of a list: its target, the name of a variable, or the element itself.
+fn element_name(element: &Value) -> String {
+    let target = match element.get("Target") {
+        Some(target) => Some(target),
+        None => element.pointer("/File/Name"),
+    };
     match (target, element.as_str()) {
         (Some(Value::String(target)), _) => target.clone(),
         (Some(target), _) => target.to_string(),
-        (None, Some(word)) => match word.split_once('=') {
+        (None, Some(text)) => match text.split_once('=') {
+            // `A=1` is a variable, but `a==b` and `a!=b` are constraints.
             Some((name, value)) if !value.starts_with('=') && !name.ends_with('!') => name.to_owned(),
-            _ => word.to_owned(),
+            _ => text.to_owned(),
         },
         (None, None) => element.to_string(),
     }

@@ -1,4 +1,4 @@
-//! Defines the options of `service create` and `update` by the table of a service's settings.
+//! Generates the options of `service create` and `service update` from [`SETTINGS`], the table of service settings.
 
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
@@ -10,6 +10,7 @@ use wardroom_spec::setting_text::{choices, put};
 /// What an option does with its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Edit {
+    /// Sets a value, or appends to a list.
     Put,
     /// Adds to a list of an existing service, or replaces an element with the same name.
     Add,
@@ -17,7 +18,7 @@ pub enum Edit {
 }
 
 impl Edit {
-    /// The name of the option that does this with a setting.
+    /// Returns the option name for this kind of edit. For `env`, that is `env`, `env-add` or `env-rm`.
     pub fn name(self, option: &str) -> String {
         let name = option.trim_end_matches("-add");
         match self {
@@ -58,8 +59,10 @@ const IGNORED: &[IgnoredOption] = &[
         reason: "tasks are placed on the nodes with the fewest tasks",
     },
 ];
+/// The ignored options that take lists, and so have an `-add` and an `-rm` form in `service update`.
 const LISTS_WITHOUT_EFFECT: [&str; 2] = ["generic-resource", "placement-pref"];
-/// The help of an `-rm` option, which often names an element by only a part of it.
+
+/// The help for an `-rm` option. Its value differs from that of the `-add` option if it is only a key or a target.
 struct RemovalHelp {
     option: &'static str,
     value_name: &'static str,
@@ -93,7 +96,8 @@ pub struct GivenSetting {
     pub values: Vec<String>,
 }
 
-/// The options that were given. With `UPDATE`, a list has one option to add values and one to remove them.
+/// The setting options on the command line. `UPDATE` is true for `service update`, where each list has one option that
+/// adds values and one that removes them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GivenSettings<const UPDATE: bool> {
     /// All removals come before additions, so that a new secret can have the target of a removed config.
@@ -102,13 +106,15 @@ pub struct GivenSettings<const UPDATE: bool> {
     pub notes: Vec<String>,
 }
 
-/// What the options of one setting do.
+/// Returns the edits for which a setting has an option, in `service update` or else in `service create`.
 fn edits(setting: &Setting, update: bool) -> &'static [Edit] {
+    if setting.option.is_empty() {
+        return &[];
+    }
     match &setting.form {
-        _ if setting.option.is_empty() => &[],
         // The mode of a service cannot be changed.
         Form::Mode(_) if update => &[],
-        // The secret to remove has an option of its own, because it is looked up first.
+        // `--secret-rm` is defined in `SpecChanges`, because the command has to look up its secrets first.
         Form::Part(Part::Secrets) if update => &[Edit::Add],
         Form::Either(..) | Form::LogOptions(_) => &[Edit::Put],
         form if update && form.is_list() => &[Edit::Remove, Edit::Add],
@@ -116,24 +122,35 @@ fn edits(setting: &Setting, update: bool) -> &'static [Edit] {
     }
 }
 
-/// As in Docker, a few options can be given by their first letter.
+/// Returns the short form of an option. As in Docker, a few options can be given by their first letter.
 fn short_name(option: &str) -> Option<char> {
-    let has_one = ["env", "label", "publish", "tty", "user", "workdir"].contains(&option);
-    option.chars().next().filter(|_| has_one)
+    match option {
+        "env" | "label" | "publish" | "tty" | "user" | "workdir" => option.chars().next(),
+        _ => None,
+    }
 }
 
+/// Returns the placeholder for an option's value, and the option's help text.
+fn value_name_and_help(setting: &'static Setting, edit: Edit) -> (&'static str, String) {
+    if edit != Edit::Remove {
+        return (setting.value, setting.help.to_owned());
+    }
+    match REMOVALS.iter().find(|removal| removal.option == setting.option) {
+        Some(removal) => (removal.value_name, removal.help.to_owned()),
+        None => (setting.value, format!("Remove a value added with --{}", Edit::Add.name(setting.option))),
+    }
+}
+
+/// Defines the command-line option that makes this kind of edit to the setting.
 fn argument(setting: &'static Setting, edit: Edit) -> Arg {
     let name = edit.name(setting.option);
-    let several = if setting.form.is_list() { " (repeatable)" } else { "" };
-    let removal = REMOVALS.iter().find(|removal| edit == Edit::Remove && removal.option == setting.option);
-    let value = removal.map_or(setting.value, |removal| removal.value_name);
-    let help = match removal {
-        Some(removal) => removal.help.to_owned(),
-        None if edit == Edit::Remove => format!("Remove a value added with --{}", Edit::Add.name(setting.option)),
-        None => setting.help.to_owned(),
-    };
+    let (value_name, mut help) = value_name_and_help(setting, edit);
+    if setting.form.is_list() {
+        help.push_str(" (repeatable)");
+    }
     let short = short_name(&name);
-    let argument = Arg::new(name.clone()).long(name).short(short).value_name(value).help(help + several);
+    let argument = Arg::new(name.clone()).long(name).short(short).value_name(value_name).help(help);
+
     let argument = match setting.form {
         Form::Switch(_) => argument.num_args(0..=1).require_equals(true).default_missing_value("true"),
         Form::NoHealthCheck(_) => {
@@ -145,8 +162,13 @@ fn argument(setting: &'static Setting, edit: Edit) -> Arg {
         _ if setting.form.is_list() => argument.action(ArgAction::Append),
         _ => argument,
     };
+    if edit == Edit::Remove { argument } else { with_value_parser(argument, setting) }
+}
+
+/// Makes clap refuse values that are invalid for the setting.
+fn with_value_parser(argument: Arg, setting: &'static Setting) -> Arg {
     match setting.form {
-        _ if edit == Edit::Remove => argument,
+        // These are parsed later, when they are applied to the spec.
         Form::Environment(_) | Form::Part(_) => argument,
         Form::Choice(_, words) => argument.value_parser(PossibleValuesParser::new(choices(words))),
         Form::Mode(_) => argument.value_parser(PossibleValuesParser::new(MODES.map(|(word, ..)| word))),
@@ -156,17 +178,19 @@ fn argument(setting: &'static Setting, edit: Edit) -> Arg {
     }
 }
 
-/// The options that have no effect, each with its name in this command.
-fn ignored_options(update: bool) -> impl Iterator<Item = (String, &'static IgnoredOption)> {
-    IGNORED.iter().flat_map(move |option| {
+/// Lists the options that have no effect, each with its name in `service update` or else in `service create`.
+fn ignored_options(update: bool) -> Vec<(String, &'static IgnoredOption)> {
+    let mut options = Vec::new();
+    for option in IGNORED {
         let name = option.name;
-        let names = if update && LISTS_WITHOUT_EFFECT.contains(&name) {
-            vec![format!("{name}-add"), format!("{name}-rm")]
+        if update && LISTS_WITHOUT_EFFECT.contains(&name) {
+            options.push((format!("{name}-add"), option));
+            options.push((format!("{name}-rm"), option));
         } else {
-            vec![name.to_owned()]
-        };
-        names.into_iter().map(move |name| (name, option))
-    })
+            options.push((name.to_owned(), option));
+        }
+    }
+    options
 }
 
 impl<const UPDATE: bool> Args for GivenSettings<UPDATE> {
@@ -197,18 +221,23 @@ impl<const UPDATE: bool> FromArgMatches for GivenSettings<UPDATE> {
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        let values = |name: &str| matches.get_many::<String>(name).map(|values| values.cloned().collect());
-        let given = SETTINGS.iter().flat_map(|setting| {
-            let edits = edits(setting, UPDATE).iter();
-            edits.filter_map(|&edit| {
-                Some(GivenSetting { key: setting.key, edit, values: values(&edit.name(setting.option))? })
-            })
-        });
-        self.given = given.collect();
-        self.given.sort_by_key(|given| given.edit != Edit::Remove);
-        let ignored = ignored_options(UPDATE)
-            .filter(|(name, _)| values(name).is_some_and(|values: Vec<String>| !values.is_empty()));
-        self.notes = ignored.map(|(name, option)| format!("--{name} is ignored: {}", option.reason)).collect();
+        self.given.clear();
+        for setting in SETTINGS {
+            for &edit in edits(setting, UPDATE) {
+                if let Some(values) = matches.get_many::<String>(&edit.name(setting.option)) {
+                    self.given.push(GivenSetting { key: setting.key, edit, values: values.cloned().collect() });
+                }
+            }
+        }
+        // Removals sort first.
+        self.given.sort_by_key(|option| option.edit != Edit::Remove);
+
+        self.notes.clear();
+        for (name, option) in ignored_options(UPDATE) {
+            if matches.get_many::<String>(&name).is_some_and(|mut values| values.next().is_some()) {
+                self.notes.push(format!("--{name} is ignored: {}", option.reason));
+            }
+        }
         Ok(())
     }
 }

@@ -17,7 +17,7 @@ use crate::arguments::Waiting;
 use crate::follow::service::{ServiceChange, ServiceWatch};
 use crate::nouns::service::ReloadHook;
 use crate::nouns::service::image::ImageOptions;
-use crate::nouns::service::requests::scale::{resized, size};
+use crate::nouns::service::requests::scale::{parse_scale, with_replicas};
 use crate::nouns::service::requests::update_spec;
 use crate::nouns::service::settings::GivenSettings;
 use crate::output::Ask;
@@ -90,33 +90,39 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
     for reference in &update.changes.secret_rm {
         removed.push(session.secret(reference).await?);
     }
+
     let options = &update.changes.image;
     let credentials = image::credentials(options, &update.reference, session).await?;
-    let mut named = v1::RunSpec {
+    let mut new_run = v1::RunSpec {
         executor: v1::Executor::Container.into(),
         image: options.image.clone().unwrap_or_default(),
         ..v1::RunSpec::default()
     };
     if !options.no_resolve_image {
-        image::resolve(&mut named, "", credentials.as_ref(), session).await;
+        image::resolve(&mut new_run, "", credentials.as_ref(), session).await;
     }
+
+    // `change` runs again after each conflict. Only the notes of its last run are printed.
     let notes = RefCell::new(Vec::new());
     let change = |spec: &v1::ServiceSpec| {
-        let changed = update_spec::changed(update, spec, &removed)?;
+        let changed = update_spec::apply_update(update, spec, &removed)?;
         notes.replace(changed.notes);
         let mut spec = changed.spec;
-        if !named.image.is_empty() {
-            spec.run.get_or_insert_default().image.clone_from(&named.image);
+        if !new_run.image.is_empty() {
+            spec.run.get_or_insert_default().image.clone_from(&new_run.image);
         }
         Ok(spec)
     };
-    // Boxed, because a session and a spec would take too much of the stack.
     let plan = |service: &v1::Service, edits: &[GrantEdit]| update_plan(update, service_name(service), edits);
-    let change = Box::pin(update_with_retry(session, &update.reference, plan, credentials, change)).await?;
-    notes.take().iter().for_each(|note| session.output.note(note));
-    let Some(change) = change else { return Ok(()) };
+    // The future is boxed, because a session and a spec would take too much of the stack.
+    let accepted = Box::pin(update_with_retry(session, &update.reference, plan, credentials, change)).await?;
+    for note in notes.take() {
+        session.output.note(&note);
+    }
+
+    let Some(change) = accepted else { return Ok(()) };
     session.output.line_before_end(&update.reference)?;
-    let outcome = outcome_of(&change, &update.waiting, &mut ServiceWatch::default(), session).await;
+    let outcome = wait_for_outcome(&change, &update.waiting, &mut ServiceWatch::default(), session).await;
     print_result(document(&change), outcome, session)
 }
 
@@ -132,8 +138,8 @@ fn update_plan(update: &ServiceUpdate, name: &str, edits: &[GrantEdit]) -> Plan 
 
 /// Implements `service update --rollback`, Docker's second form of `service rollback`.
 async fn roll_back_by_update(update: &ServiceUpdate, session: &mut Session) -> Result<(), Report> {
-    let changes_too = update.changes != SpecChanges::default() || update.force;
-    if changes_too {
+    let has_other_changes = update.changes != SpecChanges::default() || update.force;
+    if has_other_changes {
         return Err(Report::usage("other flags may not be combined with --rollback")
             .hint("roll back first, then make the other changes"));
     }
@@ -151,7 +157,7 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
         return Ok(());
     }
     let answer = session.call_about(message, Kind::Service, &rollback.reference).await?;
-    // On a Docker Swarm, old versions of secrets come back with the previous spec.
+    // On a Docker Swarm, the previous spec can bring back old versions of secrets, so the warnings are printed.
     if session.target.capabilities().backend == Backend::DockerSwarm
         && let Some(plan) = &answer.plan
     {
@@ -161,16 +167,16 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
     }
     session.output.line_before_end(&rollback.reference)?;
     let change = ServiceChange { service_id: answer.id, index: answer.index, before: before.update_status };
-    let outcome = outcome_of(&change, &rollback.waiting, &mut ServiceWatch::default(), session).await;
+    let outcome = wait_for_outcome(&change, &rollback.waiting, &mut ServiceWatch::default(), session).await;
     print_result(document(&change), outcome, session)
 }
 
 pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Report> {
-    let sizes = scale.sizes.iter().map(|text| size(text)).collect::<Result<Vec<_>, _>>()?;
+    let sizes = scale.sizes.iter().map(|text| parse_scale(text)).collect::<Result<Vec<_>, _>>()?;
     let mut scaled = Vec::new();
-    let mut refused = Vec::new();
+    let mut errors = Vec::new();
     for (reference, replicas) in sizes {
-        let change = |spec: &v1::ServiceSpec| resized(spec, replicas);
+        let change = |spec: &v1::ServiceSpec| with_replicas(spec, replicas);
         let plan = |service: &v1::Service, _: &[GrantEdit]| scale_plan(service, replicas);
         match Box::pin(update_with_retry(session, reference, plan, None, change)).await {
             Ok(None) => {}
@@ -180,22 +186,23 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
                 }
                 scaled.push(change);
             }
-            Err(report) => refused.push(report),
+            Err(report) => errors.push(report),
         }
     }
     session.output.flush()?;
+
     let waiting = Waiting { detach: scale.detach, quiet: false };
     let mut watch = ServiceWatch::default();
     let mut documents = Vec::new();
     for change in &scaled {
-        let outcome = outcome_of(change, &waiting, &mut watch, session).await;
+        let outcome = wait_for_outcome(change, &waiting, &mut watch, session).await;
         documents.push(follow::service::document(document(change), outcome.as_ref()));
-        batch::keep(&mut refused, outcome.unwrap_or(Ok(())))?;
+        batch::keep(&mut errors, outcome.unwrap_or(Ok(())))?;
     }
     if session.output.is_json() && !session.only_plans() {
         session.output.json(&Value::Array(documents))?;
     }
-    batch::combine_errors(refused)
+    batch::combine_errors(errors)
 }
 
 fn scale_plan(service: &v1::Service, replicas: u32) -> Plan {
@@ -208,8 +215,8 @@ fn scale_plan(service: &v1::Service, replicas: u32) -> Plan {
     }
 }
 
-/// Waits for the result of the change; `None` with `--detach`.
-pub async fn outcome_of(
+/// Reports that the change was accepted, and waits for its result. Returns `None` if the command does not wait.
+pub async fn wait_for_outcome(
     change: &ServiceChange,
     waiting: &Waiting,
     watch: &mut ServiceWatch,
@@ -228,7 +235,7 @@ fn document(change: &ServiceChange) -> Value {
     json!({ "id": change.service_id, "index": change.index })
 }
 
-/// Prints the JSON document, also if the change failed.
+/// Prints the JSON document if the format is JSON, even if the change failed. Then returns the outcome.
 pub fn print_result(document: Value, outcome: Option<Result<(), Report>>, session: &mut Session) -> Result<(), Report> {
     if session.output.is_json() {
         session.output.json(&follow::service::document(document, outcome.as_ref()))?;

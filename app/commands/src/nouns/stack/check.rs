@@ -1,5 +1,5 @@
-//! Has the managers check the steps of a deployment before the first one is made. `--plan` and the deployment both
-//! begin with it, so they refuse the same.
+//! Asks the managers to check the steps of a deployment before the first one runs. `--plan` and a real deployment both
+//! start with this check, so they refuse the same stacks.
 
 use std::collections::BTreeMap;
 
@@ -11,21 +11,23 @@ use super::compare::{self, Comparison};
 use super::steps::{LabelChange, Step, is_used};
 use crate::session::{Calls, Session};
 
-/// Keeps a request far below the size limit of a message.
+/// How many services one request checks. This keeps the request far below the size limit of a message.
 const SERVICES_IN_REQUEST: usize = 100;
 
 pub struct Checked {
-    /// The comparisons of the existing secrets with their files, by the indexes of the stack's secrets.
+    /// How each file's value compares with its existing secret. The key is the index in `Stack::secrets`.
     pub comparisons: BTreeMap<usize, Comparison>,
     /// False if the manager is too old to check new secrets and services.
     pub is_complete: bool,
 }
 
+/// Compares the existing secrets with their files, and asks the managers whether they would accept the new values and
+/// services.
 pub async fn check(
     stack: &Stack,
     steps: &[Step],
     values: &[Option<v1::Value>],
-    present: &[v1::Secret],
+    existing_secrets: &[v1::Secret],
     session: &mut Session,
 ) -> Result<Checked, Report> {
     let mut comparisons = BTreeMap::new();
@@ -36,15 +38,17 @@ pub async fn check(
         match *step {
             Step::CreateSecret(index) => {
                 new_names.push(stack.secrets[index].name.as_str());
-                secrets.push(planned(stack, index, values));
+                secrets.push(planned_secret(stack, index, values));
             }
             Step::CompareSecret(index) => {
                 let name = &stack.secrets[index].name;
-                let Some(secret) = present.iter().find(|it| it.name.eq_ignore_ascii_case(name)) else { continue };
+                let Some(secret) = existing_secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(name)) else {
+                    continue;
+                };
                 let comparison =
                     compare::compare(secret, values[index].as_ref(), is_used(stack, name), session).await?;
                 if matches!(comparison, Comparison::Changed(_)) {
-                    secrets.push(planned(stack, index, values));
+                    secrets.push(planned_secret(stack, index, values));
                 }
                 comparisons.insert(index, comparison);
             }
@@ -59,7 +63,7 @@ pub async fn check(
     Ok(Checked { comparisons, is_complete })
 }
 
-/// The calls of the steps that [`check`] leaves out, for a plan to rehearse.
+/// Returns the calls for the steps that [`check`] does not cover, so that the managers can rehearse them for a plan.
 pub fn unchecked_calls(stack: &Stack, steps: &[Step]) -> Calls {
     let mut calls = Calls::default();
     for step in steps {
@@ -82,9 +86,10 @@ pub fn label_request(name: &str, change: &LabelChange) -> v1::UpdateSecretReques
     }
 }
 
-fn planned(stack: &Stack, index: usize, values: &[Option<v1::Value>]) -> v1::PlannedSecret {
+/// Describes a secret of the stack for the managers' check, without its value.
+fn planned_secret(stack: &Stack, index: usize, values: &[Option<v1::Value>]) -> v1::PlannedSecret {
     let secret = &stack.secrets[index];
-    let bytes = compare::bytes(values[index].as_ref()).unwrap_or_default();
+    let bytes = compare::value_bytes(values[index].as_ref()).unwrap_or_default();
     v1::PlannedSecret {
         name: secret.name.clone(),
         labels: secret.labels.clone(),
@@ -94,14 +99,19 @@ fn planned(stack: &Stack, index: usize, values: &[Option<v1::Value>]) -> v1::Pla
     }
 }
 
+/// Fails if the managers would refuse one of the objects. Returns `false` if the manager is too old to check them.
 async fn check_with_managers(
     secrets: &[v1::PlannedSecret],
     services: &[v1::ServiceSpec],
     session: &mut Session,
 ) -> Result<bool, Report> {
-    let only_secrets = (services.is_empty() && !secrets.is_empty()).then_some(services);
-    for services in services.chunks(SERVICES_IN_REQUEST).chain(only_secrets) {
-        let message = v1::CheckDeploymentRequest { secrets: secrets.to_vec(), services: services.to_vec() };
+    let mut batches: Vec<&[v1::ServiceSpec]> = services.chunks(SERVICES_IN_REQUEST).collect();
+    if services.is_empty() && !secrets.is_empty() {
+        // The secrets still need one request.
+        batches.push(&[]);
+    }
+    for batch in batches {
+        let message = v1::CheckDeploymentRequest { secrets: secrets.to_vec(), services: batch.to_vec() };
         match session.call(message).await {
             Ok(_) => {}
             Err(CallError::UnknownCall(_)) => {

@@ -1,5 +1,5 @@
-//! Compares the values in a stack's files with the versions of their secrets, on both kinds of cluster, so that no
-//! deployment brings back a value that was replaced without saying so.
+//! Compares the values in a stack's files with the versions of their secrets, on a wardroom cluster or a Docker Swarm.
+//! This keeps a deployment from silently bringing back a value that was replaced.
 
 use std::collections::BTreeMap;
 
@@ -17,38 +17,40 @@ use crate::time;
 pub enum Comparison {
     /// The current version has the value.
     Current,
-    /// The secret was rotated or revoked since the last deployment, and the file was not changed. The text says so.
+    /// The secret was rotated or revoked since the last deployment, and the file is not known to have changed. The
+    /// string explains this to the user.
     Replaced(String),
-    /// The file has a new value. This is the manager's plan for it.
+    /// The file has a new value. The response contains the manager's plan for the rotation.
     Changed(Box<v1::RotateSecretResponse>),
 }
 
-/// The word for a secret or config with this name in the cluster.
+/// Returns `config` or `secret`, depending on the prefix of the name under which the cluster stores the object.
 pub fn noun(name: &str) -> &'static str {
     if name.starts_with(CONFIG) { "config" } else { "secret" }
 }
 
-/// `secret db` or `config site`.
+/// Names a secret or config in a message, for example `secret db` or `config site`.
 pub fn subject(name: &str) -> String {
     format!("{} {}", noun(name), shown(name))
 }
 
-/// Asks the managers, who alone can compare values. Notes an earlier value. Refuses what the rotation would refuse, and
-/// the old value of a revoked secret if a service needs it.
+/// Asks the managers to compare a file's value with the versions of its secret, and prints a note if it is an earlier
+/// value. Fails if the rotation would be refused, or if a service uses the secret (`is_used`), the secret is revoked,
+/// and the file still has the old value.
 pub async fn compare(
     secret: &v1::Secret,
     value: Option<&v1::Value>,
     is_used: bool,
     session: &mut Session,
 ) -> Result<Comparison, Report> {
-    let value = bytes(value).map(|bytes| v1::Value::from_bytes(bytes.to_vec()));
+    let value = value_bytes(value).map(|bytes| v1::Value::from_bytes(bytes.to_vec()));
     let reference = secret.id.clone();
     let message = v1::RotateSecretRequest { reference, value, plan_only: true, if_changed: true, ..Default::default() };
     let subject = subject(&secret.name);
     let answer = session.call(message).await.map_err(|error| Report::from(error).after(&subject))?;
     // There is no plan if the current version has the value.
     let Some(plan) = &answer.plan else { return Ok(Comparison::Current) };
-    let rotate = format!("`wardroom {} rotate {} FILE`", noun(&secret.name), shown(&secret.name));
+
     let text = match replaced(secret, plan) {
         Some(Replaced::Since(version)) => {
             format!("the file still has the value of version {version}, which has since been replaced")
@@ -60,19 +62,13 @@ pub async fn compare(
         None => {
             check_runnable(plan).map_err(|report| report.after(&subject))?;
             if let Some(version) = restored(secret, plan) {
-                let is_gone = secret.version(version).is_some_and(|it| !it.has_value());
-                let gone = if is_gone {
-                    "; that version was revoked or destroyed, so rotate the secret if the value has leaked"
-                } else {
-                    ""
-                };
-                let text =
-                    format!("the file has the value of version {version} again, and that value becomes current{gone}");
-                session.output.note(&format!("{subject}: {text}"));
+                note_restored_value(secret, version, session);
             }
             return Ok(Comparison::Changed(Box::new(answer)));
         }
     };
+
+    let rotate = format!("`wardroom {} rotate {} FILE`", noun(&secret.name), shown(&secret.name));
     if secret.current == 0 && is_used {
         let hint =
             format!("nothing was changed; put a new value in the file, run {rotate} with that file, then deploy again");
@@ -86,15 +82,30 @@ pub async fn compare(
     Ok(Comparison::Replaced(text))
 }
 
-pub fn bytes(value: Option<&v1::Value>) -> Option<&[u8]> {
+/// Tells the user that the deployment makes the value of an earlier version current again.
+fn note_restored_value(secret: &v1::Secret, number: u32, session: &Session) {
+    let was_destroyed = secret.version(number).is_some_and(|version| !version.has_value());
+    let warning = if was_destroyed {
+        "; that version was revoked or destroyed, so rotate the secret if the value has leaked"
+    } else {
+        ""
+    };
+    let subject = subject(&secret.name);
+    let text = format!("the file has the value of version {number} again, and that value becomes current{warning}");
+    session.output.note(&format!("{subject}: {text}"));
+}
+
+/// Returns the bytes of a value, or `None` if the managers are to generate or fetch it.
+pub fn value_bytes(value: Option<&v1::Value>) -> Option<&[u8]> {
     match value?.source.as_ref()? {
         v1::value::Source::Bytes(bytes) => Some(bytes),
         _ => None,
     }
 }
 
-/// Notes the new secrets whose names had a value that was replaced. A removed secret leaves nothing to compare the file
-/// with, only its audit records.
+/// Prints a note for each new secret that has the name of a secret that was rotated or revoked, and then removed. The
+/// file may still contain the old value. Only the audit log shows this, because no version is left to compare with.
+// RENAME: note_recreated_secrets
 pub async fn note_removed(new_names: &[&str], session: &mut Session) -> Result<(), Report> {
     if new_names.iter().all(|name| name.starts_with(CONFIG)) {
         return Ok(());
@@ -102,8 +113,10 @@ pub async fn note_removed(new_names: &[&str], session: &mut Session) -> Result<(
     let (_, records) = session.list::<v1::AuditRecord>(v1::ListRequest::default()).await?;
     let last_changes = last_changes(&records);
     for name in new_names.iter().filter(|name| !name.starts_with(CONFIG)) {
-        let last = last_changes.get(&name.to_ascii_lowercase());
-        let Some(record) = last.filter(|record| record.action != "secret.create") else { continue };
+        let Some(record) = last_changes.get(&name.to_ascii_lowercase()) else { continue };
+        if record.action == "secret.create" {
+            continue;
+        }
         let verb = if record.action == "secret.revoke" { "revoked" } else { "rotated" };
         session.output.note(&format!(
             "secret {name} was {verb} at {} and then removed; it is re-created from the file, which may still contain \
@@ -114,7 +127,7 @@ pub async fn note_removed(new_names: &[&str], session: &mut Session) -> Result<(
     Ok(())
 }
 
-/// The last creation, rotation or revocation of each secret, by its name in lower case. The records are oldest first.
+/// Finds the last creation, rotation or revocation of each secret, by lowercase name. `records` must be oldest first.
 fn last_changes(records: &[v1::AuditRecord]) -> BTreeMap<String, &v1::AuditRecord> {
     let actions = ["secret.create", "secret.rotate", "secret.revoke"];
     let changes = records.iter().filter(|record| actions.contains(&record.action.as_str()));
@@ -123,6 +136,6 @@ fn last_changes(records: &[v1::AuditRecord]) -> BTreeMap<String, &v1::AuditRecor
 
 /// Summarizes a manager's plan in one line.
 pub fn summary(plan: Option<&v1::Plan>) -> String {
-    let steps = plan.into_iter().flat_map(|plan| &plan.steps);
-    steps.map(|step| format!("{}: {}", step.subject, step.detail)).collect::<Vec<_>>().join("; ")
+    let Some(plan) = plan else { return String::new() };
+    plan.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect::<Vec<_>>().join("; ")
 }

@@ -1,30 +1,65 @@
-//! Records a step of a deployment that has been made.
+//! Records the steps that a deployment has completed, for its JSON output, its error message and the wait for results.
 
 use serde_json::{Value, json};
 use wardroom_api::v1;
 
-#[derive(Default)]
+/// What a completed step did.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum CompletedAction {
+    SecretCreated,
+    SecretUpdated,
+    SecretLabelled,
+    SecretRemoved,
+    ServiceCreated,
+    ServiceUpdated,
+    ServiceRemoved,
+}
+
+impl CompletedAction {
+    /// The name of the action in error messages and in the JSON output.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::SecretCreated => "secret created",
+            Self::SecretUpdated => "secret updated",
+            Self::SecretLabelled => "secret labelled",
+            Self::SecretRemoved => "secret removed",
+            Self::ServiceCreated => "service created",
+            Self::ServiceUpdated => "service updated",
+            Self::ServiceRemoved => "service removed",
+        }
+    }
+}
+
 pub struct CompletedStep {
-    /// What the step did, such as `secret created`. Also used in the JSON output.
-    pub what: &'static str,
+    pub action: CompletedAction,
     pub name: String,
     pub id: String,
+    /// The Raft index of the change.
     pub index: u64,
-    /// The version of a secret, if the step created one.
+    /// The number of the secret version that the step created, or 0 if it created none.
     pub version: u32,
-    /// The id of the rotation to that version.
-    pub rotation: String,
-    /// The status of a service's previous update.
-    pub before: Option<v1::UpdateStatus>,
+    /// The id of the rotation that the step started. Empty if it started none.
+    pub rotation_id: String,
+    /// For an updated service, the status of the update before this one.
+    pub previous_update: Option<v1::UpdateStatus>,
 }
 
 impl CompletedStep {
-    pub fn of(what: &'static str, name: &str) -> Self {
-        Self { what, name: name.to_owned(), ..Self::default() }
+    pub fn new(action: CompletedAction, name: &str) -> Self {
+        Self {
+            action,
+            name: name.to_owned(),
+            id: String::new(),
+            index: 0,
+            version: 0,
+            rotation_id: String::new(),
+            previous_update: None,
+        }
     }
 
     pub fn json(&self) -> Value {
-        let mut document = json!({ "what": self.what, "name": self.name, "id": self.id, "index": self.index });
+        let mut document =
+            json!({ "what": self.action.label(), "name": self.name, "id": self.id, "index": self.index });
         if self.version > 0 {
             document["version"] = self.version.into();
         }

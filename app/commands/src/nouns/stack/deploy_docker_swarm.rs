@@ -1,6 +1,6 @@
 //! Deploys a stack on a Docker Swarm with Docker's own client, and gives changed secrets new versions. Docker's client
-//! supports every key of a compose file, but cannot change a secret. So a changed secret gets a new version, and a
-//! second compose file that names it.
+//! supports every key of a compose file, but cannot change a secret. wardroom therefore passes it a second compose
+//! file, which overrides the name of each changed secret with the name of a new version.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
@@ -19,11 +19,12 @@ use wardroom_view::format::service_name;
 
 use super::StepAction;
 use super::steps::external_networks;
-use super::{StepRow, check_name, files, grant_rows, is_of, labels, swarm_versions};
+use super::{StepRow, belongs_to_stack, check_name, files, grant_rows, labels, swarm_versions};
 use crate::input::Input;
 use crate::nouns::stack::StackDeploy;
 use crate::output::Ask;
 use crate::output::Output;
+use crate::output::Plan;
 use crate::session::Session;
 
 /// The first version of Docker's client that can wait for a stack.
@@ -33,13 +34,13 @@ const FIRST_WITH_CONFIG: u32 = 23;
 
 pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
-    let client = version()?;
-    let mut input = stdin_kept(deploy, &session.input)?;
+    let client_version = client_major_version()?;
+    let mut stdin_copy = copy_stdin(deploy, &session.input)?;
     let (files, mut problems) = files::load(&deploy.files.paths, false, &session.input)?;
     problems.check()?;
     // Problems with other keys are ignored here, because Docker's client checks them.
-    let stack = files.stack(&deploy.name, &mut Problems::default())?;
-    let values = files::values(&stack.secrets, &files.folder, &mut problems, &session.input, &session.output);
+    let stack = files.to_stack(&deploy.name, &mut Problems::default())?;
+    let values = files::read_values(&stack.secrets, &files.directory, &mut problems, &session.input, &session.output);
     files::note_warnings(&problems, &session.output);
     problems.check()?;
 
@@ -48,51 +49,45 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     let (versions, mut steps) = swarm_versions::choose(&stack, &values, session).await?;
     drop(values);
     session.output.flush()?;
-    if let Some(input) = &mut input {
-        input.rewind().map_err(|error| Report::failure(format!("cannot read standard input again: {error}")))?;
+    if let Some(stdin_copy) = &mut stdin_copy {
+        stdin_copy.rewind().map_err(|error| Report::failure(format!("cannot read standard input again: {error}")))?;
     }
+
     if session.needs_plan(Ask::Never)? {
-        if session.only_plans() && client >= FIRST_WITH_CONFIG {
+        if session.only_plans() && client_version >= FIRST_WITH_CONFIG {
             check_files(deploy, &session.output)?;
         }
-        let present = session.services().await?;
-        let is_pruned = |service: &&v1::Service| {
-            let is_wanted = stack.services.iter().any(|wanted| wanted.value.name == service_name(service));
-            deploy.prune && is_of(&labels(service), &deploy.name) && !is_wanted
-        };
-        let grants = grant_rows::edits(&stack, &present, present.iter().filter(is_pruned).map(service_name));
-        steps.extend(grants.iter().map(grant_rows::row));
-        let detail = "Docker checks the services and prints the changes only during the deployment";
-        steps.push(StepRow {
-            action: StepAction::Deploy,
-            subject: format!("stack {}", deploy.name),
-            detail: detail.to_owned(),
-        });
-        if !session.approve_plan(Ask::Never, super::deployment_plan(&deploy.name, &steps, grants)).await? {
+        let plan = complete_plan(deploy, &stack, &session.services().await?, &mut steps);
+        if !session.approve_plan(Ask::Never, plan).await? {
             return Ok(());
         }
     }
-    let tree = files.tree.as_ref();
-    let second = tree.and_then(|tree| override_file(tree, &files.folder, &versions));
-    let second = second.map(|text| in_memory(&text)).transpose()?;
-    let mut docker = command(deploy, host, client);
-    if let Some(second) = &second {
-        docker.arg("-c").arg(format!("/proc/self/fd/{}", second.as_raw_fd()));
+
+    let mut versions_file = None;
+    if let Some(tree) = &files.tree
+        && let Some(text) = override_file(tree, &files.directory, &versions)
+    {
+        versions_file = Some(create_memory_file(&text)?);
+    }
+    let mut docker = deploy_command(deploy, host, client_version);
+    if let Some(file) = &versions_file {
+        docker.arg("-c").arg(format!("/proc/self/fd/{}", file.as_raw_fd()));
     }
     if session.output.is_json() && session.output.frontend.has_streams() {
         docker.stdout(Stdio::from(io::stderr()));
     }
-    let ended = run_client(docker.arg(&deploy.name), &session.output)?;
-    if !ended.success() {
-        return Err(Report::failure(format!("`docker stack deploy` failed: {ended}"))
+    let exit_status = run_client(docker.arg(&deploy.name), &session.output)?;
+    if !exit_status.success() {
+        return Err(Report::failure(format!("`docker stack deploy` failed: {exit_status}"))
             .hint("see the output above; completed steps are kept, and the next deployment continues from there"));
     }
+
     wardroom_docker::record(&engine, "stack.deploy", &deploy.name, "").await;
     super::report_deployed(&deploy.name, &session.output);
     if session.output.is_json() {
         return session.output.json(&super::listing(&deploy.name, &steps).document);
     }
-    if client < FIRST_WITH_DETACH && !deploy.detach {
+    if client_version < FIRST_WITH_DETACH && !deploy.detach {
         let text = format!(
             "this version of docker cannot wait for a stack; `wardroom stack ps {}` shows its tasks",
             deploy.name
@@ -102,7 +97,27 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     Ok(())
 }
 
-/// Refuses an external network that the swarm lacks, as Docker's client would.
+/// Adds the changed grants and Docker's own deployment to `steps`, and returns the plan with all steps.
+fn complete_plan(
+    deploy: &StackDeploy,
+    stack: &Stack,
+    existing_services: &[v1::Service],
+    steps: &mut Vec<StepRow>,
+) -> Plan {
+    let pruned_services = existing_services.iter().filter(|service| is_pruned(service, deploy, stack));
+    let grants = grant_rows::edits(stack, existing_services, pruned_services.map(service_name));
+    steps.extend(grants.iter().map(grant_rows::row));
+    let detail = "Docker checks the services and prints the changes only during the deployment";
+    steps.push(StepRow::new(StepAction::Deploy, format!("stack {}", deploy.name), detail));
+    super::deployment_plan(&deploy.name, steps, grants)
+}
+
+fn is_pruned(service: &v1::Service, deploy: &StackDeploy, stack: &Stack) -> bool {
+    let is_in_files = stack.services.iter().any(|spec| spec.value.name == service_name(service));
+    deploy.prune && belongs_to_stack(&labels(service), &deploy.name) && !is_in_files
+}
+
+/// Fails if the swarm lacks one of the stack's external networks, as Docker's client would.
 async fn check_networks(stack: &Stack, engine: &Engine) -> Result<(), Report> {
     for name in external_networks(stack) {
         if engine.get(&format!("/networks/{}", escaped(name))).await.is_err_and(|error| error.is_not_found()) {
@@ -115,7 +130,7 @@ async fn check_networks(stack: &Stack, engine: &Engine) -> Result<(), Report> {
     Ok(())
 }
 
-/// Has Docker's client read the files, with which it also begins a deployment.
+/// Validates the files with `docker stack config`, which reads them in the same way as a deployment does.
 fn check_files(deploy: &StackDeploy, output: &Output) -> Result<(), Report> {
     let mut docker = Command::new("docker");
     docker.args(["stack", "config"]).stdout(Stdio::null());
@@ -128,42 +143,47 @@ fn check_files(deploy: &StackDeploy, output: &Output) -> Result<(), Report> {
     Err(Report::failure("the Docker CLI rejected the compose file").hint("fix the errors shown above"))
 }
 
-/// Runs Docker's client. The console gets what it has printed afterwards.
+/// Runs Docker's client. On the command line it prints directly; for the console, its output is captured and forwarded.
 fn run_client(docker: &mut Command, output: &Output) -> Result<ExitStatus, Report> {
     if output.frontend.has_streams() {
-        return docker.status().map_err(|error| no_client(&error));
+        return docker.status().map_err(|error| client_start_error(&error));
     }
-    // In a group of its own, it does not stop halfway when the terminal hangs up.
-    let ended = docker.stdin(Stdio::null()).process_group(0).output().map_err(|error| no_client(&error))?;
-    output.frontend.print(&ended.stdout)?;
-    for line in String::from_utf8_lossy(&ended.stderr).lines() {
+    // A separate process group keeps the client from stopping halfway when the terminal hangs up.
+    let captured = docker.stdin(Stdio::null()).process_group(0).output().map_err(|error| client_start_error(&error))?;
+    output.frontend.print(&captured.stdout)?;
+    for line in String::from_utf8_lossy(&captured.stderr).lines() {
         output.warn(line);
     }
-    Ok(ended.status)
+    Ok(captured.status)
 }
 
-fn command(deploy: &StackDeploy, host: &EngineHost, client: u32) -> Command {
+/// Builds the `docker stack deploy` command with its options. The caller adds the name of the stack.
+fn deploy_command(deploy: &StackDeploy, host: &EngineHost, client_version: u32) -> Command {
     let mut docker = Command::new("docker");
-    for (name, value) in variables(host) {
+    for (name, value) in connection_variables(host) {
         docker.env(name, value);
     }
     docker.args(["stack", "deploy"]);
     for path in &deploy.files.paths {
         docker.arg("-c").arg(path);
     }
-    let flags = [("--prune", deploy.prune), ("--with-registry-auth", deploy.with_registry_auth)];
-    docker.args(flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag));
+    if deploy.prune {
+        docker.arg("--prune");
+    }
+    if deploy.with_registry_auth {
+        docker.arg("--with-registry-auth");
+    }
     if let Some(when) = &deploy.resolve_image {
         docker.args(["--resolve-image", when]);
     }
-    if client >= FIRST_WITH_DETACH {
+    if client_version >= FIRST_WITH_DETACH {
         docker.arg(format!("--detach={}", deploy.detach));
     }
     docker
 }
 
-/// The variables that make Docker's client use the same engine.
-fn variables(host: &EngineHost) -> Vec<(&'static str, String)> {
+/// Returns the environment variables that make Docker's client connect to this engine.
+fn connection_variables(host: &EngineHost) -> Vec<(&'static str, String)> {
     match host {
         EngineHost::Socket(path) => vec![("DOCKER_HOST", format!("unix://{}", path.display()))],
         EngineHost::Context(name) => vec![("DOCKER_HOST", String::new()), ("DOCKER_CONTEXT", name.clone())],
@@ -174,15 +194,16 @@ fn variables(host: &EngineHost) -> Vec<(&'static str, String)> {
     }
 }
 
-/// Parses the major version: 28 for `Docker version 28.2.2, build e6534b4`.
-fn version() -> Result<u32, Report> {
-    let printed = Command::new("docker").arg("--version").output().map_err(|error| no_client(&error))?;
-    let printed = String::from_utf8_lossy(&printed.stdout).into_owned();
-    let number = printed.split_whitespace().nth(2).and_then(|version| version.split('.').next());
-    Ok(number.and_then(|number| number.parse().ok()).unwrap_or(0))
+/// Returns the major version of Docker's client: 28 for `Docker version 28.2.2, build e6534b4`, or 0 if it is unknown.
+fn client_major_version() -> Result<u32, Report> {
+    let output = Command::new("docker").arg("--version").output().map_err(|error| client_start_error(&error))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text.split_whitespace().nth(2).unwrap_or_default();
+    let major = version.split('.').next().unwrap_or_default();
+    Ok(major.parse().unwrap_or(0))
 }
 
-fn no_client(error: &io::Error) -> Report {
+fn client_start_error(error: &io::Error) -> Report {
     Report::new(
         Exit::Failure,
         format!("deploying a stack on a Docker Swarm requires the Docker CLI, which cannot be started: {error}"),
@@ -190,29 +211,39 @@ fn no_client(error: &io::Error) -> Report {
     .hint("install the package docker-ce-cli, or docker-cli from your distribution")
 }
 
-/// Writes the text to a file in memory, which needs no cleanup. The names of versions are not secret.
-fn in_memory(text: &str) -> Result<File, Report> {
-    let failed = |error: io::Error| Report::failure(format!("cannot create a file in memory: {error}"));
-    // Without CLOEXEC, because Docker's client reads this file.
-    let mut file = File::from(memfd_create("versions.yml", MemfdFlags::empty()).map_err(|error| failed(error.into()))?);
-    file.write_all(text.as_bytes()).map_err(failed)?;
+/// Writes the text to an anonymous file in memory, which needs no cleanup. The file is not wiped.
+fn create_memory_file(text: &str) -> Result<File, Report> {
+    // The descriptor has no CLOEXEC flag, because Docker's client must inherit it.
+    let descriptor =
+        memfd_create("versions.yml", MemfdFlags::empty()).map_err(|error| memory_file_error(&error.into()))?;
+    let mut file = File::from(descriptor);
+    file.write_all(text.as_bytes()).map_err(|error| memory_file_error(&error))?;
     Ok(file)
 }
 
-/// Copies standard input, because Docker's client has to read it again.
-fn stdin_kept(deploy: &StackDeploy, input: &Input) -> Result<Option<File>, Report> {
+fn memory_file_error(error: &io::Error) -> Report {
+    Report::failure(format!("cannot create a file in memory: {error}"))
+}
+
+fn stdin_error(error: &io::Error) -> Report {
+    Report::failure(format!("cannot read standard input: {error}"))
+}
+
+/// If a compose file comes from standard input, replaces standard input with a copy that can be rewound, because both
+/// wardroom and Docker's client have to read it.
+fn copy_stdin(deploy: &StackDeploy, input: &Input) -> Result<Option<File>, Report> {
     if !deploy.files.paths.iter().any(|path| path.as_os_str() == "-") {
         return Ok(None);
     }
     if !matches!(input, Input::Standard) {
         return Err(Report::usage("the Docker CLI reads the stack file itself").hint("specify a file with -c"));
     }
+
     let mut text = String::new();
-    let failed = |error: io::Error| Report::failure(format!("cannot read standard input: {error}"));
-    // More than the largest compose file, so that the parser refuses it.
-    io::stdin().take(2 * 1024 * 1024).read_to_string(&mut text).map_err(failed)?;
-    let mut file = in_memory(&text)?;
-    file.rewind().map_err(failed)?;
-    rustix::stdio::dup2_stdin(&file).map_err(|error| failed(error.into()))?;
+    // This limit is above that of a compose file, so the parser refuses an input that was cut off here.
+    io::stdin().take(2 * 1024 * 1024).read_to_string(&mut text).map_err(|error| stdin_error(&error))?;
+    let mut file = create_memory_file(&text)?;
+    file.rewind().map_err(|error| stdin_error(&error))?;
+    rustix::stdio::dup2_stdin(&file).map_err(|error| stdin_error(&error.into()))?;
     Ok(Some(file))
 }

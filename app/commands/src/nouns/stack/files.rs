@@ -21,23 +21,24 @@ use crate::secret_value::placeholder_note;
 const FILE_BYTES_MAX: usize = 1024 * 1024;
 
 pub struct LoadedFiles {
+    /// The merged files. `None` if one of them could not be parsed.
     pub tree: Option<Node>,
-    /// The absolute folder of the first file. Paths in all files are relative to it.
-    pub folder: PathBuf,
+    /// The absolute path of the first file's directory. Paths in all files are relative to it.
+    pub directory: PathBuf,
 }
 
 impl LoadedFiles {
-    /// What the files describe, as the stack with this name.
-    pub fn stack(&self, name: &str, problems: &mut Problems) -> Result<Stack, Report> {
+    /// Converts the merged files into a stack with this name.
+    pub fn to_stack(&self, name: &str, problems: &mut Problems) -> Result<Stack, Report> {
         let Some(tree) = &self.tree else {
             problems.check()?;
             return Err(Report::usage("a compose file is required").hint("add -c FILE"));
         };
         let context = DeployContext {
             stack: name,
-            folder: &self.folder.to_string_lossy(),
+            folder: &self.directory.to_string_lossy(),
             lookup: &variable,
-            file: &|path| read_env_file(&self.folder, path),
+            file: &|path| read_env_file(&self.directory, path),
         };
         Ok(convert(&shape(tree, problems), &context, problems))
     }
@@ -52,22 +53,26 @@ pub fn load(paths: &[PathBuf], skip_interpolation: bool, input: &Input) -> Resul
             .hint("use -c - only once, and specify the other compose files by name"));
     }
     for path in paths {
-        let (name, bytes) = bytes(path, input)?;
+        let (name, bytes) = read_compose_file(path, input)?;
         let Some(tree) = read(&name, &bytes, &mut problems) else {
             continue;
         };
         trees.push(if skip_interpolation { tree } else { interpolate(tree, &variable, &mut problems) });
     }
-    let is_whole = trees.len() == paths.len();
-    let tree = merge(trees, &mut problems).filter(|_| is_whole);
-    Ok((LoadedFiles { tree, folder: folder(paths.first())? }, problems))
+
+    let all_parsed = trees.len() == paths.len();
+    // The parsed files are merged in any case, so that their problems are reported, too.
+    let merged = merge(trees, &mut problems);
+    let tree = if all_parsed { merged } else { None };
+    Ok((LoadedFiles { tree, directory: base_directory(paths.first())? }, problems))
 }
 
 fn is_stdin(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-fn bytes(path: &Path, input: &Input) -> Result<(String, Zeroizing<Vec<u8>>), Report> {
+/// Returns the file's name for error messages, and its contents.
+fn read_compose_file(path: &Path, input: &Input) -> Result<(String, Zeroizing<Vec<u8>>), Report> {
     let name = if is_stdin(path) { "stdin".to_owned() } else { path.display().to_string() };
     let bytes = input.read(path, FILE_BYTES_MAX).map_err(|error| {
         Report::failure(format!("cannot read the compose file {name}: {error}"))
@@ -76,29 +81,39 @@ fn bytes(path: &Path, input: &Input) -> Result<(String, Zeroizing<Vec<u8>>), Rep
     Ok((name, bytes))
 }
 
-/// The folder of the first file, or the current directory for standard input and for `<(...)`.
-fn folder(first: Option<&PathBuf>) -> Result<PathBuf, Report> {
-    let is_descriptor =
-        |path: &Path| ["-", "/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|it| path.starts_with(it));
-    let parent = first.filter(|path| !is_descriptor(path)).and_then(|path| path.parent());
-    let folder = parent.filter(|folder| !folder.as_os_str().is_empty());
-    std::path::absolute(folder.unwrap_or(Path::new("."))).map_err(|error| {
+/// Returns the absolute path of the first file's directory, or the current directory for standard input and `<(...)`.
+fn base_directory(first_file: Option<&PathBuf>) -> Result<PathBuf, Report> {
+    let mut directory = Path::new(".");
+    if let Some(path) = first_file
+        && !is_file_descriptor(path)
+        && let Some(parent) = path.parent()
+        && !parent.as_os_str().is_empty()
+    {
+        directory = parent;
+    }
+    std::path::absolute(directory).map_err(|error| {
         Report::failure(format!("cannot determine the current directory: {error}"))
             .hint("change to an existing directory")
     })
 }
 
-/// The path of a file that a compose file names: relative to its folder, or below `~` as in Compose.
-fn located(folder: &Path, path: &str) -> PathBuf {
-    match path.strip_prefix("~/").zip(variable("HOME")) {
-        Some((below, home)) => Path::new(&home).join(below),
-        None => folder.join(path),
-    }
+fn is_file_descriptor(path: &Path) -> bool {
+    ["-", "/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|prefix| path.starts_with(prefix))
 }
 
-/// Reads an `env_file`.
-fn read_env_file(folder: &Path, path: &str) -> Result<Vec<u8>, EnvFileError> {
-    let read = limited_read::read(&located(folder, path), FILE_BYTES_MAX);
+/// Resolves a path from a compose file. As in Compose, `~/` is the home directory, and other relative paths start at
+/// `directory`.
+fn resolve_path(directory: &Path, path: &str) -> PathBuf {
+    if let Some(path_in_home) = path.strip_prefix("~/")
+        && let Some(home) = variable("HOME")
+    {
+        return Path::new(&home).join(path_in_home);
+    }
+    directory.join(path)
+}
+
+fn read_env_file(directory: &Path, path: &str) -> Result<Vec<u8>, EnvFileError> {
+    let read = limited_read::read(&resolve_path(directory, path), FILE_BYTES_MAX);
     let mut bytes = read.map_err(|source| EnvFileError::Read { path: path.to_owned(), source })?;
     if bytes.len() > FILE_BYTES_MAX {
         return Err(EnvFileError::TooLarge { path: path.to_owned() });
@@ -106,7 +121,7 @@ fn read_env_file(folder: &Path, path: &str) -> Result<Vec<u8>, EnvFileError> {
     Ok(std::mem::take(&mut *bytes))
 }
 
-/// An environment variable of the caller. One that is not valid text counts as not set.
+/// Reads an environment variable of the caller. A value that is not valid UTF-8 counts as not set.
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
@@ -117,51 +132,56 @@ pub fn note_warnings(problems: &Problems, output: &Output) {
     }
 }
 
-/// Reads a value for each secret that the stack defines, in the order of `wanted`.
-pub fn values(
-    wanted: &[StackSecret],
-    folder: &Path,
+/// Reads the value of each secret, in the same order. An external secret has `None`, and so has a secret whose value
+/// cannot be read, which is added to `problems`.
+pub fn read_values(
+    secrets: &[StackSecret],
+    directory: &Path,
     problems: &mut Problems,
     input: &Input,
     output: &Output,
 ) -> Vec<Option<v1::Value>> {
-    wanted.iter().map(|secret| value(secret, folder, problems, input, output)).collect()
+    secrets.iter().map(|secret| read_value(secret, directory, problems, input, output)).collect()
 }
 
-fn value(
-    wanted: &StackSecret,
-    folder: &Path,
+fn read_value(
+    secret: &StackSecret,
+    directory: &Path,
     problems: &mut Problems,
     input: &Input,
     output: &Output,
 ) -> Option<v1::Value> {
-    let (place, read) = match &wanted.origin {
+    let is_config = secret.name.starts_with(CONFIG);
+    let (location, result) = match &secret.origin {
         Origin::External => return None,
         Origin::Written(text) => return Some(v1::Value::from_bytes(text.value.clone().into_bytes())),
-        Origin::File(path) if wanted.name.starts_with(CONFIG) => (
-            &path.place,
-            config_data::read(&located(folder, &path.value), input, output).map(|value| (value, Vec::new())),
-        ),
-        Origin::File(path) => (&path.place, secret_value::of_file(&located(folder, &path.value), input)),
+        Origin::File(path) if is_config => {
+            let data = config_data::read(&resolve_path(directory, &path.value), input, output);
+            (&path.place, data.map(|value| (value, Vec::new())))
+        }
+        Origin::File(path) => (&path.place, secret_value::of_file(&resolve_path(directory, &path.value), input)),
         Origin::Environment(name) => (&name.place, secret_value::of_variable(&name.value)),
     };
-    match read {
-        Ok((value, additions)) => {
-            for addition in additions {
-                problems.warn(place, format!("secret {}: {addition}, which was kept", wanted.name));
-            }
-            // A config has had its note.
-            let bytes = compare::bytes(Some(&value)).filter(|_| !wanted.name.starts_with(CONFIG));
-            if let Some(note) = bytes.and_then(placeholder_note) {
-                problems.warn(place, format!("secret {}: {note}", wanted.name));
-            }
-            Some(value)
-        }
+    let (value, additions) = match result {
+        Ok(value_and_additions) => value_and_additions,
         Err(report) => {
-            problems.refuse(place, format!("secret {}: {}", wanted.name, report.message));
-            None
+            problems.refuse(location, format!("secret {}: {}", secret.name, report.message));
+            return None;
         }
+    };
+
+    // An addition is something that an editor may have added to the value, such as a final newline.
+    for addition in additions {
+        problems.warn(location, format!("secret {}: {addition}, which was kept", secret.name));
     }
+    // For a config, `config_data::read` has already printed its own note.
+    if !is_config
+        && let Some(bytes) = compare::value_bytes(Some(&value))
+        && let Some(note) = placeholder_note(bytes)
+    {
+        problems.warn(location, format!("secret {}: {note}", secret.name));
+    }
+    Some(value)
 }
 
 #[cfg(test)]
@@ -183,8 +203,14 @@ mod tests {
         ] {
             std::fs::write(dir.path().join("p.txt"), saved).unwrap();
             let (loaded, mut problems) = load(std::slice::from_ref(&file), false, &Input::Standard).unwrap();
-            let stack = loaded.stack("s", &mut problems).unwrap();
-            values(&stack.secrets, &loaded.folder, &mut problems, &Input::Standard, &crate::fixture::output().0);
+            let stack = loaded.to_stack("s", &mut problems).unwrap();
+            read_values(
+                &stack.secrets,
+                &loaded.directory,
+                &mut problems,
+                &Input::Standard,
+                &crate::fixture::output().0,
+            );
             let printed: String = problems.warnings().chain(problems.lines()).collect();
             assert!(printed.contains(expected), "{printed}");
         }
@@ -194,11 +220,11 @@ mod tests {
     fn paths_are_found_as_compose_finds_them() {
         let here = std::env::current_dir().unwrap();
         for (first, expected) in [("/dev/fd/63", &*here), ("-", &here), ("/dev/shm/c.yml", Path::new("/dev/shm"))] {
-            assert_eq!(folder(Some(&first.into())).unwrap(), expected, "{first}");
+            assert_eq!(base_directory(Some(&first.into())).unwrap(), expected, "{first}");
         }
-        assert_eq!(located(Path::new("/srv"), "~pw"), Path::new("/srv/~pw"));
+        assert_eq!(resolve_path(Path::new("/srv"), "~pw"), Path::new("/srv/~pw"));
         if let Some(home) = variable("HOME") {
-            assert_eq!(located(Path::new("/srv"), "~/pw"), Path::new(&home).join("pw"));
+            assert_eq!(resolve_path(Path::new("/srv"), "~/pw"), Path::new(&home).join("pw"));
         }
     }
 }

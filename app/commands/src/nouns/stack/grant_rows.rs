@@ -1,4 +1,4 @@
-//! Lists the grants that a deployment adds and takes away, for its plan on both kinds of cluster.
+//! Lists the grants that a deployment adds and removes, for its plan on a wardroom cluster or a Docker Swarm.
 
 use wardroom_api::v1;
 use wardroom_spec::compose::Stack;
@@ -7,23 +7,32 @@ use wardroom_view::plan_text::GrantEdit;
 use super::compare::subject;
 use super::{StepAction, StepRow};
 
-/// `removed` has the names of the services that the deployment removes.
-pub fn edits<'a>(stack: &Stack, present: &[v1::Service], removed: impl Iterator<Item = &'a str>) -> Vec<GrantEdit> {
-    let present_grants = |name: &str| {
-        let mut specs = present.iter().filter_map(|service| service.spec.as_ref());
-        specs.find(|spec| spec.name.eq_ignore_ascii_case(name)).map_or(&[][..], |spec| &spec.grants)
-    };
+/// Lists the grants that the deployment adds and removes, including those of the services that it removes.
+pub fn edits<'a>(
+    stack: &Stack,
+    existing_services: &[v1::Service],
+    removed_services: impl Iterator<Item = &'a str>,
+) -> Vec<GrantEdit> {
     let mut edits = Vec::new();
     for spec in stack.services.iter().map(|service| &service.value) {
-        edits.extend(GrantEdit::between(&spec.name, present_grants(&spec.name), &spec.grants));
+        edits.extend(GrantEdit::between(&spec.name, current_grants(existing_services, &spec.name), &spec.grants));
     }
-    for name in removed {
-        edits.extend(GrantEdit::between(name, present_grants(name), &[]));
+    for name in removed_services {
+        edits.extend(GrantEdit::between(name, current_grants(existing_services, name), &[]));
     }
     for edit in &mut edits {
         edit.step = format!("{} for service {}", subject(&edit.grant.secret_name), edit.service);
     }
     edits
+}
+
+/// Returns the grants of the service with this name, or none if there is no such service.
+fn current_grants<'a>(services: &'a [v1::Service], name: &str) -> &'a [v1::Grant] {
+    let mut specs = services.iter().filter_map(|service| service.spec.as_ref());
+    match specs.find(|spec| spec.name.eq_ignore_ascii_case(name)) {
+        Some(spec) => &spec.grants,
+        None => &[],
+    }
 }
 
 pub fn row(edit: &GrantEdit) -> StepRow {

@@ -1,5 +1,5 @@
-//! `wardroom stack ls`, `services` and `ps`: list stacks, their services and their tasks. The label of services and
-//! secrets tells their stack.
+//! `wardroom stack ls`, `services` and `ps`: list stacks, their services and their tasks. A label on each service and
+//! secret names the stack that it belongs to.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use wardroom_api::v1;
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::NAMESPACE;
 
-use super::{check_name, labels, members};
+use super::{check_name, labels, services_and_secrets};
 use crate::arguments::{List, TaskListing};
 use crate::filter::Filters;
 use crate::nouns::service::list::{self, StatusByService};
@@ -30,38 +30,44 @@ pub async fn stacks(session: &mut Session) -> Result<(), Report> {
         }
     }
     let mut stacks: Vec<(String, usize)> = counts.into_iter().collect();
-    stacks.sort_by(|a, b| natural_order(&a.0, &b.0));
-    let document = |(name, services): &(String, usize)| json!({ "name": name, "services": services });
-    let table = || {
-        Table::with_rows(&stacks)
-            .column("NAME", |(name, _)| name)
-            .column("SERVICES", |(_, services)| services.to_string())
-            .build()
-    };
-    session.output.list(&stacks, false, |(name, _)| name, document, table)
+    stacks.sort_by(|(a, _), (b, _)| natural_order(a, b));
+    session.output.list(
+        &stacks,
+        false,
+        |(name, _)| name,
+        |(name, services)| json!({ "name": name, "services": services }),
+        || stack_table(&stacks),
+    )
+}
+
+fn stack_table(service_counts: &[(String, usize)]) -> Table {
+    Table::with_rows(service_counts)
+        .column("NAME", |(name, _)| name)
+        .column("SERVICES", |(_, services)| services.to_string())
+        .build()
 }
 
 pub async fn services(stack: &str, listing: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&listing.filters, &list::FILTERS)?;
-    let services = of(stack, session).await?;
+    let services = stack_services(stack, session).await?;
 
     list::print(services, &filters, listing.quiet, list::Layout::StackServices, document, session).await
 }
 
 pub async fn tasks(stack: &str, listing: &TaskListing, session: &mut Session) -> Result<(), Report> {
-    let mut found = Vec::new();
-    let services = of(stack, session).await?;
+    let mut stack_tasks = Vec::new();
+    let services = stack_services(stack, session).await?;
     for service in &services {
         let request = v1::ListRequest { service: service.id.clone(), ..Default::default() };
-        found.extend(tasks::listed(session, request).await?);
+        stack_tasks.extend(tasks::listed(session, request).await?);
     }
-    tasks::print(found, listing, !services.is_empty(), session).await
+    tasks::print(stack_tasks, listing, !services.is_empty(), session).await
 }
 
-/// The services of a stack. Fails if the stack has neither services nor secrets.
-async fn of(stack: &str, session: &mut Session) -> Result<Vec<v1::Service>, Report> {
+/// Returns the services of a stack. Fails if the stack has neither services nor secrets.
+async fn stack_services(stack: &str, session: &mut Session) -> Result<Vec<v1::Service>, Report> {
     check_name(stack)?;
-    let (services, secrets) = members(stack, session).await?;
+    let (services, secrets) = services_and_secrets(stack, session).await?;
     if services.is_empty() && secrets.is_empty() {
         let report = Report::new(Exit::NotFound, format!("Nothing found in stack: {stack}"));
         return Err(report.hint("`wardroom stack ls` lists all stacks"));
@@ -69,8 +75,8 @@ async fn of(stack: &str, session: &mut Session) -> Result<Vec<v1::Service>, Repo
     Ok(services)
 }
 
-fn document(service: &v1::Service, running: &StatusByService) -> Value {
-    let mut document = list::document(service, running);
+fn document(service: &v1::Service, statuses: &StatusByService) -> Value {
+    let mut document = list::document(service, statuses);
     document["image"] = list::image(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default())).into();
     document
 }

@@ -79,12 +79,12 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Stack, session: &mut Session) -> Result<(), Report> {
     match command {
-        Stack::Deploy(it) => deploy(it, session).await,
+        Stack::Deploy(args) => deploy(args, session).await,
         Stack::Ls => list::stacks(session).await,
         Stack::Services { name, listing } => list::services(name, listing, session).await,
         Stack::Ps { name, listing } => list::tasks(name, listing, session).await,
         Stack::Rm { names } => remove::run(names, session).await,
-        Stack::Config(it) => config(it, &session.input, &session.output),
+        Stack::Config(args) => config(args, &session.input, &session.output),
     }
 }
 
@@ -127,8 +127,8 @@ pub struct StackConfig {
     pub skip_interpolation: bool,
 }
 
-/// On a Docker Swarm, Docker's client handles the whole deployment, because a stack file can contain everything that
-/// Docker knows.
+/// Deploys a stack. On a Docker Swarm, Docker's client does the deployment, because a stack file can use any of
+/// Docker's features.
 pub async fn deploy(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
     match session.target.place.clone() {
         EndpointKind::Swarm(host) => Box::pin(deploy_docker_swarm::run(deploy, &host, session)).await,
@@ -139,14 +139,17 @@ pub async fn deploy(deploy: &StackDeploy, session: &mut Session) -> Result<(), R
 /// Prints the merged files as YAML, with absolute paths. Files that could not be deployed are refused.
 pub fn config(config: &StackConfig, input: &Input, output: &Output) -> Result<(), Report> {
     let (files, mut problems) = files::load(&config.files.paths, config.skip_interpolation, input)?;
-    if let Some(tree) = files.tree.as_ref().filter(|_| !config.skip_interpolation) {
+    if !config.skip_interpolation
+        && let Some(tree) = &files.tree
+    {
+        // This call only adds the problems in the structure of the files.
         shape(tree, &mut problems);
     }
     files::note_warnings(&problems, output);
     problems.check()?;
     match files.tree {
         Some(tree) if config.skip_interpolation => output.text(&emit(&tree)),
-        Some(tree) => output.text(&emit(&escape(absolute_paths(tree, &files.folder.to_string_lossy())))),
+        Some(tree) => output.text(&emit(&escape(absolute_paths(tree, &files.directory.to_string_lossy())))),
         None => Ok(()),
     }
 }
@@ -154,9 +157,15 @@ pub fn config(config: &StackConfig, input: &Input, output: &Output) -> Result<()
 /// A step of a deployment, as `--plan` shows it.
 pub struct StepRow {
     action: StepAction,
-    /// Such as `service web`.
+    /// The object that the step changes, such as `service web`.
     subject: String,
     detail: String,
+}
+
+impl StepRow {
+    fn new(action: StepAction, subject: String, detail: &str) -> Self {
+        Self { action, subject, detail: detail.to_owned() }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,8 +183,8 @@ enum StepAction {
 }
 
 impl StepAction {
-    /// Scripts read these words.
-    fn word(self) -> &'static str {
+    /// The name of the action in the output. Scripts depend on these names.
+    fn label(self) -> &'static str {
         match self {
             Self::Create => "create",
             Self::Compare => "compare",
@@ -204,7 +213,7 @@ impl StepAction {
 
 fn listing(stack: &str, steps: &[StepRow]) -> Listing {
     let table = Table::with_rows(steps)
-        .column("ACTION", |step| step.action.word())
+        .column("ACTION", |step| step.action.label())
         .column("SUBJECT", |step| &step.subject)
         .column("DETAIL", |step| &step.detail)
         .build();
@@ -227,7 +236,7 @@ fn report_deployed(stack: &str, output: &Output) {
     );
 }
 
-fn is_of(labels: &BTreeMap<String, String>, stack: &str) -> bool {
+fn belongs_to_stack(labels: &BTreeMap<String, String>, stack: &str) -> bool {
     labels.get(NAMESPACE).is_some_and(|name| name == stack)
 }
 
@@ -235,7 +244,7 @@ fn labels(service: &v1::Service) -> BTreeMap<String, String> {
     service.spec.as_ref().map(|spec| spec.labels.clone()).unwrap_or_default()
 }
 
-/// Checks the name, with Docker's message.
+/// Refuses an invalid stack name, with the same message as Docker.
 fn check_name(stack: &str) -> Result<(), Report> {
     if is_name(stack, 62, "-_") {
         return Ok(());
@@ -248,12 +257,13 @@ fn check_name(stack: &str) -> Result<(), Report> {
     Err(Report::usage(format!("invalid stack name: {stack:?}")).hint(hint))
 }
 
-async fn members(stack: &str, session: &Session) -> Result<(Vec<v1::Service>, Vec<v1::Secret>), Report> {
+/// Returns the services and the secrets of a stack, each sorted by name.
+async fn services_and_secrets(stack: &str, session: &Session) -> Result<(Vec<v1::Service>, Vec<v1::Secret>), Report> {
     let mut services = session.services().await?;
-    services.retain(|service| is_of(&labels(service), stack));
+    services.retain(|service| belongs_to_stack(&labels(service), stack));
     services.sort_by(|a, b| natural_order(service_name(a), service_name(b)));
     let mut secrets = session.secrets().await?;
-    secrets.retain(|secret| is_of(&secret.labels, stack));
+    secrets.retain(|secret| belongs_to_stack(&secret.labels, stack));
     secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
     Ok((services, secrets))
 }

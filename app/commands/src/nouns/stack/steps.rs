@@ -1,5 +1,5 @@
-//! Lists the steps that change the cluster to what the compose files describe, and the external networks that it
-//! does not know. This module changes nothing itself.
+//! Computes the steps that bring the cluster to the state that the compose files describe, and finds external networks
+//! that the cluster does not have. This module does not change the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,9 @@ use wardroom_docker::earlier_values::DEPLOYED;
 use wardroom_spec::compose::{At, NAMESPACE, OF_EVERY_ENGINE, Origin, Problems, Stack, StackSecret};
 use wardroom_view::format::service_name;
 
-use super::{is_of, labels};
+use super::{belongs_to_stack, labels};
 
-/// One change. The indexes refer to the stack's lists.
+/// One step of a deployment. A `usize` is an index into `Stack::secrets` or `Stack::services`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     CreateSecret(usize),
@@ -30,7 +30,7 @@ pub enum Step {
     KeepService(usize, String),
     RemoveService(String),
     RemoveSecret(String),
-    /// The files no longer name this secret, but it cannot be removed before an update is over.
+    /// The files no longer define this secret, but a service uses it until the service's update has finished.
     KeepSecret(String),
 }
 
@@ -46,25 +46,27 @@ pub struct ExistingObjects<'a> {
 }
 
 /// Lists the steps. Secrets come first, because services need them; removals come last.
-pub fn steps(
+pub fn list_steps(
     stack: &mut Stack,
     name: &str,
-    present: &ExistingObjects<'_>,
+    existing: &ExistingObjects<'_>,
     prune: bool,
     problems: &mut Problems,
 ) -> Vec<Step> {
     let mut steps = Vec::new();
-    for (index, wanted) in stack.secrets.iter().enumerate() {
+    for (index, definition) in stack.secrets.iter().enumerate() {
         // As in Docker, an external secret has to exist only if a service uses it.
-        if wanted.origin != Origin::External || is_used(stack, &wanted.name) {
-            secret(index, wanted, name, present, &mut steps, problems);
+        if definition.origin != Origin::External || is_used(stack, &definition.name) {
+            add_secret_steps(index, definition, name, existing, &mut steps, problems);
         }
     }
-    for (index, wanted) in stack.services.iter_mut().enumerate() {
-        steps.extend(service(index, wanted, name, present, problems));
+    for (index, definition) in stack.services.iter_mut().enumerate() {
+        if let Some(step) = service_step(index, definition, name, existing, problems) {
+            steps.push(step);
+        }
     }
     if prune {
-        steps.extend(pruned(stack, name, present));
+        steps.extend(prune_steps(stack, name, existing));
     }
     steps
 }
@@ -74,40 +76,41 @@ pub fn is_used(stack: &Stack, secret: &str) -> bool {
     stack.services.iter().flat_map(|service| &service.value.grants).any(|grant| grant.secret_name == secret)
 }
 
-fn secret(
+/// Adds the steps for one secret of the stack, or adds a problem if the secret cannot be deployed.
+fn add_secret_steps(
     index: usize,
-    wanted: &StackSecret,
+    definition: &StackSecret,
     stack: &str,
-    present: &ExistingObjects<'_>,
+    existing: &ExistingObjects<'_>,
     steps: &mut Vec<Step>,
     problems: &mut Problems,
 ) {
-    let found = present.secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(&wanted.name));
-    let shown = &wanted.name;
-    match (found, &wanted.origin) {
+    let name = &definition.name;
+    let existing_secret = existing.secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(name));
+    match (existing_secret, &definition.origin) {
         (Some(_), Origin::External) => {}
         (None, Origin::External) => {
-            let text = format!("secret not found: {shown}; it is external, so create it before you deploy the stack");
-            problems.refuse(&wanted.place, text);
+            let text = format!("secret not found: {name}; it is external, so create it before you deploy the stack");
+            problems.refuse(&definition.place, text);
         }
         (None, _) => steps.push(Step::CreateSecret(index)),
-        (Some(secret), _) if !is_of(&secret.labels, stack) => {
+        (Some(secret), _) if !belongs_to_stack(&secret.labels, stack) => {
             let text = format!(
-                "secret {shown} exists and does not belong to this stack; set `external: true` to use it, or set a \
+                "secret {name} exists and does not belong to this stack; set `external: true` to use it, or set a \
                  different `name:`"
             );
-            problems.refuse(&wanted.place, text);
+            problems.refuse(&definition.place, text);
         }
-        (Some(secret), _) if secret.template_driver != wanted.template_driver => {
+        (Some(secret), _) if secret.template_driver != definition.template_driver => {
             let text = format!(
-                "secret {shown} exists with a different template_driver, which cannot be changed; set a different \
+                "secret {name} exists with a different template_driver, which cannot be changed; set a different \
                  `name:`"
             );
-            problems.refuse(&wanted.place, text);
+            problems.refuse(&definition.place, text);
         }
         (Some(secret), _) => {
             steps.push(Step::CompareSecret(index));
-            let change = label_change(&secret.labels, &wanted.labels);
+            let change = label_change(&secret.labels, &definition.labels);
             if change != LabelChange::default() {
                 steps.push(Step::LabelSecret(index, change));
             }
@@ -115,47 +118,44 @@ fn secret(
     }
 }
 
+/// Computes the labels to add and to remove. The label that records the deployed version is never removed.
 fn label_change(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> LabelChange {
-    let new = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
-    let gone = before.keys().filter(|key| !after.contains_key(*key) && *key != DEPLOYED);
-    LabelChange { add: new.map(|(key, value)| (key.clone(), value.clone())).collect(), remove: gone.cloned().collect() }
+    let added = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
+    let removed = before.keys().filter(|key| !after.contains_key(*key) && *key != DEPLOYED);
+    LabelChange {
+        add: added.map(|(key, value)| (key.clone(), value.clone())).collect(),
+        remove: removed.cloned().collect(),
+    }
 }
 
-/// Copies to the wanted spec what only the cluster knows: the counter of forced updates, and `on-change` of grants if
-/// the files do not set it.
-fn service(
+/// Returns the step for one service of the stack, or adds a problem if the service cannot be deployed. If the service
+/// exists, `definition` inherits the settings that the compose files leave open.
+fn service_step(
     index: usize,
-    wanted: &mut At<v1::ServiceSpec>,
+    definition: &mut At<v1::ServiceSpec>,
     stack: &str,
-    present: &ExistingObjects<'_>,
+    existing: &ExistingObjects<'_>,
     problems: &mut Problems,
 ) -> Option<Step> {
-    let spec = &mut wanted.value;
-    let found = present.services.iter().find(|service| service_name(service).eq_ignore_ascii_case(&spec.name));
-    let Some((service, before)) = found.and_then(|service| Some((service, service.spec.as_ref()?))) else {
+    let spec = &mut definition.value;
+    let existing_service =
+        existing.services.iter().find(|service| service_name(service).eq_ignore_ascii_case(&spec.name));
+    let Some(service @ v1::Service { spec: Some(before), .. }) = existing_service else {
         return Some(Step::CreateService(index));
     };
     if before.labels.get(NAMESPACE).map(String::as_str) != Some(stack) {
         let text = format!("service {} exists and does not belong to this stack; choose another name", spec.name);
-        problems.refuse(&wanted.place, text);
+        problems.refuse(&definition.place, text);
         return None;
     }
     if before.global != spec.global {
         let text = format!("service {}: service mode change is not allowed; remove it first", spec.name);
-        problems.refuse(&wanted.place, text);
+        problems.refuse(&definition.place, text);
         return None;
     }
-    if let (Some(run), Some(before)) = (&mut spec.run, &before.run) {
-        run.force = before.force;
-    }
-    for grant in spec.grants.iter_mut().filter(|grant| grant.on_change() == v1::OnChange::Unspecified) {
-        let mut same = before.grants.iter().filter(|old| old.target == grant.target);
-        if let Some(old) = same.find(|old| old.secret_name == grant.secret_name) {
-            grant.on_change = old.on_change;
-            grant.signal = old.signal.clone();
-        }
-    }
-    if bare(before) == bare(spec) {
+
+    inherit_settings(spec, before);
+    if normalized(before) == normalized(spec) {
         return Some(Step::KeepService(index, service.id.clone()));
     }
     Some(Step::UpdateService {
@@ -166,86 +166,123 @@ fn service(
     })
 }
 
-/// Clears the fields in which a spec from the cluster differs from the same spec before it was sent.
-fn bare(spec: &v1::ServiceSpec) -> v1::ServiceSpec {
+/// Copies the settings that only the cluster knows into the new spec: the counter of forced updates, and the
+/// `on-change` action of each grant for which the files set none.
+fn inherit_settings(spec: &mut v1::ServiceSpec, before: &v1::ServiceSpec) {
+    if let (Some(run), Some(old_run)) = (&mut spec.run, &before.run) {
+        run.force = old_run.force;
+    }
+    for grant in spec.grants.iter_mut().filter(|grant| grant.on_change() == v1::OnChange::Unspecified) {
+        let old_grant =
+            before.grants.iter().find(|old| old.target == grant.target && old.secret_name == grant.secret_name);
+        if let Some(old_grant) = old_grant {
+            grant.on_change = old_grant.on_change;
+            grant.signal = old_grant.signal.clone();
+        }
+    }
+}
+
+/// Returns a copy of the spec for comparison, without the differences that the cluster causes when it stores a spec.
+fn normalized(spec: &v1::ServiceSpec) -> v1::ServiceSpec {
     let mut spec = spec.clone();
     for grant in &mut spec.grants {
         grant.secret_id.clear();
     }
     spec.grants.sort_by(|a, b| a.target.cmp(&b.target));
     // Earlier releases did not label the networks of a stack. The label alone is no reason to restart the tasks.
-    let options = spec.run.as_mut().and_then(|run| run.options.as_mut());
-    let networks = options.into_iter().flat_map(|options| &mut options.networks);
-    for network in networks.filter_map(|used| used.own.as_mut()) {
-        network.labels.remove(NAMESPACE);
+    if let Some(run) = &mut spec.run
+        && let Some(options) = &mut run.options
+    {
+        for network in options.networks.iter_mut().filter_map(|network| network.own.as_mut()) {
+            network.labels.remove(NAMESPACE);
+        }
     }
     spec
 }
 
-/// Services that the files do not name, and such secrets unless a remaining service reads them.
-fn pruned(stack: &Stack, name: &str, present: &ExistingObjects<'_>) -> Vec<Step> {
-    let services: BTreeSet<String> = stack.services.iter().map(|spec| spec.value.name.to_lowercase()).collect();
-    let secrets: BTreeSet<String> = stack.secrets.iter().map(|secret| secret.name.to_lowercase()).collect();
-    let is_gone = |service: &&v1::Service| {
-        is_of(&labels(service), name) && !services.contains(&service_name(service).to_lowercase())
-    };
-    let gone: Vec<&v1::Service> = present.services.iter().filter(is_gone).collect();
-    let stays = |service: &&v1::Service| !gone.iter().any(|other| other.id == service.id);
-    // For services of this stack, the files list the secrets.
-    let foreign = present.services.iter().filter(stays).filter(|service| !is_of(&labels(service), name));
-    let mut read: BTreeSet<&str> = foreign
-        .filter_map(|service| service.spec.as_ref())
-        .flat_map(|spec| &spec.grants)
-        .map(|grant| grant.secret_name.as_str())
-        .collect();
-    read.extend(stack.services.iter().flat_map(|spec| &spec.value.grants).map(|grant| grant.secret_name.as_str()));
-    let old = present.secrets.iter().filter(|secret| {
-        is_of(&secret.labels, name)
-            && !secrets.contains(&secret.name.to_lowercase())
-            && !read.contains(secret.name.as_str())
-    });
-    let mut steps: Vec<Step> =
-        gone.iter().map(|service| Step::RemoveService(service_name(service).to_owned())).collect();
-    let updated = present.services.iter().filter(stays).filter_map(|service| service.spec.as_ref());
-    let in_update: BTreeSet<&String> = updated.flat_map(|spec| &spec.grants).map(|grant| &grant.secret_name).collect();
-    steps.extend(
-        old.map(|secret| secret.name.clone())
-            .map(|name| if in_update.contains(&name) { Step::KeepSecret(name) } else { Step::RemoveSecret(name) }),
-    );
+/// Lists the steps of `--prune`, which removes the stack's services and secrets that the files no longer define. A
+/// secret is not removed while a remaining service uses it.
+fn prune_steps(stack: &Stack, stack_name: &str, existing: &ExistingObjects<'_>) -> Vec<Step> {
+    let defined_services: BTreeSet<String> = stack.services.iter().map(|spec| spec.value.name.to_lowercase()).collect();
+    let defined_secrets: BTreeSet<String> = stack.secrets.iter().map(|secret| secret.name.to_lowercase()).collect();
+
+    let mut steps = Vec::new();
+    let mut removed_ids = Vec::new();
+    for service in existing.services {
+        let name = service_name(service);
+        if belongs_to_stack(&labels(service), stack_name) && !defined_services.contains(&name.to_lowercase()) {
+            steps.push(Step::RemoveService(name.to_owned()));
+            removed_ids.push(&service.id);
+        }
+    }
+
+    // After the deployment, the stack's services have the grants in the files, and other services keep theirs.
+    let mut used_now: BTreeSet<&str> = BTreeSet::new();
+    let mut used_afterwards: BTreeSet<&str> =
+        stack.services.iter().flat_map(|spec| granted_names(&spec.value)).collect();
+    for service in existing.services.iter().filter(|service| !removed_ids.contains(&&service.id)) {
+        let Some(spec) = &service.spec else { continue };
+        used_now.extend(granted_names(spec));
+        if !belongs_to_stack(&spec.labels, stack_name) {
+            used_afterwards.extend(granted_names(spec));
+        }
+    }
+
+    for secret in existing.secrets.iter().filter(|secret| belongs_to_stack(&secret.labels, stack_name)) {
+        let name = secret.name.as_str();
+        if defined_secrets.contains(&name.to_lowercase()) || used_afterwards.contains(name) {
+            continue;
+        }
+        if used_now.contains(name) {
+            steps.push(Step::KeepSecret(name.to_owned()));
+        } else {
+            steps.push(Step::RemoveSecret(name.to_owned()));
+        }
+    }
     steps
 }
 
-/// The format since which a cluster stores networks. Before, only the engines know which ones exist.
-const WITH_NETWORKS: u32 = 5;
+fn granted_names(spec: &v1::ServiceSpec) -> impl Iterator<Item = &str> {
+    spec.grants.iter().map(|grant| grant.secret_name.as_str())
+}
 
-/// The external networks that the cluster does not know. The engines of the workers may still have them.
-pub fn unknown_networks<'a>(stack: &'a Stack, present: &[v1::Service], cluster: &v1::Cluster) -> BTreeSet<&'a str> {
-    if cluster.format < WITH_NETWORKS {
+/// The first state format in which a cluster stores networks. With older formats, only the engines know which exist.
+const FIRST_FORMAT_WITH_NETWORKS: u32 = 5;
+
+/// Returns the external networks that the cluster has no record of. The engines of the workers may still have them.
+pub fn unknown_networks<'a>(stack: &'a Stack, services: &[v1::Service], cluster: &v1::Cluster) -> BTreeSet<&'a str> {
+    if cluster.format < FIRST_FORMAT_WITH_NETWORKS {
         return BTreeSet::new();
     }
-    let runs = present.iter().filter_map(|service| service.spec.as_ref()?.run.as_ref());
-    let created = cluster.networks.iter().map(|network| &network.name);
-    let known: BTreeSet<&str> = runs.flat_map(|run| &run.networks).chain(created).map(String::as_str).collect();
     let mut networks = external_networks(stack);
-    networks.retain(|name| !known.contains(name));
+    for network in &cluster.networks {
+        networks.remove(network.name.as_str());
+    }
+    let runs = services.iter().filter_map(|service| service.spec.as_ref()?.run.as_ref());
+    for name in runs.flat_map(|run| &run.networks) {
+        networks.remove(name.as_str());
+    }
     networks
 }
 
-/// The networks that the services use, and that neither the stack nor every engine has.
+/// Returns the networks that the services use, except those that the stack defines or that every engine has built in.
 pub fn external_networks(stack: &Stack) -> BTreeSet<&str> {
-    let names = stack.services.iter().flat_map(|service| external(&service.value));
-    // `network_mode: default` is a network of every engine, too.
-    names.filter(|name| !OF_EVERY_ENGINE.contains(name) && *name != "default").collect()
+    let mut names = BTreeSet::new();
+    for run in stack.services.iter().filter_map(|service| service.value.run.as_ref()) {
+        for name in run.networks.iter().map(String::as_str) {
+            // `network_mode: default` names a built-in network, too.
+            let is_built_in = OF_EVERY_ENGINE.contains(&name) || name == "default";
+            if !is_built_in && !is_defined_by_stack(run, name) {
+                names.insert(name);
+            }
+        }
+    }
+    names
 }
 
-/// The networks of a service that the stack does not define.
-fn external(spec: &v1::ServiceSpec) -> impl Iterator<Item = &str> {
-    let run = spec.run.iter();
-    run.flat_map(|run| {
-        let settings = run.options.iter().flat_map(|options| &options.networks);
-        let own: BTreeSet<&str> = settings.filter(|used| used.own.is_some()).map(|used| used.name.as_str()).collect();
-        run.networks.iter().map(String::as_str).filter(move |name| !own.contains(name))
-    })
+fn is_defined_by_stack(run: &v1::RunSpec, network_name: &str) -> bool {
+    let Some(options) = &run.options else { return false };
+    options.networks.iter().any(|network| network.name == network_name && network.own.is_some())
 }
 
 #[cfg(test)]

@@ -42,20 +42,25 @@ fn deployed(stack: &Stack) -> (Vec<v1::Service>, Vec<v1::Secret>) {
     (services.collect(), secrets.collect())
 }
 
-fn to_do(text: &str, services: &[v1::Service], secrets: &[v1::Secret], prune: bool) -> (Vec<Step>, Vec<String>) {
+fn steps_and_problems(
+    text: &str,
+    services: &[v1::Service],
+    secrets: &[v1::Secret],
+    prune: bool,
+) -> (Vec<Step>, Vec<String>) {
     let mut problems = Problems::default();
-    let present = ExistingObjects { services, secrets };
-    let steps = steps(&mut stack(text), "shop", &present, prune, &mut problems);
+    let existing = ExistingObjects { services, secrets };
+    let steps = list_steps(&mut stack(text), "shop", &existing, prune, &mut problems);
     (steps, problems.lines())
 }
 
 #[test]
 fn the_first_deployment_creates_everything() {
     let out = v1::Secret { name: "out".into(), ..v1::Secret::default() };
-    let (steps, problems) = to_do(TEXT, &[], &[out], false);
+    let (steps, problems) = steps_and_problems(TEXT, &[], &[out], false);
     assert_eq!(problems, Vec::<String>::new());
     assert_eq!(steps, [Step::CreateSecret(1), Step::CreateService(0)]);
-    let (_, problems) = to_do(TEXT, &[], &[], false);
+    let (_, problems) = steps_and_problems(TEXT, &[], &[], false);
     assert_eq!(
         problems,
         ["c.yml:2:27: secret not found: out; it is external, so create it before you deploy the stack"]
@@ -65,7 +70,7 @@ fn the_first_deployment_creates_everything() {
 #[test]
 fn an_unchanged_deployment_restarts_nothing() {
     let (services, secrets) = deployed(&stack(TEXT));
-    let (steps, problems) = to_do(TEXT, &services, &secrets, true);
+    let (steps, problems) = steps_and_problems(TEXT, &services, &secrets, true);
     assert_eq!(problems, Vec::<String>::new());
     let unchanged = [Step::CompareSecret(1), Step::KeepService(0, services[0].id.clone())];
     assert_eq!(steps, unchanged);
@@ -73,14 +78,14 @@ fn an_unchanged_deployment_restarts_nothing() {
     let mut earlier = services.clone();
     let options = earlier[0].spec.as_mut().unwrap().run.as_mut().unwrap().options.as_mut().unwrap();
     assert!(options.networks[0].own.as_mut().unwrap().labels.remove(NAMESPACE).is_some());
-    assert_eq!(to_do(TEXT, &earlier, &secrets, false).0, unchanged, "an earlier release has deployed it");
+    assert_eq!(steps_and_problems(TEXT, &earlier, &secrets, false).0, unchanged, "an earlier release has deployed it");
 }
 
 #[test]
 fn changed_services_are_updated_from_their_current_version() {
     let (services, secrets) = deployed(&stack(TEXT));
     let changed = TEXT.replace("image: x", "image: y").replace("file: db", "file: db, labels: {a: b}");
-    let (steps, _) = to_do(&changed, &services, &secrets, false);
+    let (steps, _) = steps_and_problems(&changed, &services, &secrets, false);
     let label = LabelChange { add: BTreeMap::from([("a".into(), "b".into())]), remove: Vec::new() };
     let update = Step::UpdateService { index: 0, id: "s1".into(), expected: 40, before: None };
     assert_eq!(steps, [Step::CompareSecret(1), Step::LabelSecret(1, label), update]);
@@ -91,7 +96,7 @@ fn objects_of_other_stacks_are_not_changed() {
     let (mut services, mut secrets) = deployed(&stack(TEXT));
     services[0].spec.as_mut().unwrap().labels.clear();
     secrets[1].labels.clear();
-    let (steps, problems) = to_do(TEXT, &services, &secrets, true);
+    let (steps, problems) = steps_and_problems(TEXT, &services, &secrets, true);
     assert_eq!(steps, []);
     assert_eq!(problems.len(), 2);
     assert!(problems[0].contains("service shop_web exists and does not belong to this stack"), "{problems:?}");
@@ -113,12 +118,12 @@ fn pruning_removes_only_unnamed_and_unused_objects() {
         },
     ));
     let new = "services: {web: {image: x, secrets: [db]}}\nsecrets: {db: {file: db}}\n";
-    let (steps, problems) = to_do(new, &services, &secrets, true);
+    let (steps, problems) = steps_and_problems(new, &services, &secrets, true);
     assert_eq!(problems, Vec::<String>::new());
     let removals: Vec<&Step> =
         steps.iter().filter(|step| matches!(step, Step::RemoveService(_) | Step::RemoveSecret(_))).collect();
     assert_eq!(removals, [&Step::RemoveService("shop_old".into()), &Step::RemoveSecret("shop_gone".into())]);
-    let (steps, _) = to_do(new, &services, &secrets, false);
+    let (steps, _) = steps_and_problems(new, &services, &secrets, false);
     assert!(!steps.iter().any(|step| matches!(step, Step::RemoveService(_) | Step::RemoveSecret(_))));
 }
 
@@ -128,10 +133,10 @@ fn external_networks_that_the_cluster_lacks_are_listed() {
         "services:\n  api: {image: x, networks: [edge, default]}\n  web: {image: x, networks: [edge, host]}\n\
          networks: {edge: {external: true}}",
     );
-    let unknown = |present: &[v1::Service], cluster: &v1::Cluster| {
-        unknown_networks(&own, present, cluster).into_iter().collect::<Vec<_>>()
+    let unknown = |existing: &[v1::Service], cluster: &v1::Cluster| {
+        unknown_networks(&own, existing, cluster).into_iter().collect::<Vec<_>>()
     };
-    let empty = v1::Cluster { format: WITH_NETWORKS, ..v1::Cluster::default() };
+    let empty = v1::Cluster { format: FIRST_FORMAT_WITH_NETWORKS, ..v1::Cluster::default() };
     assert_eq!(unknown(&[], &empty), ["edge"]);
 
     let created = v1::ClusterNetwork { name: "edge".into(), ..v1::ClusterNetwork::default() };
@@ -145,12 +150,12 @@ fn external_networks_that_the_cluster_lacks_are_listed() {
 #[test]
 fn an_external_secret_that_no_service_uses_need_not_exist() {
     let text = "services: {web: {image: x}}\nsecrets: {out: {external: true}}\nconfigs: {site: {external: true}}\n";
-    assert_eq!(to_do(text, &[], &[], false), (vec![Step::CreateService(0)], Vec::new()));
+    assert_eq!(steps_and_problems(text, &[], &[], false), (vec![Step::CreateService(0)], Vec::new()));
 }
 
 #[test]
 fn a_secret_is_not_pruned_while_an_update_takes_it_away() {
     let (services, secrets) = deployed(&stack(TEXT));
-    let (steps, _) = to_do("services: {web: {image: x}}", &services, &secrets, true);
+    let (steps, _) = steps_and_problems("services: {web: {image: x}}", &services, &secrets, true);
     assert_eq!(steps.last(), Some(&Step::KeepSecret("shop_db".into())));
 }

@@ -1,5 +1,5 @@
 //! Chooses the version of each secret and config for a deployment on a Docker Swarm. Docker's client knows only fixed
-//! names, and would go back to the first version.
+//! names, so on its own it would switch the services back to the first version.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,11 @@ use super::compare::{self, Comparison, noun, subject};
 use super::steps::is_used;
 use crate::session::Session;
 
-/// The entries of the files that get another name, by their section and key.
+/// The versions to use instead of the names in the compose files. The key is the section (`secrets` or `configs`) and
+/// the entry's key in that section.
 pub type Versions = BTreeMap<(&'static str, String), Version>;
 
-/// What happens to one entry of the files.
+/// What the deployment does with one secret or config of the compose files.
 struct Choice {
     action: StepAction,
     detail: String,
@@ -26,113 +27,154 @@ struct Choice {
     version: Option<Version>,
 }
 
+/// Chooses the version of each secret and config. Also returns a row of the plan for each choice.
 pub async fn choose(
     stack: &Stack,
     values: &[Option<v1::Value>],
     session: &mut Session,
 ) -> Result<(Versions, Vec<StepRow>), Report> {
-    let present = session.secrets().await?;
+    let existing_secrets = session.secrets().await?;
     let mut versions = Versions::new();
     let mut steps = Vec::new();
     let mut new_names = Vec::new();
-    for (wanted, value) in stack.secrets.iter().zip(values) {
-        let is_used = is_used(stack, &wanted.name);
-        let choice = match (value, present.iter().find(|secret| secret.name == wanted.name)) {
+    for (definition, value) in stack.secrets.iter().zip(values) {
+        let is_used = is_used(stack, &definition.name);
+        let existing = existing_secrets.iter().find(|secret| secret.name == definition.name);
+        let choice = match (value, existing) {
             (None, _) if !is_used => continue,
-            (None, _) => external(wanted, stack, &present, &mut |text| session.output.note(text))?,
-            (Some(value), Some(secret)) => with_value(secret, value, is_used, session).await?,
+            (None, _) => choose_external(definition, stack, &existing_secrets, &mut |text| session.output.note(text))?,
+            (Some(value), Some(secret)) => choose_by_value(secret, value, is_used, session).await?,
             (Some(_), None) => {
-                new_names.push(wanted.name.as_str());
+                new_names.push(definition.name.as_str());
                 Choice { action: StepAction::Create, detail: String::new(), version: None }
             }
         };
-        steps.push(StepRow { action: choice.action, subject: subject(&wanted.name), detail: choice.detail });
-        let section = if wanted.name.starts_with(CONFIG) { "configs" } else { "secrets" };
-        versions.extend(choice.version.map(|version| ((section, wanted.key.clone()), version)));
+        steps.push(StepRow { action: choice.action, subject: subject(&definition.name), detail: choice.detail });
+        if let Some(version) = choice.version {
+            let section = if definition.name.starts_with(CONFIG) { "configs" } else { "secrets" };
+            versions.insert((section, definition.key.clone()), version);
+        }
     }
     compare::note_removed(&new_names, session).await?;
     Ok((versions, steps))
 }
 
-/// The name of a secret means its current version. So does that of a version, unless the stack names the current one
-/// too, as for checking older signatures.
-fn external(
-    wanted: &StackSecret,
+/// Chooses the version of an external secret. This is the current version, even if the entry names an older one. The
+/// older one is kept only if the stack also uses the current version, for example to verify older signatures.
+fn choose_external(
+    definition: &StackSecret,
     stack: &Stack,
-    present: &[v1::Secret],
+    existing_secrets: &[v1::Secret],
     note: &mut dyn FnMut(&str),
 ) -> Result<Choice, Report> {
-    let subject = subject(&wanted.name);
-    let name = shown(&wanted.name);
-    let same_kind = || present.iter().filter(|secret| noun(&secret.name) == noun(&wanted.name));
-    let by_secret = same_kind().find(|secret| secret.name == wanted.name).map(|it| (it, it.current_version()));
-    let by_version =
-        || same_kind().find_map(|secret| Some((secret, Some(secret.versions.iter().find(|it| it.name == name)?))));
-    let Some((secret, version)) = by_secret.or_else(by_version) else {
-        return Err(Report::usage(format!("{}: {} not found: {name}", wanted.place, noun(&wanted.name)))
+    let subject = subject(&definition.name);
+    let name = shown(&definition.name);
+    let Some((secret, version)) = find_secret_or_version(existing_secrets, &definition.name) else {
+        return Err(Report::usage(format!("{}: {} not found: {name}", definition.place, noun(&definition.name)))
             .hint("nothing was changed; it is external, so create it before you deploy the stack"));
     };
-    let whole = shown(&secret.name);
-    let Some(mut version) = version.filter(|version| version.state() != VersionState::Revoked) else {
-        let hint = match secret.current {
-            0 => format!("give it a new value with `wardroom {} rotate {whole} FILE`", noun(&secret.name)),
-            _ => format!("set `name: {whole}` to use the current version"),
-        };
-        return Err(Report::new(Exit::Conflict, format!("{subject} is revoked"))
-            .hint(format!("nothing was changed; {hint}, then deploy again")));
+
+    let secret_name = shown(&secret.name);
+    let mut version = match version {
+        Some(version) if version.state() != VersionState::Revoked => version,
+        _ => {
+            let hint = match secret.current {
+                0 => format!("give it a new value with `wardroom {} rotate {secret_name} FILE`", noun(&secret.name)),
+                _ => format!("set `name: {secret_name}` to use the current version"),
+            };
+            return Err(Report::new(Exit::Conflict, format!("{subject} is revoked"))
+                .hint(format!("nothing was changed; {hint}, then deploy again")));
+        }
     };
     if secret.current == 0 {
-        return Err(Report::new(Exit::Conflict, format!("the newest version of {whole} is revoked")).hint(format!(
-            "nothing was changed; give it a new value with `wardroom {} rotate {whole} FILE`",
+        let report = Report::new(Exit::Conflict, format!("the newest version of {secret_name} is revoked"));
+        return Err(report.hint(format!(
+            "nothing was changed; give it a new value with `wardroom {} rotate {secret_name} FILE`",
             noun(&secret.name)
         )));
     }
-    if let Some(current) = secret.current_version().filter(|current| current.number != version.number) {
-        let names_current = |other: &StackSecret| other.name == secret.name || shown(&other.name) == current.name;
-        if !stack.secrets.iter().any(|other| names_current(other) && is_used(stack, &other.name)) {
-            note(&format!(
-                "{subject} was replaced, so the stack uses {}; set `name: {whole}` to use the current version",
-                current.name
-            ));
-            version = current;
-        }
+
+    if let Some(current) = secret.current_version()
+        && current.number != version.number
+        && !uses_current_version(stack, secret, current)
+    {
+        note(&format!(
+            "{subject} was replaced, so the stack uses {}; set `name: {secret_name}` to use the current version",
+            current.name
+        ));
+        version = current;
     }
     Ok(Choice {
         action: StepAction::Keep,
         detail: format!("version {} ({})", version.number, version.name),
-        version: (version.name != name).then(|| Version { name: version.name.clone(), labels: None }),
+        version: if version.name == name { None } else { Some(Version { name: version.name.clone(), labels: None }) },
     })
 }
 
-/// A changed value gets the name of the next version.
-async fn with_value(
+/// Finds the secret with this name and its current version, if it has one. If there is no such secret, finds the
+/// version with this name and its secret.
+fn find_secret_or_version<'a>(
+    secrets: &'a [v1::Secret],
+    name: &str,
+) -> Option<(&'a v1::Secret, Option<&'a v1::Version>)> {
+    if let Some(secret) = secrets.iter().find(|secret| secret.name == name) {
+        return Some((secret, secret.current_version()));
+    }
+    for secret in secrets.iter().filter(|secret| noun(&secret.name) == noun(name)) {
+        if let Some(version) = secret.versions.iter().find(|version| version.name == shown(name)) {
+            return Some((secret, Some(version)));
+        }
+    }
+    None
+}
+
+/// Whether a service of the stack uses the current version, by the name of the secret or by that of the version.
+fn uses_current_version(stack: &Stack, secret: &v1::Secret, current: &v1::Version) -> bool {
+    stack.secrets.iter().any(|entry| {
+        let names_current = entry.name == secret.name || shown(&entry.name) == current.name;
+        names_current && is_used(stack, &entry.name)
+    })
+}
+
+/// Chooses the version of an existing secret whose value comes from the stack: the next version if the value has
+/// changed, and otherwise the current one.
+async fn choose_by_value(
     secret: &v1::Secret,
     value: &v1::Value,
     is_used: bool,
     session: &mut Session,
 ) -> Result<Choice, Report> {
-    let plain = shown(&secret.name);
-    let from_file = |name: &str, number| {
-        (name != plain).then(|| Version { name: name.to_owned(), labels: Some(labels_of(plain, number)) })
+    let secret_name = shown(&secret.name);
+    let current_name = match secret.current_version() {
+        Some(current) => current.name.as_str(),
+        None => secret_name,
     };
-    let current = secret.current_version().map_or(plain, |current| current.name.as_str());
     Ok(match compare::compare(secret, Some(value), is_used, session).await? {
         Comparison::Current => Choice {
             action: StepAction::Keep,
             detail: "the value has not changed".to_owned(),
-            version: from_file(current, secret.current),
+            version: labelled_version(secret_name, current_name, secret.current),
         },
         Comparison::Replaced(detail) => Choice {
             action: StepAction::Keep,
             detail,
-            version: Some(Version { name: current.to_owned(), labels: None }),
+            version: Some(Version { name: current_name.to_owned(), labels: None }),
         },
         Comparison::Changed(next) => Choice {
             action: StepAction::Rotate,
             detail: format!("becomes {}", next.version_name),
-            version: from_file(&next.version_name, next.version),
+            version: labelled_version(secret_name, &next.version_name, next.version),
         },
     })
+}
+
+/// Returns the name and labels with which Docker's client stores a version. `None` if the version has the same name as
+/// its secret, because the compose file already uses that name.
+fn labelled_version(secret_name: &str, version_name: &str, number: u32) -> Option<Version> {
+    if version_name == secret_name {
+        return None;
+    }
+    Some(Version { name: version_name.to_owned(), labels: Some(labels_of(secret_name, number)) })
 }
 
 #[cfg(test)]
@@ -164,7 +206,7 @@ mod tests {
             ("db_v2", &[(2, Revoked), (3, Current)], Err(Exit::Conflict), 0),
             ("config/db", &[(1, Current)], Err(Exit::Usage), 0),
         ] {
-            let wanted = StackSecret {
+            let definition = StackSecret {
                 key: "key".into(),
                 name: name.into(),
                 place: place.clone(),
@@ -173,9 +215,9 @@ mod tests {
                 template_driver: String::new(),
             };
             let mut noted = 0;
-            let choice = external(&wanted, &Stack::default(), &[secret(states)], &mut |_| noted += 1);
-            let chosen = choice.map(|it| it.version.map(|version| version.name)).map_err(|report| report.exit);
-            assert_eq!((chosen, noted), (expected.map(|it| it.map(str::to_owned)), notes), "{name} {states:?}");
+            let choice = choose_external(&definition, &Stack::default(), &[secret(states)], &mut |_| noted += 1);
+            let chosen = choice.map(|choice| choice.version.map(|version| version.name)).map_err(|report| report.exit);
+            assert_eq!((chosen, noted), (expected.map(|name| name.map(str::to_owned)), notes), "{name} {states:?}");
         }
     }
 }

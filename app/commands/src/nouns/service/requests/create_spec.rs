@@ -1,45 +1,50 @@
 //! Builds the spec of a new service from the options of `service create`. An image with arguments makes a container, as
 //! in Docker. A command after two dashes without an image makes a process on the worker. A service without a name gets
-//! one of two words.
+//! a random one.
 
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor};
 use wardroom_report::Report;
 
-use super::parse_options::{self, container_only};
+use super::parse_options::{self, container_only_error};
 use crate::nouns::grammar;
 use crate::nouns::service::ServiceCreate;
 
+// RENAME: build_spec
 pub fn spec(create: &ServiceCreate) -> Result<v1::ServiceSpec, Report> {
     let mut run = run_spec(create)?;
-    parse_options::reload(&create.reload, &mut run)?;
-    let name = create.name.clone().map_or_else(random_name, Ok)?;
+    parse_options::set_reload_hook(&create.reload, &mut run)?;
+    let name = match &create.name {
+        Some(name) => name.clone(),
+        None => random_name()?,
+    };
     let mut spec = v1::ServiceSpec { name, run: Some(run), replicas: 1, ..v1::ServiceSpec::default() };
     parse_options::apply(&create.settings.given, &mut spec)?;
     Ok(spec)
 }
 
-/// What the tasks run: an image, a command, or nothing if they only hold files.
+/// Determines what the tasks run: an image, a command, or nothing if they only deliver files.
 fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
     check_options(create)?;
     let image = create.image.image.clone();
-    let mut words = create.words.clone();
+    let mut args = create.words.clone();
     let executor = match create.executor {
         Some(executor) => executor,
-        None if image.is_none() && words.is_empty() => Executor::Process,
+        None if image.is_none() && args.is_empty() => Executor::Process,
         None => Executor::Container,
     };
     let image = match (executor, image) {
         (Executor::Container, Some(image)) if !image.is_empty() => image,
-        (Executor::Container, _) if words.first().is_none_or(String::is_empty) => {
+        (Executor::Container, _) if args.first().is_none_or(String::is_empty) => {
             return Err(Report::usage("an image is required")
                 .hint("usage: wardroom service create [OPTIONS] IMAGE [COMMAND] [ARG...]"));
         }
-        (Executor::Container, _) => words.remove(0),
-        (_, Some(_)) => return Err(container_only("--image")),
+        (Executor::Container, _) => args.remove(0),
+        (_, Some(_)) => return Err(container_only_error("--image")),
         (_, None) => String::new(),
     };
-    let command: Vec<String> = words.into_iter().chain(create.command.iter().cloned()).collect();
+
+    let command: Vec<String> = args.into_iter().chain(create.command.iter().cloned()).collect();
     match executor {
         Executor::Process if command.is_empty() => Err(Report::usage("a command is required")
             .hint("specify an image, or a command after two dashes: -- sleep 1000")),
@@ -57,10 +62,10 @@ fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
     }
 }
 
-/// Detects an unknown option, which the parser takes for the image.
+/// Refuses an image name that starts with a hyphen. It is an unknown option that the parser has taken for the image.
 fn check_options(create: &ServiceCreate) -> Result<(), Report> {
     match create.words.first() {
-        Some(word) if word.starts_with('-') => Err(grammar::unknown_option("service create", word)),
+        Some(arg) if arg.starts_with('-') => Err(grammar::unknown_option("service create", arg)),
         _ => Ok(()),
     }
 }
@@ -76,15 +81,17 @@ const NOUNS: [&str; 32] = [
     "pilot", "purser", "rudder", "sail", "schooner", "sextant", "tender",
 ];
 
-/// A name such as `steady_anchor42`. Collisions are rare, and the manager refuses a name that is in use.
+/// Generates a name such as `steady_anchor42`. Collisions are rare, and the manager refuses a name that is in use.
 pub fn random_name() -> Result<String, Report> {
     let mut bytes = [0u8; 4];
     random(&mut bytes)?;
-    let pick = |list: [&'static str; 32], byte: u8| list[usize::from(byte) % list.len()];
+    let adjective = ADJECTIVES[usize::from(bytes[0]) % ADJECTIVES.len()];
+    let noun = NOUNS[usize::from(bytes[1]) % NOUNS.len()];
     let number = u16::from_le_bytes([bytes[2], bytes[3]]) % 100;
-    Ok(format!("{}_{}{number}", pick(ADJECTIVES, bytes[0]), pick(NOUNS, bytes[1])))
+    Ok(format!("{adjective}_{noun}{number}"))
 }
 
+// RENAME: fill_random
 pub fn random(bytes: &mut [u8]) -> Result<(), Report> {
     getrandom::fill(bytes)
         .map_err(|error| Report::failure(format!("cannot read random bytes from the operating system: {error}")))

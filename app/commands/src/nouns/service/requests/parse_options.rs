@@ -23,12 +23,12 @@ use crate::nouns::service::settings::GivenSetting;
 const MOUNT_EXAMPLE: &str = "--mount type=bind,source=/srv/data,target=/data,readonly";
 const NETWORK_EXAMPLE: &str = "--network NAME, or --network name=NAME,alias=OTHER";
 const PORT_KEYS: [&str; 4] = ["published", "target", "protocol", "mode"];
-/// Accepted without effect: the engine decides how a folder is shared with a virtual machine, and whether mounts below
-/// it are included.
+/// Mount keys that are accepted but ignored. The engine decides how a directory is shared with a virtual machine, and
+/// whether the mounts below it are included.
 const MOUNT_WITHOUT_EFFECT: [&str; 2] = ["consistency", "bind-nonrecursive"];
 
-/// Splits a text into words as a shell does.
-pub fn words(option: &str, text: &str) -> Result<Vec<String>, Report> {
+/// Splits the value of an option into arguments, as a shell does.
+pub fn split_arguments(option: &str, text: &str) -> Result<Vec<String>, Report> {
     shlex::split(text).ok_or_else(|| {
         Report::usage(format!("invalid {option}: unclosed quotation mark in {text:?}")).hint(
             "quote the arguments as in a shell, then quote the whole string for your shell: --args 'sh -c \"sleep 5\"'",
@@ -36,26 +36,35 @@ pub fn words(option: &str, text: &str) -> Result<Vec<String>, Report> {
     })
 }
 
-/// Parses fields such as `source=a,target=b` by a table of settings.
-fn by_table<O>(what: &str, settings: &[Setting<O>], text: &str, example: &str, to: &mut O) -> Result<(), Report> {
-    let refuse = |message: String| Report::usage(message).hint(example);
-    for field in csv_option::fields(text).map_err(|error| refuse(error.to_string()))? {
+/// Parses fields such as `source=a,target=b` into `object`, with one entry of `settings` for each valid key. `noun` and
+/// `example` are for error messages.
+fn parse_fields<O>(
+    noun: &str,
+    settings: &[Setting<O>],
+    text: &str,
+    example: &str,
+    object: &mut O,
+) -> Result<(), Report> {
+    for field in csv_option::fields(text).map_err(|error| Report::usage(error.to_string()).hint(example))? {
         let (key, value) = csv_option::pair(&field);
         let key = without_alias(&key);
         if MOUNT_WITHOUT_EFFECT.contains(&key) {
             continue;
         }
-        let names = || settings.iter().map(|setting| setting.option).filter(|name| !name.is_empty());
-        let setting = settings.iter().find(|setting| setting.option == key && !key.is_empty());
-        let setting = setting.ok_or_else(|| unknown(what, key, &names().collect::<Vec<_>>(), example))?;
-        // A switch may have no value.
+        let Some(setting) = settings.iter().find(|setting| setting.option == key && !key.is_empty()) else {
+            let valid_keys: Vec<_> =
+                settings.iter().map(|setting| setting.option).filter(|name| !name.is_empty()).collect();
+            return Err(unknown_key_error(noun, key, &valid_keys, example));
+        };
+        // A switch without a value is turned on.
         let value = if matches!(setting.form, Form::Switch(_)) && value.is_empty() { "true" } else { value };
-        put(&setting.form, value, to).map_err(|error| refuse(format!("invalid {what} {key}: {error}")))?;
+        put(&setting.form, value, object)
+            .map_err(|error| Report::usage(format!("invalid {noun} {key}: {error}")).hint(example))?;
     }
     Ok(())
 }
 
-/// Docker has second names for some keys of a mount.
+/// Replaces Docker's alias of a mount key, such as `src`, with the key's main name.
 fn without_alias(key: &str) -> &str {
     match key {
         "src" => "source",
@@ -65,67 +74,82 @@ fn without_alias(key: &str) -> &str {
     }
 }
 
-pub fn mount(text: &str) -> Result<v1::Mount, Report> {
-    let refuse = |message: String| Report::usage(message).hint(MOUNT_EXAMPLE);
+pub fn parse_mount(text: &str) -> Result<v1::Mount, Report> {
     let mut mount = v1::Mount { kind: MountKind::Volume.into(), ..v1::Mount::default() };
-    by_table("mount", MOUNT, text, MOUNT_EXAMPLE, &mut mount)?;
-    match (mount.kind(), mount.source.is_empty(), mount.target.starts_with('/')) {
-        (_, _, false) if mount.target.is_empty() => Err(refuse("target is required".to_owned())),
-        (_, _, false) => Err(refuse(format!("invalid mount target '{}': it must be an absolute path", mount.target))),
-        (MountKind::Bind, true, _) => Err(refuse("source is required for a bind mount".to_owned())),
-        (MountKind::Tmpfs, false, _) => Err(refuse("a tmpfs mount cannot have a source".to_owned())),
-        (MountKind::Bind, false, _) if !mount.source.starts_with('/') => {
-            Err(refuse(format!("invalid mount source '{}': it must be an absolute path", mount.source)))
+    parse_fields("mount", MOUNT, text, MOUNT_EXAMPLE, &mut mount)?;
+
+    if mount.target.is_empty() {
+        return Err(mount_error("target is required"));
+    }
+    if !mount.target.starts_with('/') {
+        return Err(mount_error(&format!("invalid mount target '{}': it must be an absolute path", mount.target)));
+    }
+    match mount.kind() {
+        MountKind::Bind if mount.source.is_empty() => Err(mount_error("source is required for a bind mount")),
+        MountKind::Bind if !mount.source.starts_with('/') => {
+            Err(mount_error(&format!("invalid mount source '{}': it must be an absolute path", mount.source)))
         }
+        MountKind::Tmpfs if !mount.source.is_empty() => Err(mount_error("a tmpfs mount cannot have a source")),
         _ => Ok(mount),
     }
 }
 
+fn mount_error(message: &str) -> Report {
+    Report::usage(message).hint(MOUNT_EXAMPLE)
+}
+
 /// Parses a port such as `8080:80/tcp` or `80`, a range, or the long form. Ports are published on the node that runs
 /// the container.
+// RENAME: parse_ports
 pub fn ports(text: &str) -> Result<Vec<v1::Port>, Report> {
-    let refuse = |message: String| Report::usage(message).hint(ports::EXAMPLE);
     if !text.contains('=') {
-        return short_ports(text).map_err(|error| refuse(format!("invalid port '{text}': {error}")));
+        return short_ports(text).map_err(|error| port_error(format!("invalid port '{text}': {error}")));
     }
+
     let mut published = None;
     let mut target = None;
     let mut kind = Protocol::Tcp;
-    let range_of = |value: &str| {
-        PortRange::parse(value)
-            .ok_or_else(|| refuse(format!("invalid port '{value}': expected a number from 1 to 65535")))
-    };
-    for field in csv_option::fields(text).map_err(|error| refuse(error.to_string()))? {
+    for field in csv_option::fields(text).map_err(|error| port_error(error.to_string()))? {
         let (key, value) = csv_option::pair(&field);
         match key.as_str() {
-            "published" => published = Some(range_of(value)?),
-            "target" => target = Some(range_of(value)?),
+            "published" => published = Some(parse_port_range(value)?),
+            "target" => target = Some(parse_port_range(value)?),
             "protocol" => kind = protocol(value)?,
             // Accepted without effect: in both modes, the port is published on the node that runs the task.
             "mode" if ["host", "ingress"].contains(&value.to_ascii_lowercase().as_str()) => {}
             "mode" => {
-                return Err(refuse(format!("invalid publish mode '{value}': expected host or ingress")));
+                return Err(port_error(format!("invalid publish mode '{value}': expected host or ingress")));
             }
-            _ => return Err(unknown("port", &key, &PORT_KEYS, ports::EXAMPLE)),
+            _ => return Err(unknown_key_error("port", &key, &PORT_KEYS, ports::EXAMPLE)),
         }
     }
-    let target = target.ok_or_else(|| refuse("a target port is required".to_owned()))?;
-    expand_ports(published, target, kind, "").map_err(|error| refuse(format!("invalid port '{text}': {error}")))
+    let target = target.ok_or_else(|| port_error("a target port is required".to_owned()))?;
+    expand_ports(published, target, kind, "").map_err(|error| port_error(format!("invalid port '{text}': {error}")))
 }
 
-fn unknown(what: &str, key: &str, keys: &[&'static str], grammar: &str) -> Report {
+fn parse_port_range(text: &str) -> Result<PortRange, Report> {
+    PortRange::parse(text)
+        .ok_or_else(|| port_error(format!("invalid port '{text}': expected a number from 1 to 65535")))
+}
+
+fn port_error(message: String) -> Report {
+    Report::usage(message).hint(ports::EXAMPLE)
+}
+
+/// Builds the error for an unknown key. Its hint suggests the most similar valid key, or lists all of them.
+fn unknown_key_error(what: &str, key: &str, keys: &[&'static str], example: &str) -> Report {
     let report = Report::usage(format!("invalid field in {what}: {}", sanitize(key)));
     match did_you_mean::suggest(key, keys.iter().copied()) {
-        Some(near) => report.hint(format!("did you mean {near}? {grammar}")),
-        None => report.hint(format!("valid fields: {}; e.g. {grammar}", keys.join(", "))),
+        Some(suggestion) => report.hint(format!("did you mean {suggestion}? {example}")),
+        None => report.hint(format!("valid fields: {}; e.g. {example}", keys.join(", "))),
     }
 }
 
-/// Parses a network's name, or Docker's long form with further names of the service on that network.
-pub fn network(text: &str) -> Result<v1::NetworkUse, Report> {
+/// Parses the name of a network, or Docker's long form, which can also set aliases of the service on that network.
+pub fn parse_network(text: &str) -> Result<v1::NetworkUse, Report> {
     let mut network = v1::NetworkUse::default();
     if text.contains('=') {
-        by_table("network", NETWORK_USE, text, NETWORK_EXAMPLE, &mut network)?;
+        parse_fields("network", NETWORK_USE, text, NETWORK_EXAMPLE, &mut network)?;
     } else {
         text.clone_into(&mut network.name);
     }
@@ -135,11 +159,11 @@ pub fn network(text: &str) -> Result<v1::NetworkUse, Report> {
     Ok(network)
 }
 
-/// Parses `NAME=value`, or `NAME` for the value in this process. `None` if the variable is not set here.
-pub fn variable(text: &str, here: &dyn Fn(&str) -> Option<String>) -> Result<Option<String>, Report> {
+/// Parses `NAME=value`, or `NAME` alone, whose value comes from `lookup`. Returns `None` if `lookup` has none.
+pub fn parse_variable(text: &str, lookup: &dyn Fn(&str) -> Option<String>) -> Result<Option<String>, Report> {
     let (name, value) = match text.split_once('=') {
         Some((name, value)) => (name, Some(value.to_owned())),
-        None => (text, here(text)),
+        None => (text, lookup(text)),
     };
     if name.is_empty() || name.contains(char::is_whitespace) {
         return Err(Report::usage("invalid environment variable: the name before = is missing")
@@ -150,11 +174,11 @@ pub fn variable(text: &str, here: &dyn Fn(&str) -> Option<String>) -> Result<Opt
 
 const ENV_FILES_BYTES_MAX: usize = 1024 * 1024;
 
-/// Reads the files of `--env-file`, with the same format as in stacks. Variables without a value take it from `here`.
-pub fn env_files(
+/// Reads the files of `--env-file`, in the same format as in stacks. A variable without a value gets it from `lookup`.
+pub fn read_env_files(
     paths: &[PathBuf],
     input: &Input,
-    here: &dyn Fn(&str) -> Option<String>,
+    lookup: &dyn Fn(&str) -> Option<String>,
     problems: &mut Problems,
 ) -> Result<Vec<String>, Report> {
     let mut variables = Vec::new();
@@ -170,7 +194,8 @@ pub fn env_files(
                 .hint("check that it is the right file; store long values in secrets or configs")
         })?;
         for (name, at) in dotenv::parse_env_file(&name.into(), &bytes, problems) {
-            match at.value.or_else(|| here(&name)) {
+            let value = if at.value.is_some() { at.value } else { lookup(&name) };
+            match value {
                 Some(value) => variables.push(format!("{name}={value}")),
                 None => problems.warn_each(&at.place, dotenv::NO_VALUE),
             }
@@ -181,64 +206,59 @@ pub fn env_files(
 }
 
 /// Keeps the last value of each variable, at the position where its name appeared first.
-pub fn last_of_each(variables: Vec<String>) -> Vec<String> {
-    let mut places: BTreeMap<String, usize> = BTreeMap::new();
-    let mut kept: Vec<String> = Vec::with_capacity(variables.len());
+pub fn deduplicate_variables(variables: Vec<String>) -> Vec<String> {
+    let mut index_by_name: BTreeMap<String, usize> = BTreeMap::new();
+    let mut unique_variables: Vec<String> = Vec::with_capacity(variables.len());
     for variable in variables {
         let name = variable_name(&variable).to_owned();
-        if let Some(&place) = places.get(&name) {
-            kept[place] = variable;
+        if let Some(&index) = index_by_name.get(&name) {
+            unique_variables[index] = variable;
         } else {
-            places.insert(name, kept.len());
-            kept.push(variable);
+            index_by_name.insert(name, unique_variables.len());
+            unique_variables.push(variable);
         }
     }
-    kept
+    unique_variables
 }
 
 pub fn variable_name(variable: &str) -> &str {
-    variable.split_once('=').map_or(variable, |(name, _)| name)
+    match variable.split_once('=') {
+        Some((name, _)) => name,
+        None => variable,
+    }
 }
 
-/// Returns notes for elements that could not be removed because they did not exist.
-pub fn apply(given: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec<String>, Report> {
+/// Applies the options to the spec. Returns a note for each element that could not be removed because it did not exist.
+pub fn apply(options: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec<String>, Report> {
     let mut notes = Vec::new();
     let is_container = spec.executor() == Executor::Container;
-    for GivenSetting { key, edit, values } in given {
+    for GivenSetting { key, edit, values } in options {
         let Some(setting) = SETTINGS.iter().find(|setting| setting.key == *key) else { continue };
         let option = edit.name(setting.option);
         if !is_container && *edit != Edit::Remove && is_of_containers(setting) {
-            return Err(container_only(&format!("--{option}")));
+            return Err(container_only_error(&format!("--{option}")));
         }
         if spec.global && option == "replicas" {
             return Err(Report::usage("replicas can only be used with replicated mode")
                 .hint("omit --replicas; a global service has one task on every node that its constraints allow"));
         }
+
         if option == "log-opt" {
             spec.run.get_or_insert_default().options.get_or_insert_default().log_options.clear();
         }
         for value in values {
-            match (edit, &setting.form) {
-                (Edit::Remove, form) => {
-                    let names = remove_named(form, value, spec);
-                    notes.extend(names.map(|names| absent(&noun(setting), value, names.iter().map(String::as_str))));
-                }
-                (_, Form::Environment(at)) => {
-                    at(spec).extend(variable(value, &|name| std::env::var(name).ok())?);
-                    *at(spec) = last_of_each(std::mem::take(at(spec)));
-                }
-                (_, Form::Part(part)) => add(*part, *edit, value, spec)?,
-                (_, form) => {
-                    put(form, value, spec).map_err(|error| Report::usage(format!("invalid --{option}: {error}")))?;
-                }
+            if *edit != Edit::Remove {
+                set_value(setting, *edit, value, spec)?;
+            } else if let Err(existing_names) = remove_named(&setting.form, value, spec) {
+                notes.push(missing_element_note(&noun(setting), value, existing_names.iter().map(String::as_str)));
             }
         }
     }
-    let is_health = |key: &str| key.starts_with("healthcheck.") && key != "healthcheck.disable";
-    if given.iter().any(|given| is_health(given.key)) {
+
+    if options.iter().any(|option| configures_health_check(option.key)) {
         let health = spec.run.get_or_insert_default().health.get_or_insert_default();
-        // A setting of a disabled health check enables it again.
-        health.test.retain(|word| word != "NONE");
+        // Changing a setting of a disabled health check enables the check again.
+        health.test.retain(|arg| arg != "NONE");
         if health.test.is_empty() && !is_container {
             return Err(Report::usage("a health check requires a command").hint("add --health-cmd"));
         }
@@ -247,39 +267,47 @@ pub fn apply(given: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec<S
     Ok(notes)
 }
 
-fn add(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
-    let is_container = spec.executor() == Executor::Container;
+fn configures_health_check(key: &str) -> bool {
+    key.starts_with("healthcheck.") && key != "healthcheck.disable"
+}
+
+/// Parses one value of an option, and stores it in the spec. If the setting is a list, the value is added to it.
+fn set_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
+    match &setting.form {
+        Form::Environment(environment_of) => {
+            let environment = environment_of(spec);
+            if let Some(variable) = parse_variable(value, &|name| std::env::var(name).ok())? {
+                environment.push(variable);
+            }
+            *environment = deduplicate_variables(std::mem::take(environment));
+            Ok(())
+        }
+        Form::Part(part) => add_part(*part, edit, value, spec),
+        form => put(form, value, spec).map_err(|error| {
+            let option = edit.name(setting.option);
+            Report::usage(format!("invalid --{option}: {error}"))
+        }),
+    }
+}
+
+/// Adds a grant, network, mount or port. With [`Edit::Add`], a mount or port replaces one that has the same target.
+fn add_part(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
     let run = spec.run.get_or_insert_default();
     match part {
-        Part::Secrets | Part::Configs => {
-            let option = edit.name(if part == Part::Configs { "--config" } else { "--secret" });
-            let with_option = |report: Report| Report {
-                hint: report.hint.map(|hint| hint.replace("--secret ", &format!("{option} "))),
-                ..report
-            };
-            let mut grant = grant::parse(text).map_err(with_option)?;
-            if part == Part::Configs {
-                grant.target = grant::config_target(&grant.target, is_container);
-                grant.secret_name.insert_str(0, CONFIG);
-            }
-            grant::check_target(&spec.grants, &grant).map_err(|report| match option.strip_suffix("-add") {
-                Some(kind) => report.hint(format!(
-                    "to replace the first, also give {kind}-rm with its name; to keep both, choose another target"
-                )),
-                None => report,
-            })?;
-            spec.grants.push(grant);
-        }
-        Part::Networks => join(run, network(text)?),
+        Part::Secrets | Part::Configs => add_grant(part, edit, text, spec)?,
+        Part::Networks => join(run, parse_network(text)?),
         Part::Mounts => {
-            let mount = mount(text)?;
-            run.mounts.retain(|other| edit == Edit::Put || other.target != mount.target);
+            let mount = parse_mount(text)?;
+            if edit != Edit::Put {
+                run.mounts.retain(|other| other.target != mount.target);
+            }
             run.mounts.push(mount);
         }
         Part::Ports => {
             for port in ports(text)? {
-                let is_same = |other: &v1::Port| (other.target, other.protocol) == (port.target, port.protocol);
-                run.ports.retain(|other| edit == Edit::Put || !is_same(other));
+                if edit != Edit::Put {
+                    run.ports.retain(|other| (other.target, other.protocol) != (port.target, port.protocol));
+                }
                 run.ports.push(port);
             }
         }
@@ -287,33 +315,75 @@ fn add(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result
     Ok(())
 }
 
-/// Removes an element of a list. If there is none with this name, returns the names of the others.
-fn remove_named(form: &Form<v1::ServiceSpec>, name: &str, spec: &mut v1::ServiceSpec) -> Option<Vec<String>> {
-    fn take<T>(list: &mut Vec<T>, wanted: &str, name: impl Fn(&T) -> String) -> Option<Vec<String>> {
-        let before = list.len();
-        list.retain(|element| name(element) != wanted);
-        (list.len() == before).then(|| list.iter().map(name).collect())
+/// Adds the grant of a secret or config. Fails if another grant already has its target.
+fn add_grant(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
+    let base_option = if part == Part::Configs { "--config" } else { "--secret" };
+    let option = edit.name(base_option);
+    // The parser's hints give examples with `--secret`, but should name the option that the user typed.
+    let mut grant = grant::parse(text).map_err(|report| Report {
+        hint: report.hint.map(|hint| hint.replace("--secret ", &format!("{option} "))),
+        ..report
+    })?;
+    if part == Part::Configs {
+        grant.target = grant::config_target(&grant.target, spec.executor() == Executor::Container);
+        grant.secret_name.insert_str(0, CONFIG);
     }
+
+    if let Err(mut report) = grant::check_target(&spec.grants, &grant) {
+        if edit == Edit::Add {
+            report = report.hint(format!(
+                "to replace the first, also give {base_option}-rm with its name; to keep both, choose another target"
+            ));
+        }
+        return Err(report);
+    }
+    spec.grants.push(grant);
+    Ok(())
+}
+
+/// Removes the element with this name from a list in the spec. If there is none, the error lists the existing names.
+fn remove_named(form: &Form<v1::ServiceSpec>, name: &str, spec: &mut v1::ServiceSpec) -> Result<(), Vec<String>> {
     let run = spec.run.get_or_insert_default();
     match form {
-        Form::Environment(_) => take(&mut run.env, name, |variable| variable_name(variable).to_owned()),
+        Form::Environment(_) => remove_from(&mut run.env, name, |variable| variable_name(variable).to_owned()),
         Form::Part(Part::Secrets | Part::Configs) => {
-            // The whole name is compared, because secrets are in the same list.
-            let others = take(&mut spec.grants, &format!("{CONFIG}{name}"), |it| it.secret_name.clone());
-            others.map(|names| names.iter().filter_map(|name| name.strip_prefix(CONFIG)).map(str::to_owned).collect())
+            // Only configs are removed here. They share the list with secrets, so the name needs the config prefix.
+            let result = remove_from(&mut spec.grants, &format!("{CONFIG}{name}"), |grant| grant.secret_name.clone());
+            result.map_err(|names| config_names(&names))
         }
         Form::Part(Part::Networks) => {
-            run.options.iter_mut().for_each(|options| options.networks.retain(|network| network.name != name));
-            take(&mut run.networks, name, Clone::clone)
+            if let Some(options) = &mut run.options {
+                options.networks.retain(|network| network.name != name);
+            }
+            remove_from(&mut run.networks, name, Clone::clone)
         }
-        Form::Part(Part::Mounts) => take(&mut run.mounts, name, |mount| mount.target.clone()),
-        Form::Part(Part::Ports) => take(&mut run.ports, name, |port| port.target.to_string()),
-        _ if remove(form, name, spec) => None,
-        _ => Some(texts(form, spec).iter().map(|text| variable_name(text).to_owned()).collect()),
+        Form::Part(Part::Mounts) => remove_from(&mut run.mounts, name, |mount| mount.target.clone()),
+        Form::Part(Part::Ports) => remove_from(&mut run.ports, name, |port| port.target.to_string()),
+        _ => {
+            if remove(form, name, spec) {
+                return Ok(());
+            }
+            Err(texts(form, spec).iter().map(|text| variable_name(text).to_owned()).collect())
+        }
     }
 }
 
-/// What a setting is called in messages.
+/// Removes all elements with this name. If there is none, the error lists the existing names.
+fn remove_from<T>(list: &mut Vec<T>, name: &str, name_of: impl Fn(&T) -> String) -> Result<(), Vec<String>> {
+    let old_length = list.len();
+    list.retain(|element| name_of(element) != name);
+    if list.len() == old_length {
+        return Err(list.iter().map(name_of).collect());
+    }
+    Ok(())
+}
+
+/// Selects the names of configs, and removes their prefix.
+fn config_names(stored_names: &[String]) -> Vec<String> {
+    stored_names.iter().filter_map(|name| name.strip_prefix(CONFIG)).map(str::to_owned).collect()
+}
+
+/// Returns what messages call one element of this setting, such as `port` for `--publish`.
 fn noun(setting: &Setting) -> String {
     match setting.option {
         "env" => "environment variable".to_owned(),
@@ -322,32 +392,33 @@ fn noun(setting: &Setting) -> String {
     }
 }
 
-/// The note for an element that does not exist. As in Docker, this is not an error.
-fn absent<'a>(what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> String {
+/// Builds the note for an element that cannot be removed because it does not exist. As in Docker, this is not an error.
+fn missing_element_note<'a>(what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> String {
     let note = format!("the service has no {what} {name}");
     match did_you_mean::suggest(name, names) {
-        Some(near) => format!("{note}; did you mean {near}?"),
+        Some(suggestion) => format!("{note}; did you mean {suggestion}?"),
         None => note,
     }
 }
 
-pub fn container_only(option: &str) -> Report {
+pub fn container_only_error(option: &str) -> Report {
     Report::usage(format!("{option} applies only to containers, and this service does not run containers"))
         .hint("specify an image to run the tasks as containers")
 }
 
-pub fn reload(given: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), Report> {
-    let how = if let Some(path) = &given.reload_pidfile {
-        let signal = signal(given.reload_signal.as_deref().unwrap_or("SIGHUP"));
+/// Sets the reload hook of a files service, if one of the `--reload-*` options or `--restart-unit` was given.
+pub fn set_reload_hook(hook: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), Report> {
+    let how = if let Some(path) = &hook.reload_pidfile {
+        let signal = signal(hook.reload_signal.as_deref().unwrap_or("SIGHUP"));
         reload::How::Pidfile(v1::PidfileSignal { path: path.clone(), signal })
-    } else if let Some(unit) = &given.reload_unit {
+    } else if let Some(unit) = &hook.reload_unit {
         reload::How::Unit(unit.clone())
-    } else if let Some(unit) = &given.restart_unit {
+    } else if let Some(unit) = &hook.restart_unit {
         reload::How::restart_unit(unit).ok_or_else(|| {
             Report::usage("invalid --restart-unit: not a valid unit name").hint("use a name such as app.service")
         })?
-    } else if let Some(text) = &given.reload_cmd {
-        let words = words("--reload-cmd", text)?;
+    } else if let Some(text) = &hook.reload_cmd {
+        let words = split_arguments("--reload-cmd", text)?;
         if words.is_empty() {
             return Err(
                 Report::usage("invalid --reload-cmd: it is empty").hint("specify the program and its arguments")

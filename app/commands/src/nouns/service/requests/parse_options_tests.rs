@@ -5,7 +5,7 @@ use super::*;
 
 #[test]
 fn mounts_are_parsed_as_in_docker() {
-    let bind = mount("type=bind,src=/srv,DST=/data,readonly").unwrap();
+    let bind = parse_mount("type=bind,src=/srv,DST=/data,readonly").unwrap();
     assert_eq!(
         bind,
         v1::Mount {
@@ -16,8 +16,8 @@ fn mounts_are_parsed_as_in_docker() {
             ..v1::Mount::default()
         }
     );
-    assert_eq!(mount("source=v,target=/v,ro=false").unwrap().kind(), MountKind::Volume);
-    assert_eq!(mount("type=tmpfs,target=/t").unwrap().kind(), MountKind::Tmpfs);
+    assert_eq!(parse_mount("source=v,target=/v,ro=false").unwrap().kind(), MountKind::Volume);
+    assert_eq!(parse_mount("type=tmpfs,target=/t").unwrap().kind(), MountKind::Tmpfs);
     for (text, message) in [
         ("type=bind,source=/a", "target is required"),
         ("type=bind,target=/a", "source is required for a bind mount"),
@@ -27,9 +27,9 @@ fn mounts_are_parsed_as_in_docker() {
         ("target=a", "invalid mount target 'a': it must be an absolute path"),
         ("tagret=/a", "invalid field in mount: tagret"),
     ] {
-        assert_eq!(mount(text).unwrap_err().message, message);
+        assert_eq!(parse_mount(text).unwrap_err().message, message);
     }
-    assert!(mount("tagret=/a").unwrap_err().hint.unwrap().starts_with("did you mean target?"));
+    assert!(parse_mount("tagret=/a").unwrap_err().hint.unwrap().starts_with("did you mean target?"));
 }
 
 #[test]
@@ -60,25 +60,26 @@ fn ports_are_parsed_as_in_docker() {
 
 #[test]
 fn networks_need_a_name_and_can_have_aliases() {
-    assert_eq!(network("front").unwrap(), network("name=front").unwrap());
-    let front = network("name=front,alias=x,alias=y").unwrap();
+    assert_eq!(parse_network("front").unwrap(), parse_network("name=front").unwrap());
+    let front = parse_network("name=front,alias=x,alias=y").unwrap();
     assert_eq!((front.name.as_str(), front.aliases.len()), ("front", 2));
-    assert_eq!(network("name=front,colour=x").unwrap_err().message, "invalid field in network: colour");
+    assert_eq!(parse_network("name=front,colour=x").unwrap_err().message, "invalid field in network: colour");
 }
 
 #[test]
 fn the_last_value_of_a_variable_applies() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "# a remark\n\nA=1\nHERE\nB=x=y\n").unwrap();
-    let here = |name: &str| (name == "HERE").then(|| "home".to_owned());
-    let in_files = env_files(&[file.path().to_owned()], &Input::Standard, &here, &mut Problems::default()).unwrap();
-    let options = ["A=2", "NONE", "C="].iter().filter_map(|option| variable(option, &here).unwrap()).collect();
-    assert_eq!(last_of_each([in_files, options].concat()), ["A=2", "HERE=home", "B=x=y", "C="]);
-    assert!(variable("=x", &here).is_err());
+    let lookup = |name: &str| (name == "HERE").then(|| "home".to_owned());
+    let in_files =
+        read_env_files(&[file.path().to_owned()], &Input::Standard, &lookup, &mut Problems::default()).unwrap();
+    let options = ["A=2", "NONE", "C="].iter().filter_map(|option| parse_variable(option, &lookup).unwrap()).collect();
+    assert_eq!(deduplicate_variables([in_files, options].concat()), ["A=2", "HERE=home", "B=x=y", "C="]);
+    assert!(parse_variable("=x", &lookup).is_err());
 }
 
 #[test]
 fn text_is_split_into_words_as_in_a_shell() {
-    assert_eq!(words("--args", "sh -c \"sleep 5\"").unwrap(), ["sh", "-c", "sleep 5"]);
-    assert!(words("--args", "sh 'x").unwrap_err().message.starts_with("invalid --args"));
+    assert_eq!(split_arguments("--args", "sh -c \"sleep 5\"").unwrap(), ["sh", "-c", "sleep 5"]);
+    assert!(split_arguments("--args", "sh 'x").unwrap_err().message.starts_with("invalid --args"));
 }

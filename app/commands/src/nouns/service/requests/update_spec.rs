@@ -1,57 +1,64 @@
-//! Applies the options of `service update` to a spec; removals come before additions. So one command can replace an
-//! element of a list.
+//! Applies the options of `service update` to a spec. Removals come before additions, so that one command can replace
+//! an element of a list.
 
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor};
 use wardroom_report::Report;
 
-use super::parse_options::{self, container_only};
+use super::parse_options::{self, container_only_error};
 use crate::nouns::service::update::ServiceUpdate;
 
 /// The changed spec, and a note for each element that could not be removed because it did not exist.
 #[derive(Debug)]
-pub struct Changed {
+pub struct UpdatedSpec {
     pub spec: v1::ServiceSpec,
     pub notes: Vec<String>,
 }
 
-/// `removed` are the secrets that `--secret-rm` names, in the same order.
-pub fn changed(update: &ServiceUpdate, before: &v1::ServiceSpec, removed: &[v1::Secret]) -> Result<Changed, Report> {
+/// Applies the options to a copy of `before`. `removed` has the secret for each `--secret-rm`, in the same order.
+pub fn apply_update(
+    update: &ServiceUpdate,
+    before: &v1::ServiceSpec,
+    removed: &[v1::Secret],
+) -> Result<UpdatedSpec, Report> {
     let changes = &update.changes;
     let mut spec = before.clone();
     for (reference, secret) in changes.secret_rm.iter().zip(removed) {
-        take_grant(&mut spec, reference, secret)?;
+        remove_grants(&mut spec, reference, secret)?;
     }
     let run = spec.run.get_or_insert_default();
     if let Some(image) = &changes.image.image {
         if run.executor() != Executor::Container {
-            return Err(container_only("--image"));
+            return Err(container_only_error("--image"));
         }
         run.image.clone_from(image);
     }
-    parse_options::reload(&changes.reload, run)?;
+    parse_options::set_reload_hook(&changes.reload, run)?;
     run.take_over = changes.take_over.unwrap_or(run.take_over);
     if let Some(text) = &changes.args {
-        run.command = parse_options::words("--args", text)?;
+        run.command = parse_options::split_arguments("--args", text)?;
         check_command(run)?;
     }
     run.force = run.force.saturating_add(update.force.into());
     let mut notes = changes.settings.notes.clone();
     notes.extend(parse_options::apply(&changes.settings.given, &mut spec)?);
-    Ok(Changed { spec, notes })
+    Ok(UpdatedSpec { spec, notes })
 }
 
-/// Removes a grant, by its secret, or by the name of a version if the grant is pinned to that version.
-fn take_grant(spec: &mut v1::ServiceSpec, reference: &str, secret: &v1::Secret) -> Result<(), Report> {
-    let is_secret = secret.name.eq_ignore_ascii_case(reference) || secret.id.starts_with(reference);
-    let version = secret
-        .versions
-        .iter()
-        .find(|version| !is_secret && version.name.eq_ignore_ascii_case(reference))
-        .map(|version| version.number);
-    let before = spec.grants.len();
-    spec.grants.retain(|grant| grant.secret_id != secret.id || version.is_some_and(|number| grant.pinned != number));
-    if spec.grants.len() == before {
+/// Removes the grants of a secret. If `reference` names one of its versions, only grants pinned to that version are
+/// removed.
+fn remove_grants(spec: &mut v1::ServiceSpec, reference: &str, secret: &v1::Secret) -> Result<(), Report> {
+    let names_secret = secret.name.eq_ignore_ascii_case(reference) || secret.id.starts_with(reference);
+    let old_length = spec.grants.len();
+    if !names_secret
+        && let Some(version) = secret.versions.iter().find(|version| version.name.eq_ignore_ascii_case(reference))
+    {
+        spec.grants.retain(|grant| grant.secret_id != secret.id || grant.pinned != version.number);
+    } else {
+        spec.grants.retain(|grant| grant.secret_id != secret.id);
+    }
+
+    if spec.grants.len() == old_length {
         let name = &spec.name;
         return Err(Report::usage(format!("secret {reference} is not granted to service {name}"))
             .hint(format!("`wardroom service inspect --pretty {name}` lists its secrets")));
