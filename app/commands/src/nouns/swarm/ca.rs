@@ -1,5 +1,5 @@
 //! `wardroom swarm ca`: shows the root certificate, or replaces it and waits for the nodes. Nodes that are down are
-//! named, but not waited for. They get new certificates when they return.
+//! listed, but the command does not wait for them. They get new certificates when they reconnect.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub struct SwarmCa {
 const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node, Kind::Operator];
 
 pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
-    check(ca, session.only_plans())?;
+    check_options(ca, session.only_plans())?;
     if !ca.rotate {
         return show(session).await;
     }
@@ -48,25 +48,28 @@ pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
     if !session.approve_request(Ask::OnTerminal, &mut request, plan).await? {
         return Ok(());
     }
+
     let mut answer = session.call(request).await?;
     session.output.accepted(answer.index, Change::Root);
     if !session.waits(ca.detach) {
         session
             .output
             .note("nodes get new certificates one at a time; `wardroom swarm ca --format json` shows how many remain");
-        return finish(ca, &answer, None, session);
+        return print_result(ca, &answer, None, session);
     }
-    let progress = follow(ca, &answer, session).await?;
+
+    let progress = wait_for_rotation(ca, &answer, session).await?;
     if answer.root_certificate.is_empty() {
+        // A Docker Swarm does not return its new root, so it is read after the rotation.
         let cluster = session.cluster().await?;
         answer.fingerprint = cluster.root_fingerprint;
         answer.root_certificate = cluster.root_certificate;
     }
-    finish(ca, &answer, Some(&progress), session)
+    print_result(ca, &answer, Some(&progress), session)
 }
 
-/// Refuses options that have no effect without `--rotate`, with Docker's message.
-fn check(ca: &SwarmCa, only_plans: bool) -> Result<(), Report> {
+/// Refuses options that have no effect without `--rotate`, with the same message as Docker.
+fn check_options(ca: &SwarmCa, only_plans: bool) -> Result<(), Report> {
     if ca.rotate || (ca.cert_expiry.is_none() && !only_plans) {
         return Ok(());
     }
@@ -83,43 +86,44 @@ async fn show(session: &mut Session) -> Result<(), Report> {
     session.output.text(&pem_text(&cluster.root_certificate))
 }
 
-/// PEM text contains only letters, digits and punctuation. Control characters are removed before it is printed.
+/// Prepares a certificate for printing. Valid PEM has no control characters, so any that appear are replaced.
 fn pem_text(pem: &str) -> String {
     format!("{}\n", wardroom_report::sanitize::clean_lines(pem.trim_end()))
 }
 
+fn retiring_root_json(root: &v1::RetiringRoot) -> Value {
+    json!({ "fingerprint": root.fingerprint, "since": time::rfc3339(root.since_ms), "remaining": root.remaining })
+}
+
 fn root_json(cluster: &v1::Cluster) -> Value {
-    let retiring = |root: &v1::RetiringRoot| {
-        let since = time::rfc3339(root.since_ms);
-        json!({ "fingerprint": root.fingerprint, "since": since, "remaining": root.remaining })
-    };
     json!({
         "fingerprint": cluster.root_fingerprint,
         "certificate": cluster.root_certificate,
         "not_after": time::rfc3339(cluster.root_not_after_ms),
         "certificate_life_ms": cluster.certificate_lifetime_ms,
-        "retiring": cluster.retiring.iter().map(retiring).collect::<Value>(),
+        "retiring": cluster.retiring.iter().map(retiring_root_json).collect::<Value>(),
     })
 }
 
-/// The progress of a root rotation, with the hostnames of the nodes that are left.
+/// The progress of a root rotation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Progress {
+    /// The number of nodes that have a certificate from the new root.
     renewed: usize,
-    /// Nodes that are up, but still have a certificate of an older root.
+    /// The hostnames of the nodes that are up, but still have a certificate from an older root.
     waiting: Vec<String>,
-    /// Nodes that are down. They get new certificates when they return.
+    /// The hostnames of the nodes that are down. They get new certificates when they reconnect.
     down: Vec<String>,
+    /// The number of operators that still have a certificate from an older root.
     operators: usize,
 }
 
 impl Progress {
-    /// `issuers` are the issuers that a certificate under the new root may have.
-    fn of(view: &ClusterView, issuers: &[String]) -> Self {
-        let is_new = |issuer: &String| issuers.contains(issuer);
+    /// Measures the progress. A certificate counts as renewed if its issuer is one of `new_issuers`.
+    fn of(view: &ClusterView, new_issuers: &[String]) -> Self {
         let mut progress = Self::default();
         for node in view.nodes.values() {
-            if is_new(&node.certificate_issuer) {
+            if new_issuers.contains(&node.certificate_issuer) {
                 progress.renewed += 1;
             } else if node.state() == NodeState::Ready {
                 progress.waiting.push(node.hostname.clone());
@@ -128,64 +132,75 @@ impl Progress {
             }
         }
         let operators = view.operators.values().filter(|operator| operator.unix_user.is_empty());
-        progress.operators = operators.filter(|operator| !is_new(&operator.certificate_issuer)).count();
+        progress.operators = operators.filter(|operator| !new_issuers.contains(&operator.certificate_issuer)).count();
         progress.waiting.sort();
         progress.down.sort();
         progress
     }
 
     fn text(&self) -> String {
-        let all = self.renewed + self.waiting.len() + self.down.len();
-        let mut parts = vec![format!("rotated TLS certificates: {}/{all} nodes", self.renewed)];
-        for (word, names) in [("waiting for ", &self.waiting), ("down: ", &self.down)] {
-            if !names.is_empty() {
-                parts.push(format!("{word}{}", abbreviated(names)));
-            }
+        let total = self.renewed + self.waiting.len() + self.down.len();
+        let mut parts = vec![format!("rotated TLS certificates: {}/{total} nodes", self.renewed)];
+        if !self.waiting.is_empty() {
+            parts.push(format!("waiting for {}", abbreviated(&self.waiting)));
+        }
+        if !self.down.is_empty() {
+            parts.push(format!("down: {}", abbreviated(&self.down)));
         }
         parts.join(", ")
     }
 }
 
-/// The first names, and how many more there are.
+/// Joins the first few names and counts the others, as in `w1, w2, w3, w4 and 2 more`.
 fn abbreviated(names: &[String]) -> String {
     const NAMES_MAX: usize = 4;
-    let shown = names.iter().take(NAMES_MAX).cloned().collect::<Vec<_>>().join(", ");
+    let first_names = names.iter().take(NAMES_MAX).cloned().collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(NAMES_MAX) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
+        0 => first_names,
+        more => format!("{first_names} and {more} more"),
     }
 }
 
 /// Waits until every node that is up has a certificate of the new root. There is no deadline. If the command is
 /// interrupted, the rotation continues.
-async fn follow(ca: &SwarmCa, response: &v1::RotateRootResponse, session: &mut Session) -> Result<Progress, Report> {
+async fn wait_for_rotation(
+    ca: &SwarmCa,
+    response: &v1::RotateRootResponse,
+    session: &mut Session,
+) -> Result<Progress, Report> {
     let mut issuers = vec![response.fingerprint.clone()];
-    issuers.extend(key_id_of(&response.root_certificate));
-    // A Docker Swarm shows its new root only when the rotation has ended.
-    let is_shown = !response.root_certificate.is_empty();
-    if !ca.quiet && is_shown {
+    if let Ok(key_id) = key_id_of(&response.root_certificate) {
+        issuers.push(key_id);
+    }
+    // A Docker Swarm reveals its new root only when the rotation has ended.
+    let is_root_known = !response.root_certificate.is_empty();
+    if !ca.quiet && is_root_known {
         session.output.info(&format!("desired root digest: sha256:{}", response.fingerprint));
     }
     if !ca.quiet {
         session.output.note("the rotation continues in the background; Ctrl-C stops only this command");
     }
+
     let mut feed = WatchFeed::new(session.client.clone(), WATCHED, false);
     let mut view = ClusterView::default();
-    let mut shown = None;
+    let mut printed_progress = None;
     loop {
         let message = next_message(&mut feed, &session.output).await?;
         if !view.apply(&message) || view.index < response.index {
             continue;
         }
-        if !is_shown {
-            issuers = view.cluster.iter().map(|cluster| cluster.root_fingerprint.clone()).collect();
+        if !is_root_known {
+            issuers = match &view.cluster {
+                Some(cluster) => vec![cluster.root_fingerprint.clone()],
+                None => Vec::new(),
+            };
         }
         let progress = Progress::of(&view, &issuers);
-        if !ca.quiet && shown.as_ref() != Some(&progress) {
+        if !ca.quiet && printed_progress.as_ref() != Some(&progress) {
             session.output.progress(&progress.text());
-            shown = Some(progress.clone());
+            printed_progress = Some(progress.clone());
         }
-        let is_over = is_shown || view.cluster.as_ref().is_some_and(|cluster| cluster.retiring.is_empty());
+        let is_over = is_root_known || view.cluster.as_ref().is_some_and(|cluster| cluster.retiring.is_empty());
         if progress.waiting.is_empty() && is_over {
             session.output.end_progress();
             return Ok(progress);
@@ -193,28 +208,33 @@ async fn follow(ca: &SwarmCa, response: &v1::RotateRootResponse, session: &mut S
     }
 }
 
-/// Names the nodes that are left, and prints the new root.
-fn finish(
+/// Prints notes about the nodes and operators that still have a certificate from the old root.
+fn note_old_certificates(progress: &Progress, session: &Session) {
+    if !progress.down.is_empty() {
+        session.output.note(&format!(
+            "{} down and will get new certificates after reconnecting: {}",
+            if progress.down.len() == 1 { "one node is" } else { "some nodes are" },
+            progress.down.join(", ")
+        ));
+    }
+    if progress.operators > 0 {
+        session.output.note(&format!(
+            "operators with a certificate from the old root: {}; the old root stays trusted until these \
+             certificates expire or the operators are removed",
+            progress.operators
+        ));
+    }
+}
+
+/// Prints the result of a rotation with the new root. `progress` is `None` if the command did not wait.
+fn print_result(
     ca: &SwarmCa,
     response: &v1::RotateRootResponse,
     progress: Option<&Progress>,
     session: &mut Session,
 ) -> Result<(), Report> {
     if let Some(progress) = progress {
-        if !progress.down.is_empty() {
-            session.output.note(&format!(
-                "{} down and will get new certificates after reconnecting: {}",
-                if progress.down.len() == 1 { "one node is" } else { "some nodes are" },
-                progress.down.join(", ")
-            ));
-        }
-        if progress.operators > 0 {
-            session.output.note(&format!(
-                "operators with a certificate from the old root: {}; the old root stays trusted until these \
-                 certificates expire or the operators are removed",
-                progress.operators
-            ));
-        }
+        note_old_certificates(progress, session);
     }
     if session.output.is_json() {
         return session.output.json(&json!({
@@ -270,11 +290,11 @@ mod tests {
     #[test]
     fn options_of_a_rotation_require_rotate() {
         let ca = |rotate, cert_expiry| SwarmCa { rotate, cert_expiry, ..SwarmCa::default() };
-        let life = Some(std::time::Duration::from_secs(3600));
+        let lifetime = Some(std::time::Duration::from_secs(3600));
         assert_eq!(
-            check(&ca(false, life), false).unwrap_err().message,
+            check_options(&ca(false, lifetime), false).unwrap_err().message,
             "`--cert-expiry` flag requires the `--rotate` flag to update the CA"
         );
-        assert!(check(&ca(true, life), false).is_ok() && check(&ca(false, None), false).is_ok());
+        assert!(check_options(&ca(true, lifetime), false).is_ok() && check_options(&ca(false, None), false).is_ok());
     }
 }

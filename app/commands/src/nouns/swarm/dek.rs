@@ -1,6 +1,6 @@
 //! `wardroom swarm dek`: rotates the DEKs of all managers, or lists them with the log and snapshots that each one
-//! encrypts. The facts come from the managers themselves. For managers that do not answer, they come from the cluster's
-//! last record.
+//! encrypts. Each manager reports its own keys. For an unreachable manager, the list shows the keys that the cluster
+//! last recorded.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -46,8 +46,8 @@ async fn show(session: &mut Session) -> Result<(), Report> {
         return session.output.json(&deks.json());
     }
     session.output.table(&deks.table(time::now_ms()))?;
-    for pending in deks.pending() {
-        session.output.note(&pending);
+    for note in deks.unfinished_rotation_notes() {
+        session.output.note(&note);
     }
     Ok(())
 }
@@ -59,13 +59,15 @@ async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     if !session.approve_request(Ask::OnTerminal, &mut request, plan).await? {
         return Ok(());
     }
+
     let response = session.call(request).await?;
     let mut document = json!({ "order": response.order, "index": response.index });
     session.output.accepted(response.index, Change::DiskKeys { order: response.order });
     if !session.waits(dek.detach) {
-        let given = format!("DEK rotation {} has started and continues in the background.", response.order);
-        return session.output.line_or_json(&given, &document);
+        let message = format!("DEK rotation {} has started and continues in the background.", response.order);
+        return session.output.line_or_json(&message, &document);
     }
+
     let target = KeyTarget { index: response.index, order: response.order, ..KeyTarget::default() };
     let parts = follow::keys::wait(target, false, session).await;
     if session.output.is_json() {
@@ -85,71 +87,83 @@ async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
 const HEADINGS: &[&str] =
     &["MANAGER", "DEK", "CHECK", "AGE", "RECORDS", "LOG", "SNAPSHOTS", "ORDER", "UNLOCK KEY", "STATE"];
 
-/// The answers of the managers, and the cluster's record.
+/// The data that `swarm dek` prints: the managers' own status reports, and the cluster's record of their keys.
 pub struct Deks<'a> {
     pub status: &'a v1::StatusResponse,
     pub cluster: &'a v1::Cluster,
     pub view: &'a ClusterView,
 }
 
-/// Where the facts about a manager come from.
+/// Where the information about a manager's keys comes from.
 enum Source<'a> {
+    /// The manager has reported it just now.
     Manager(&'a v1::KeyStatus),
+    /// The manager is unreachable, so this is the cluster's last record.
     Cluster(&'a v1::ManagerKeys),
-    Nobody,
+    /// The manager is unreachable, and the cluster has no record.
+    Unknown,
 }
 
 impl Deks<'_> {
-    /// One line for each manager, and one for each further DEK that is still or will soon be in use.
+    /// Builds a table with one row for each manager, and one more for each old or upcoming DEK of that manager.
     pub fn table(&self, now_ms: i64) -> Table {
         let mut table = Table::new(HEADINGS);
         for node in self.managers() {
             match self.source(node) {
-                Source::Manager(keys) => self.rows(node, keys, now_ms, &mut table),
+                Source::Manager(keys) => self.add_manager_rows(node, keys, now_ms, &mut table),
                 Source::Cluster(keys) => table.row([
                     node.hostname.as_str(),
                     &keys.dek_epoch.to_string(),
                     &keys.dek_check,
-                    &age(keys.dek_created_at_ms, now_ms),
+                    &age_text(keys.dek_created_at_ms, now_ms),
                     "",
                     "",
                     "",
-                    &self.order(keys.order),
-                    &self.unlock_key(keys.locks, keys.unlock_key_epoch),
-                    &self.lost(node),
+                    &self.order_text(keys.order),
+                    &self.unlock_key_text(keys.locks, keys.unlock_key_epoch),
+                    &self.unreachable_text(node),
                 ]),
-                Source::Nobody => table.row([&node.hostname, "", "", "", "", "", "", "", "", &self.lost(node)]),
+                Source::Unknown => {
+                    table.row([&node.hostname, "", "", "", "", "", "", "", "", &self.unreachable_text(node)]);
+                }
             }
         }
         table
     }
 
-    fn rows(&self, node: &v1::Node, keys: &v1::KeyStatus, now_ms: i64, table: &mut Table) {
-        let in_force = use_of(keys, keys.dek_epoch);
+    fn add_manager_rows(&self, node: &v1::Node, keys: &v1::KeyStatus, now_ms: i64, table: &mut Table) {
+        let current_usage = dek_usage(keys, keys.dek_epoch);
         table.row([
             node.hostname.as_str(),
             &keys.dek_epoch.to_string(),
             &keys.dek_check,
-            &age(keys.dek_created_at_ms, now_ms),
+            &age_text(keys.dek_created_at_ms, now_ms),
             &keys.dek_records.to_string(),
-            &log(&in_force),
-            &snapshots(&in_force),
-            &self.order(keys.dek_order),
-            &self.unlock_key(keys.autolock, keys.kek_epoch),
-            &self.state(keys),
+            &log_text(&current_usage),
+            &snapshots_text(&current_usage),
+            &self.order_text(keys.dek_order),
+            &self.unlock_key_text(keys.autolock, keys.kek_epoch),
+            &self.state_text(keys),
         ]);
-        for (used, word) in others(keys) {
-            let epoch = used.epoch.to_string();
-            let records = used.records.to_string();
-            table.row(["", &epoch, "", "", &records, &log(&used), &snapshots(&used), "", "", word]);
+        for usage in other_deks(keys) {
+            let epoch = usage.epoch.to_string();
+            let records = usage.records.to_string();
+            let state = if usage.epoch == keys.pending_dek_epoch { "new" } else { "old" };
+            table.row(["", &epoch, "", "", &records, &log_text(&usage), &snapshots_text(&usage), "", "", state]);
         }
     }
 
     /// Describes the unfinished DEK rotations, each in a sentence.
-    pub fn pending(&self) -> Vec<String> {
-        let keys = self.cluster.keys.as_ref();
-        let orders = keys.map_or(&[][..], |keys| &keys.orders);
-        orders.iter().filter_map(|order| swarm::pending(order, self.view)).collect()
+    pub fn unfinished_rotation_notes(&self) -> Vec<String> {
+        self.dek_orders().iter().filter_map(|order| swarm::describe_unfinished_rotation(order, self.view)).collect()
+    }
+
+    /// Returns the DEK rotations that the cluster has recorded, oldest first.
+    fn dek_orders(&self) -> &[v1::DekOrder] {
+        match &self.cluster.keys {
+            Some(keys) => &keys.orders,
+            None => &[],
+        }
     }
 
     pub fn json(&self) -> Value {
@@ -172,7 +186,8 @@ impl Deks<'_> {
     fn manager_json(&self, node: &v1::Node) -> Value {
         match self.source(node) {
             Source::Manager(keys) => object!(keys =>
-                node_id: node.id, hostname: node.hostname, owes: self.owes(node), state: self.state(keys),
+                node_id: node.id, hostname: node.hostname, owes: self.unfinished_rotations(node),
+                state: self.state_text(keys),
                 unlock_key_epoch: keys.kek_epoch,
                 locks: keys.autolock,
                 dek_epoch, dek_check,
@@ -184,38 +199,39 @@ impl Deks<'_> {
                 uses: keys.uses.iter().map(use_json).collect::<Value>(),
             ),
             Source::Cluster(keys) => object!(keys =>
-                node_id: node.id, hostname: node.hostname, owes: self.owes(node), state: self.lost(node),
+                node_id: node.id, hostname: node.hostname, owes: self.unfinished_rotations(node),
+                state: self.unreachable_text(node),
                 unlock_key_epoch, locks, dek_epoch, dek_check,
                 dek_created: time::rfc3339(keys.dek_created_at_ms),
                 order,
                 as_of: time::rfc3339(keys.at_ms),
             ),
-            Source::Nobody => object!(node =>
-                node_id: node.id, hostname, owes: self.owes(node), state: self.lost(node),
+            Source::Unknown => object!(node =>
+                node_id: node.id, hostname, owes: self.unfinished_rotations(node),
+                state: self.unreachable_text(node),
             ),
         }
     }
 
     /// The numbers of the DEK rotations that this manager has not finished.
-    fn owes(&self, node: &v1::Node) -> Vec<u64> {
-        let keys = self.cluster.keys.as_ref();
-        let orders = keys.map_or(&[][..], |keys| &keys.orders);
-        let pending = orders.iter().filter(|order| order.owing.contains(&node.id));
-        pending.map(|order| order.number).collect()
+    fn unfinished_rotations(&self, node: &v1::Node) -> Vec<u64> {
+        let unfinished = self.dek_orders().iter().filter(|order| order.owing.contains(&node.id));
+        unfinished.map(|order| order.number).collect()
+    }
+
+    fn completion_json(&self, done: &v1::DekOrderDone) -> Value {
+        let hostname = self.view.hostname(&done.node_id);
+        json!({ "node_id": done.node_id, "hostname": hostname, "at": time::rfc3339(done.at_ms) })
     }
 
     fn order_json(&self, order: &v1::DekOrder) -> Value {
-        let done = |done: &v1::DekOrderDone| {
-            let hostname = self.view.hostname(&done.node_id);
-            json!({ "node_id": done.node_id, "hostname": hostname, "at": time::rfc3339(done.at_ms) })
-        };
         json!({
             "number": order.number,
             "reason": enum_names::dek_reason(order),
             "at": time::rfc3339(order.at_ms),
             "by": order.by,
             "index": order.index,
-            "done": order.done.iter().map(done).collect::<Value>(),
+            "done": order.done.iter().map(|done| self.completion_json(done)).collect::<Value>(),
             "owing": order.owing.iter().map(|id| self.view.hostname(id)).collect::<Value>(),
         })
     }
@@ -228,38 +244,49 @@ impl Deks<'_> {
     }
 
     fn source(&self, node: &v1::Node) -> Source<'_> {
-        let answers = self.status.managers.iter().find(|manager| manager.node_id == node.id);
-        if let Some(keys) = answers.and_then(|manager| manager.keys.as_ref()) {
+        if let Some(manager) = self.status.managers.iter().find(|manager| manager.node_id == node.id)
+            && let Some(keys) = &manager.keys
+        {
             return Source::Manager(keys);
         }
-        let known = self.cluster.keys.as_ref().map_or(&[][..], |keys| &keys.managers);
-        known.iter().find(|keys| keys.node_id == node.id).map_or(Source::Nobody, Source::Cluster)
+        if let Some(cluster_keys) = &self.cluster.keys
+            && let Some(keys) = cluster_keys.managers.iter().find(|keys| keys.node_id == node.id)
+        {
+            return Source::Cluster(keys);
+        }
+        Source::Unknown
     }
 
+    /// Returns the number of the newest DEK rotation, or 0 if there has been none.
     fn newest_order(&self) -> u64 {
-        let keys = self.cluster.keys.as_ref();
-        keys.and_then(|keys| keys.orders.last()).map_or(0, |order| order.number)
+        self.dek_orders().last().map_or(0, |order| order.number)
     }
 
-    /// The last DEK rotation that the manager has finished: `3`, or `2 of 3` if there is a newer one.
-    fn order(&self, fulfilled: u64) -> String {
-        match (fulfilled, self.newest_order()) {
-            (0, 0) => "-".to_owned(),
-            (fulfilled, newest) if fulfilled < newest => format!("{fulfilled} of {newest}"),
-            (fulfilled, _) => fulfilled.to_string(),
+    /// Formats the number of the last DEK rotation that a manager has finished: `3`, or `2 of 3` if it is behind.
+    fn order_text(&self, finished: u64) -> String {
+        let newest = self.newest_order();
+        if finished < newest {
+            format!("{finished} of {newest}")
+        } else if finished == 0 {
+            "-".to_owned()
+        } else {
+            finished.to_string()
         }
     }
 
-    fn unlock_key(&self, locks: bool, epoch: u32) -> String {
-        let in_force = self.cluster.keys.as_ref().map_or(0, |keys| keys.unlock_key_epoch);
-        match (locks, epoch < in_force) {
-            (false, _) => "none".to_owned(),
-            (true, true) => format!("epoch {epoch} (old)"),
-            (true, false) => format!("epoch {epoch}"),
+    /// Describes the unlock key that a manager needs. `locks` is false if the manager starts without a key.
+    fn unlock_key_text(&self, locks: bool, epoch: u32) -> String {
+        let current_epoch = self.cluster.keys.as_ref().map_or(0, |keys| keys.unlock_key_epoch);
+        if !locks {
+            "none".to_owned()
+        } else if epoch < current_epoch {
+            format!("epoch {epoch} (old)")
+        } else {
+            format!("epoch {epoch}")
         }
     }
 
-    fn state(&self, keys: &v1::KeyStatus) -> String {
+    fn state_text(&self, keys: &v1::KeyStatus) -> String {
         if !keys.trouble.is_empty() {
             return format!("stuck: {}", keys.trouble);
         }
@@ -269,45 +296,47 @@ impl Deks<'_> {
         if keys.dek_order < self.newest_order() { "pending" } else { "ok" }.to_owned()
     }
 
-    fn lost(&self, node: &v1::Node) -> String {
-        let lost = self.status.lost.iter().find(|lost| lost.node_id == node.id);
-        lost.map_or("unreachable".to_owned(), |lost| format!("unreachable: {}", lost.reason))
+    fn unreachable_text(&self, node: &v1::Node) -> String {
+        match self.status.lost.iter().find(|manager| manager.node_id == node.id) {
+            Some(manager) => format!("unreachable: {}", manager.reason),
+            None => "unreachable".to_owned(),
+        }
     }
 }
 
-fn age(created_at_ms: i64, now_ms: i64) -> String {
+fn age_text(created_at_ms: i64, now_ms: i64) -> String {
     match created_at_ms {
         0 => String::new(),
         at_ms => time::duration(now_ms.saturating_sub(at_ms)).to_lowercase(),
     }
 }
 
-fn use_of(keys: &v1::KeyStatus, epoch: u32) -> v1::DekUse {
-    let found = keys.uses.iter().find(|used| used.epoch == epoch);
-    found.copied().unwrap_or_default()
+/// Returns how much data the DEK of this epoch encrypts.
+fn dek_usage(keys: &v1::KeyStatus, epoch: u32) -> v1::DekUse {
+    keys.uses.iter().find(|usage| usage.epoch == epoch).copied().unwrap_or_default()
 }
 
-/// The epochs other than the current one, newest first, and whether each is new or old.
-fn others(keys: &v1::KeyStatus) -> Vec<(v1::DekUse, &'static str)> {
-    let mut others: Vec<v1::DekUse> = keys.uses.iter().copied().filter(|used| used.epoch != keys.dek_epoch).collect();
+/// Returns the usage of each DEK except the current one, newest first. This includes a new DEK that is not used yet.
+fn other_deks(keys: &v1::KeyStatus) -> Vec<v1::DekUse> {
+    let mut others: Vec<v1::DekUse> = keys.uses.iter().copied().filter(|usage| usage.epoch != keys.dek_epoch).collect();
     let pending = keys.pending_dek_epoch;
-    if pending != 0 && pending != keys.dek_epoch && !others.iter().any(|used| used.epoch == pending) {
+    let has_new_dek = pending != 0 && pending != keys.dek_epoch;
+    if has_new_dek && !others.iter().any(|usage| usage.epoch == pending) {
         others.push(v1::DekUse { epoch: pending, ..v1::DekUse::default() });
     }
-    others.sort_by_key(|used| std::cmp::Reverse(used.epoch));
-    let word = |used: &v1::DekUse| if used.epoch == pending { "new" } else { "old" };
-    others.into_iter().map(|used| (used, word(&used))).collect()
+    others.sort_by_key(|usage| std::cmp::Reverse(usage.epoch));
+    others
 }
 
-fn log(used: &v1::DekUse) -> String {
-    let segments = enum_names::count(used.segments as usize, "segment");
-    format!("{segments}, {}", size(used.log_bytes))
+fn log_text(usage: &v1::DekUse) -> String {
+    let segments = enum_names::count(usage.segments as usize, "segment");
+    format!("{segments}, {}", size(usage.log_bytes))
 }
 
-fn snapshots(used: &v1::DekUse) -> String {
-    match used.snapshots {
+fn snapshots_text(usage: &v1::DekUse) -> String {
+    match usage.snapshots {
         0 => "-".to_owned(),
-        number => format!("{number}, {}", size(used.snapshot_bytes)),
+        number => format!("{number}, {}", size(usage.snapshot_bytes)),
     }
 }
 

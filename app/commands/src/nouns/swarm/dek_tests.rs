@@ -110,7 +110,10 @@ fn every_dek_that_still_encrypts_data_has_a_line() {
     for (heading, cell) in [("LOG", "0 segments"), ("ORDER", "2 of 3"), ("STATE", "new"), ("STATE", "unreachable")] {
         assert_eq!(column(cell), column(heading), "{cell}");
     }
-    assert_eq!(deks.pending(), ["DEK rotation 3 (db v1 shredded) is not finished on host-m2, host-m3"]);
+    assert_eq!(
+        deks.unfinished_rotation_notes(),
+        ["DEK rotation 3 (db v1 shredded) is not finished on host-m2, host-m3"]
+    );
 }
 
 #[test]
@@ -133,7 +136,7 @@ fn a_cluster_without_dek_rotations_has_none_unfinished() {
     let nodes = nodes();
     let cluster = v1::Cluster::default();
     let deks = Deks { status: &status, cluster: &cluster, view: &nodes };
-    assert_eq!((deks.order(0), deks.order(2)), ("-".to_owned(), "2".to_owned()));
-    assert!(deks.pending().is_empty());
+    assert_eq!((deks.order_text(0), deks.order_text(2)), ("-".to_owned(), "2".to_owned()));
+    assert!(deks.unfinished_rotation_notes().is_empty());
     assert!(deks.table(0).render().contains("host-m1"));
 }

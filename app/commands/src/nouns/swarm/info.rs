@@ -12,45 +12,43 @@ use crate::nouns::swarm;
 use crate::session::Session;
 use crate::time;
 
-/// The state of the lock, which the daemon's answer does not contain.
+/// Whether this machine's manager is locked. The daemon's `InfoResponse` lacks these details.
 enum Lock {
     Unknown,
-    /// The manager is locked.
     Locked(v1::LockStatus),
-    /// The manager is unlocked.
     Unlocked(Box<v1::Cluster>),
 }
 
 pub async fn run(session: &mut Session) -> Result<(), Report> {
     let info = session.call_daemon(v1::InfoRequest {}).await?;
-    let lock = lock(&info, session).await;
+    let lock = read_lock(&info, session).await;
     if session.output.is_json() {
         return session.output.json(&document(&info, &lock));
     }
-    let page = page(&info, &lock, time::now_ms());
+    let page = render_page(&info, &lock, time::now_ms());
     session.output.text(&page)
 }
 
-/// Errors are ignored, because the daemon's answer contains the more important facts.
-async fn lock(info: &v1::InfoResponse, session: &mut Session) -> Lock {
+/// Reads the lock state. An error results in `Lock::Unknown`, so that the command can still print the daemon's info.
+async fn read_lock(info: &v1::InfoResponse, session: &mut Session) -> Lock {
     session.stale = true;
-    let known = match (info.state(), info.role()) {
-        (LocalState::Locked, _) => unlock::facts(session).await.map(Lock::Locked),
+    let lock = match (info.state(), info.role()) {
+        (LocalState::Locked, _) => unlock::lock_status(session).await.map(Lock::Locked),
         (LocalState::Active, Role::Manager) => session.cluster().await.map(|cluster| Lock::Unlocked(Box::new(cluster))),
         _ => Ok(Lock::Unknown),
     };
-    known.unwrap_or(Lock::Unknown)
+    lock.unwrap_or(Lock::Unknown)
 }
 
-/// The JSON, with the names that `docker info` uses below `Swarm`.
+/// Builds the JSON output, with the field names that `docker info` uses under `Swarm`.
 fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
-    let control = info.state() == LocalState::Active && info.role() == Role::Manager;
+    let is_control_available = info.state() == LocalState::Active && info.role() == Role::Manager;
     let mut document = json!({
         "LocalNodeState": info.state().word(),
         "Error": info.error,
         "NodeID": info.node_id,
         "NodeAddr": info.address,
-        "ControlAvailable": control,
+        "ControlAvailable": is_control_available,
         "RemoteManagers": info.managers.iter().map(|address| json!({ "Addr": address })).collect::<Value>(),
         "Cluster": { "ID": info.cluster_id },
         "Hostname": info.hostname,
@@ -63,7 +61,7 @@ fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
     });
     match lock {
         Lock::Unknown => {}
-        Lock::Locked(facts) => document["Lock"] = unlock::facts_json(facts),
+        Lock::Locked(status) => document["Lock"] = unlock::lock_status_json(status),
         Lock::Unlocked(cluster) => {
             document["Cluster"]["Spec"] = json!({ "EncryptionConfig": { "AutoLockManagers": cluster.autolock } });
         }
@@ -71,9 +69,9 @@ fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
     document
 }
 
-fn page(info: &v1::InfoResponse, lock: &Lock, now_ms: i64) -> String {
+fn render_page(info: &v1::InfoResponse, lock: &Lock, now_ms: i64) -> String {
     let role = if info.role() == Role::Unspecified { "" } else { info.role().word() };
-    let waits = if let Lock::Locked(facts) = lock { unlock::waits(facts) } else { String::new() };
+    let waits = if let Lock::Locked(status) = lock { unlock::describe_waiting(status) } else { String::new() };
     let autolock = match lock {
         Lock::Unknown => String::new(),
         Lock::Locked(_) => "on".to_owned(),
@@ -118,7 +116,7 @@ mod tests {
             ..v1::InfoResponse::default()
         };
         assert_eq!(
-            page(&info, &Lock::Unknown, 0),
+            render_page(&info, &Lock::Unknown, 0),
             "Swarm:       inactive\nHostname:    m1\nVersion:     0.1.0\nProcess:     7\n"
         );
         assert_eq!(document(&info, &Lock::Unknown)["LocalNodeState"], "inactive");
@@ -142,7 +140,7 @@ mod tests {
             ..v1::LockStatus::default()
         });
         assert_eq!(
-            page(&info, &waits, 0),
+            render_page(&info, &waits, 0),
             "Swarm:       locked\nLock:        m1 waits for the unlock key of epoch 2\nAutolock:    on\n\
              Role:        manager\nProcess:     0\n"
         );
@@ -164,8 +162,8 @@ mod tests {
                 ..v1::Cluster::default()
             }))
         };
-        assert!(page(&info, &open(true), 0).contains("Autolock:    on, unlock key epoch 3\n"));
-        assert!(page(&info, &open(false), 0).contains("Autolock:    off\n"));
+        assert!(render_page(&info, &open(true), 0).contains("Autolock:    on, unlock key epoch 3\n"));
+        assert!(render_page(&info, &open(false), 0).contains("Autolock:    off\n"));
         let spec = &document(&info, &open(true))["Cluster"]["Spec"];
         assert_eq!(spec["EncryptionConfig"]["AutoLockManagers"], true);
     }

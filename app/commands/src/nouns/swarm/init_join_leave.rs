@@ -69,7 +69,7 @@ pub struct SwarmJoin {
     pub remotes: Vec<String>,
 }
 
-/// Longer than every join token.
+/// The maximum size of a token file, which is far more than any join token needs.
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
 
 pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report> {
@@ -87,7 +87,7 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
     };
     let answer = enter_cluster(message, &init.addresses, session).await?;
     if session.output.is_json() {
-        let token = answer.worker_token.as_ref().map(swarm::text_of).transpose()?;
+        let token = answer.worker_token.as_ref().map(swarm::key_text).transpose()?;
         let document = json!({ "node_id": answer.node_id, "address": answer.address, "worker_token": token });
         if init.autolock {
             session.output.note(unlock_key::UNLOCK_KEY_NOTE);
@@ -102,21 +102,21 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
     Ok(())
 }
 
-/// Makes the call that gives this machine its node.
-async fn enter_cluster<M: Method>(message: M, given: &Addresses, session: &Session) -> Result<M::Answer, Report> {
-    // A node that rejoins or recovers its cluster has its port already.
+/// Sends the init or join request to the daemon, and prints a note if the new node could not use the default port.
+async fn enter_cluster<M: Method>(message: M, addresses: &Addresses, session: &Session) -> Result<M::Answer, Report> {
+    // A node that rejoins or recovers its cluster already has a port, so it needs no note.
     let is_new = listen_port(session).await.is_none();
     let answer = session.call_daemon(message).await?;
     if is_new {
-        note_chosen_port(given, session).await;
+        note_chosen_port(addresses, session).await;
     }
     Ok(answer)
 }
 
-/// Reports the port of a new node, if the daemon has had to choose it.
-pub async fn note_chosen_port(given: &Addresses, session: &Session) {
+/// Prints the port of a new node if the daemon had to choose it because the default port was in use.
+pub async fn note_chosen_port(addresses: &Addresses, session: &Session) {
     let Some(port) = listen_port(session).await else { return };
-    let is_given = given.listen_addr.as_ref().is_some_and(|address| address.ends_with(&format!(":{port}")));
+    let is_given = addresses.listen_addr.as_ref().is_some_and(|address| address.ends_with(&format!(":{port}")));
     if port != PORT && !is_given {
         session.output.note(&format!("port {PORT} is in use, so this node uses port {port}"));
     }
@@ -124,25 +124,26 @@ pub async fn note_chosen_port(given: &Addresses, session: &Session) {
 
 async fn listen_port(session: &Session) -> Option<u16> {
     let info = session.call(v1::InfoRequest {}).await.ok()?;
-    info.listen.parse().ok().map(|listen: SocketAddr| listen.port())
+    let address: SocketAddr = info.listen.parse().ok()?;
+    Some(address.port())
 }
 
 /// Prints the cluster's first unlock key, and activates it.
 async fn show_unlock_key(key: Option<&v1::Confidential>, session: &mut Session) -> Result<(), Report> {
-    let Some(key) = key else { return unlock_key::show_new(session).await.map(drop) };
-    let printed = session.output.text(&unlock_key::unlock_text(swarm::text_of(key)?));
-    printed.map_err(unlock_key::unseen)?;
-    if let Some(epoch) = swarm::unseen_key(&session.cluster().await?) {
+    let Some(key) = key else { return unlock_key::show_and_activate_new_key(session).await.map(drop) };
+    let printed = session.output.text(&unlock_key::unlock_text(swarm::key_text(key)?));
+    printed.map_err(unlock_key::key_not_shown_error)?;
+    if let Some(epoch) = swarm::inactive_key_epoch(&session.cluster().await?) {
         unlock_key::activate(epoch, session).await?;
     }
     Ok(())
 }
 
-/// Docker's text after `swarm init`.
+/// Builds the same text that Docker prints after `swarm init`.
 fn init_message(answer: &v1::InitResponse) -> Result<String, Report> {
     let mut text = format!("Swarm initialized: current node ({}) is now a manager.\n\n", sanitize(&answer.node_id));
     if let Some(worker_token) = &answer.worker_token {
-        text += &join_token::instruction("wardroom", "worker", swarm::text_of(worker_token)?, &answer.address);
+        text += &join_token::instruction("wardroom", "worker", swarm::key_text(worker_token)?, &answer.address);
     }
     text += "To add a manager to this swarm, run 'wardroom swarm join-token manager' and follow the instructions.\n";
     Ok(text)
@@ -150,11 +151,11 @@ fn init_message(answer: &v1::InitResponse) -> Result<String, Report> {
 
 pub async fn join(join: &SwarmJoin, session: &mut Session) -> Result<(), Report> {
     let message = v1::JoinRequest {
-        remotes: remotes(&join.remotes)?,
+        remotes: parse_remotes(&join.remotes)?,
         listen: join.addresses.listen_addr.clone().unwrap_or_default(),
         advertise: join.addresses.advertise_addr.clone().unwrap_or_default(),
         availability: join.availability.into(),
-        token: Some(join_token(join.token.as_deref(), join.token_file.as_deref())?),
+        token: Some(read_join_token(join.token.as_deref(), join.token_file.as_deref())?),
     };
     let answer = enter_cluster(message, &join.addresses, session).await;
     let answer = answer.map_err(|report| explain_default_port(report, &join.remotes))?;
@@ -163,20 +164,28 @@ pub async fn join(join: &SwarmJoin, session: &mut Session) -> Result<(), Report>
     session.output.line_or_json(&format!("This node joined a swarm as a {role}."), &document)
 }
 
-fn remotes(texts: &[String]) -> Result<Vec<String>, Report> {
-    let read = |text: &String| {
-        manager_address(text).ok_or_else(|| {
-            Report::usage(format!("`{}` is not a valid manager address", sanitize(text)))
-                .hint("use HOST:PORT, as shown by `wardroom swarm join-token`")
-        })
-    };
-    texts.iter().map(read).collect()
+/// Parses the addresses of managers, and adds the default port to those that have none.
+fn parse_remotes(texts: &[String]) -> Result<Vec<String>, Report> {
+    let mut addresses = Vec::new();
+    for text in texts {
+        let Some(address) = manager_address(text) else {
+            return Err(Report::usage(format!("`{}` is not a valid manager address", sanitize(text)))
+                .hint("use HOST:PORT, as shown by `wardroom swarm join-token`"));
+        };
+        addresses.push(address);
+    }
+    Ok(addresses)
 }
 
-/// A manager takes another port if the default is in use, so repeating the command would not help.
-fn explain_default_port(report: Report, given: &[String]) -> Report {
-    let mut completed = given.iter().filter_map(|text| manager_address(text).filter(|address| address != text));
-    if !completed.any(|address| report.message.contains(&address)) {
+/// Adds a hint to an error about an address that was given without a port. A manager uses another port if the default
+/// is taken, so the default may be the wrong one.
+fn explain_default_port(report: Report, remotes: &[String]) -> Report {
+    let failed_at_default_port = remotes.iter().any(|remote| {
+        let Some(address) = manager_address(remote) else { return false };
+        let port_was_added = address != *remote;
+        port_was_added && report.message.contains(&address)
+    });
+    if !failed_at_default_port {
         return report;
     }
     report.hint(format!(
@@ -185,9 +194,9 @@ fn explain_default_port(report: Report, given: &[String]) -> Report {
 }
 
 /// Reads the token from the argument, a file, standard input or a prompt.
-fn join_token(argument: Option<&str>, file: Option<&Path>) -> Result<v1::Confidential, Report> {
+fn read_join_token(argument: Option<&str>, file: Option<&Path>) -> Result<v1::Confidential, Report> {
     if let Some(token) = argument {
-        return Ok(token_in(token.as_bytes()));
+        return Ok(extract_token(token.as_bytes()));
     }
     let bytes = match file {
         Some(file) => password_prompt::from_file(file, TOKEN_BYTES_MAX, &Input::Standard)?,
@@ -198,13 +207,17 @@ fn join_token(argument: Option<&str>, file: Option<&Path>) -> Result<v1::Confide
             &Input::Standard,
         )?,
     };
-    Ok(token_in(bytes.expose()))
+    Ok(extract_token(bytes.expose()))
 }
 
-/// The token in the pasted text. Without one, the whole text is sent, so that the daemon explains the error.
-fn token_in(text: &[u8]) -> v1::Confidential {
-    let found = extract_key::find(text, extract_key::JOIN_TOKEN).codes;
-    let token = found.first().map_or(text.trim_ascii(), |token| token.expose());
+/// Extracts the token from pasted text. If there is none, returns the whole text, so that the daemon can explain what
+/// is wrong with it.
+fn extract_token(text: &[u8]) -> v1::Confidential {
+    let tokens = extract_key::find(text, extract_key::JOIN_TOKEN).codes;
+    let token = match tokens.first() {
+        Some(token) => token.expose(),
+        None => text.trim_ascii(),
+    };
     v1::Confidential::new(token.to_vec())
 }
 
@@ -246,8 +259,8 @@ mod tests {
     #[test]
     fn remotes_without_a_port_get_the_default() {
         let texts = |list: &[&str]| list.iter().map(|&text| text.to_owned()).collect::<Vec<_>>();
-        assert_eq!(remotes(&texts(&["10.0.0.1", "b:1"])).unwrap(), ["10.0.0.1:2377", "b:1"]);
-        assert_eq!(remotes(&texts(&["a b"])).unwrap_err().exit, Exit::Usage);
+        assert_eq!(parse_remotes(&texts(&["10.0.0.1", "b:1"])).unwrap(), ["10.0.0.1:2377", "b:1"]);
+        assert_eq!(parse_remotes(&texts(&["a b"])).unwrap_err().exit, Exit::Usage);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use wardroom_report::{Report, sanitize};
 use wardroom_spec::duration;
 use wardroom_spec::enum_names;
 
-use super::text_of;
+use super::key_text;
 use crate::nouns::swarm::requests::{role, rotate_join_token_request};
 use crate::output::Ask;
 use crate::session::{Calls, Session};
@@ -50,31 +50,32 @@ pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<()
         let message = v1::GetJoinTokenRequest { role: role.into() };
         session.call(message).await?
     };
-    let word = role.word();
-    let token = answer.token.as_ref().map_or(Ok(""), text_of)?;
-    let facts = answer.facts.unwrap_or_default();
+
+    let role_name = role.word();
+    let token = match &answer.token {
+        Some(token) => key_text(token)?,
+        None => "",
+    };
+    let info = answer.facts.unwrap_or_default();
     if arguments.quiet {
-        session.output.line(token)?;
-    } else if session.output.is_json() {
-        session.output.json(&document(word, token, &facts, &answer))?;
-    } else {
-        if arguments.rotate {
-            let rotated = format!("Successfully rotated {word} join token.\n\n");
-            session.output.text(&rotated)?;
-        }
-        let program = session.target.capabilities().cli_name;
-        session.output.text(&instruction(program, word, token, &answer.address))?;
+        return session.output.line(token);
     }
-    match limits(&facts, time::now_ms()) {
-        Some(limits) if !arguments.quiet && !session.output.is_json() => {
-            session.output.note(&format!("this token {limits}"));
-        }
-        _ => {}
+    if session.output.is_json() {
+        return session.output.json(&document(role_name, token, &info, &answer));
+    }
+
+    if arguments.rotate {
+        session.output.text(&format!("Successfully rotated {role_name} join token.\n\n"))?;
+    }
+    let program = session.target.capabilities().cli_name;
+    session.output.text(&instruction(program, role_name, token, &answer.address))?;
+    if let Some(limits) = describe_limits(&info, time::now_ms()) {
+        session.output.note(&format!("this token {limits}"));
     }
     Ok(())
 }
 
-/// Docker's text with the join command.
+/// Builds Docker's instructions for joining a machine, which contain the command to run.
 pub fn instruction(program: &str, role: &str, token: &str, address: &str) -> String {
     format!(
         "To add a {role} to this swarm, run the following command:\n\n    {program} swarm join --token {token} {}\n\n",
@@ -82,38 +83,37 @@ pub fn instruction(program: &str, role: &str, token: &str, address: &str) -> Str
     )
 }
 
-fn document(role: &str, token: &str, facts: &v1::JoinTokenInfo, answer: &v1::JoinTokenResponse) -> Value {
+fn document(role: &str, token: &str, info: &v1::JoinTokenInfo, answer: &v1::JoinTokenResponse) -> Value {
     json!({
         "role": role,
         "token": token,
         "address": answer.address,
-        "created": time::rfc3339(facts.created_at_ms),
-        "expires": time::rfc3339(facts.expires_at_ms),
-        "max_uses": facts.max_uses,
-        "uses": facts.uses,
+        "created": time::rfc3339(info.created_at_ms),
+        "expires": time::rfc3339(info.expires_at_ms),
+        "max_uses": info.max_uses,
+        "uses": info.uses,
         "index": answer.index,
     })
 }
 
-/// The limits of a token; `None` without any, as in Docker.
-fn limits(facts: &v1::JoinTokenInfo, now_ms: i64) -> Option<String> {
-    let until = (facts.expires_at_ms != 0).then(|| {
-        if facts.expires_at_ms <= now_ms {
-            "has expired".to_owned()
+/// Describes when a token expires and how many more nodes can use it. Returns `None` if the token has no limits.
+fn describe_limits(info: &v1::JoinTokenInfo, now_ms: i64) -> Option<String> {
+    let mut limits = Vec::new();
+    if info.expires_at_ms != 0 {
+        if info.expires_at_ms <= now_ms {
+            limits.push("has expired".to_owned());
         } else {
-            let left = time::duration(facts.expires_at_ms - now_ms).to_lowercase();
-            format!("expires in {left}")
+            let time_left = time::duration(info.expires_at_ms - now_ms).to_lowercase();
+            limits.push(format!("expires in {time_left}"));
         }
-    });
-    let uses = (facts.max_uses != 0).then(|| {
-        let left = facts.max_uses.saturating_sub(facts.uses);
-        match left {
-            0 => "has no uses left".to_owned(),
-            left => format!("is valid for {}", enum_names::count(left as usize, "more node")),
+    }
+    if info.max_uses != 0 {
+        match info.max_uses.saturating_sub(info.uses) {
+            0 => limits.push("has no uses left".to_owned()),
+            uses_left => limits.push(format!("is valid for {}", enum_names::count(uses_left as usize, "more node"))),
         }
-    });
-    let limits: Vec<String> = until.into_iter().chain(uses).collect();
-    (!limits.is_empty()).then(|| limits.join(" and "))
+    }
+    if limits.is_empty() { None } else { Some(limits.join(" and ")) }
 }
 
 #[cfg(test)]
@@ -124,15 +124,15 @@ mod tests {
 
     #[test]
     fn the_limits_of_a_token_are_described() {
-        let facts = |expires_at_ms, max_uses, uses| v1::JoinTokenInfo {
+        let info = |expires_at_ms, max_uses, uses| v1::JoinTokenInfo {
             expires_at_ms,
             max_uses,
             uses,
             ..v1::JoinTokenInfo::default()
         };
-        assert_eq!(limits(&facts(0, 0, 9), 5), None);
-        assert_eq!(limits(&facts(3_600_005, 0, 0), 5).unwrap(), "expires in about an hour");
-        assert_eq!(limits(&facts(4, 1, 1), 5).unwrap(), "has expired and has no uses left");
-        assert_eq!(limits(&facts(0, 3, 1), 5).unwrap(), "is valid for 2 more nodes");
+        assert_eq!(describe_limits(&info(0, 0, 9), 5), None);
+        assert_eq!(describe_limits(&info(3_600_005, 0, 0), 5).unwrap(), "expires in about an hour");
+        assert_eq!(describe_limits(&info(4, 1, 1), 5).unwrap(), "has expired and has no uses left");
+        assert_eq!(describe_limits(&info(0, 3, 1), 5).unwrap(), "is valid for 2 more nodes");
     }
 }

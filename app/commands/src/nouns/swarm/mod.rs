@@ -1,5 +1,5 @@
-//! Implements `wardroom swarm`: `step-down` here, the other commands in modules. Describes autolock, the unlock key and
-//! unfinished DEK rotations in words.
+//! `wardroom swarm`: dispatches its subcommands and implements `step-down`. Also has the helpers that describe
+//! autolock, the unlock key and unfinished DEK rotations.
 
 pub mod ca;
 pub mod dek;
@@ -77,31 +77,31 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Swarm, session: &mut Session) -> Result<(), Report> {
     match command {
-        Swarm::Init(it) => init_join_leave::init(it, session).await,
-        Swarm::Join(it) => init_join_leave::join(it, session).await,
-        Swarm::JoinToken(it) => join_token::run(it, session).await,
+        Swarm::Init(args) => init_join_leave::init(args, session).await,
+        Swarm::Join(args) => init_join_leave::join(args, session).await,
+        Swarm::JoinToken(args) => join_token::run(args, session).await,
         Swarm::Leave { force } => init_join_leave::leave(*force, session).await,
-        Swarm::Update(it) => update::run(it, session).await,
-        Swarm::Unlock(it) => unlock::run(it, session).await,
-        Swarm::UnlockKey(it) => unlock_key::run(it, session).await,
+        Swarm::Update(args) => update::run(args, session).await,
+        Swarm::Unlock(args) => unlock::run(args, session).await,
+        Swarm::UnlockKey(args) => unlock_key::run(args, session).await,
         Swarm::Lock => unlock::lock(session).await,
-        Swarm::Dek(it) => dek::run(it, session).await,
-        Swarm::Ca(it) => ca::run(it, session).await,
+        Swarm::Dek(args) => dek::run(args, session).await,
+        Swarm::Ca(args) => ca::run(args, session).await,
         Swarm::StepDown { to } => step_down(to.as_deref(), session).await,
         Swarm::Info => info::run(session).await,
     }
 }
 
-/// An unlock key, a share or a token as text. All of them are printable ASCII.
-pub fn text_of(key: &v1::Confidential) -> Result<&str, Report> {
-    let text = std::str::from_utf8(&key.bytes).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_graphic()));
-    text.ok_or_else(|| {
-        Report::failure("the manager returned an invalid key or token")
-            .hint("check that wardroom and the manager have the same version")
-    })
+/// Returns an unlock key, a share or a token as text. Fails unless it is printable ASCII, as all valid ones are.
+pub fn key_text(key: &v1::Confidential) -> Result<&str, Report> {
+    match std::str::from_utf8(&key.bytes) {
+        Ok(text) if text.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(text),
+        _ => Err(Report::failure("the manager returned an invalid key or token")
+            .hint("check that wardroom and the manager have the same version")),
+    }
 }
 
-/// Refuses `--plan` for a command that only shows something without `--rotate`.
+/// Refuses `--plan` without `--rotate`, because the command then changes nothing that could be planned.
 fn check_plan_has_rotate(rotates: bool, session: &Session) -> Result<(), Report> {
     if session.only_plans() && !rotates {
         return Err(Report::usage("`--plan` flag requires the `--rotate` flag")
@@ -110,32 +110,36 @@ fn check_plan_has_rotate(rotates: bool, session: &Session) -> Result<(), Report>
     Ok(())
 }
 
-/// `off`, or `on, unlock key epoch 2`.
+/// Describes the autolock setting, for example `off` or `on, unlock key epoch 2`.
+// RENAME: autolock_text
 pub fn autolock(cluster: &v1::Cluster) -> String {
+    if !cluster.autolock {
+        return "off".to_owned();
+    }
     match &cluster.keys {
-        Some(keys) if cluster.autolock => format!("on, unlock key epoch {}", keys.unlock_key_epoch),
-        _ if cluster.autolock => "on".to_owned(),
-        _ => "off".to_owned(),
+        Some(keys) => format!("on, unlock key epoch {}", keys.unlock_key_epoch),
+        None => "on".to_owned(),
     }
 }
 
-/// The epoch of a new unlock key that was never shown. No disk needs it yet.
-pub fn unseen_key(cluster: &v1::Cluster) -> Option<u32> {
-    let keys = cluster.keys.as_ref().filter(|_| cluster.autolock)?;
-    (keys.unlock_key_epoch > 1 && keys.unlock_key_kept_at_ms == 0).then_some(keys.unlock_key_epoch)
+/// Returns the epoch of a new unlock key that has not been shown and activated yet. No manager requires that key.
+pub fn inactive_key_epoch(cluster: &v1::Cluster) -> Option<u32> {
+    let keys = cluster.keys.as_ref()?;
+    let is_inactive = keys.unlock_key_epoch > 1 && keys.unlock_key_kept_at_ms == 0;
+    if cluster.autolock && is_inactive { Some(keys.unlock_key_epoch) } else { None }
 }
 
 /// Describes an unfinished DEK rotation; `None` if all managers have finished it.
-pub fn pending(order: &v1::DekOrder, view: &ClusterView) -> Option<String> {
+pub fn describe_unfinished_rotation(order: &v1::DekOrder, view: &ClusterView) -> Option<String> {
     if order.owing.is_empty() {
         return None;
     }
-    let who: Vec<&str> = order.owing.iter().map(|id| view.hostname(id)).collect();
+    let hostnames: Vec<&str> = order.owing.iter().map(|id| view.hostname(id)).collect();
     Some(format!(
         "DEK rotation {} ({}) is not finished on {}",
         order.number,
         enum_names::dek_reason(order),
-        who.join(", ")
+        hostnames.join(", ")
     ))
 }
 
@@ -185,10 +189,10 @@ mod lock_state_tests {
 
     #[test]
     fn a_key_that_was_never_shown_is_not_active() {
-        assert_eq!(unseen_key(&cluster(true, 2, 0)), Some(2));
-        assert_eq!(unseen_key(&cluster(true, 2, 5)), None);
-        assert_eq!(unseen_key(&cluster(false, 2, 0)), None);
-        assert_eq!(unseen_key(&v1::Cluster::default()), None);
+        assert_eq!(inactive_key_epoch(&cluster(true, 2, 0)), Some(2));
+        assert_eq!(inactive_key_epoch(&cluster(true, 2, 5)), None);
+        assert_eq!(inactive_key_epoch(&cluster(false, 2, 0)), None);
+        assert_eq!(inactive_key_epoch(&v1::Cluster::default()), None);
     }
 
     #[test]
@@ -196,9 +200,12 @@ mod lock_state_tests {
         let mut order = v1::DekOrder { number: 4, owing: vec!["b".into(), "x".into()], ..v1::DekOrder::default() };
         order.set_reason(v1::DekReason::Demand);
         let managers = nodes(&[("a", "m1"), ("b", "m2"), ("c", "m3")]);
-        assert_eq!(pending(&order, &managers).unwrap(), "DEK rotation 4 (on demand) is not finished on m2, x");
+        assert_eq!(
+            describe_unfinished_rotation(&order, &managers).unwrap(),
+            "DEK rotation 4 (on demand) is not finished on m2, x"
+        );
         order.owing.clear();
-        assert_eq!(pending(&order, &managers), None);
+        assert_eq!(describe_unfinished_rotation(&order, &managers), None);
     }
 
     #[test]

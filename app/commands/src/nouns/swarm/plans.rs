@@ -1,4 +1,4 @@
-//! Plans the changes of managers and tokens that the leader does not plan.
+//! Builds the plans for `swarm step-down`, `join-token --rotate`, `lock` and `leave`, which the leader does not plan.
 
 use wardroom_api::v1::{self, Kind, PlanAction, Role};
 use wardroom_api::{CallError, ClusterView, Word};
@@ -11,7 +11,8 @@ use crate::nouns::status::{may_be_old, with_managers};
 use crate::output::Plan;
 use crate::session::{Calls, Session};
 
-/// The objects of these kinds with the state of every manager, also without a quorum, and the id of the connected one.
+/// Reads a view with the objects of these kinds and the status of every manager. This also works without a quorum.
+/// Returns the view and the id of the connected manager.
 pub async fn managers_view(kinds: &[Kind], session: &Session) -> Result<(ClusterView, String), Report> {
     let status = session.status().await?;
     let mut snapshot = v1::Snapshot::default();
@@ -36,86 +37,97 @@ pub async fn step_down(to: Option<&str>, session: &Session) -> Result<Plan, Repo
     };
     let mut candidates = managers(&view);
     candidates.retain(|manager| manager.answers() && !manager.learns && !manager.leads());
-    match &next {
-        _ if candidates.is_empty() => plan.refuse("no other manager is responding"),
-        Some(next) if next.id == leader.node_id => plan.refuse(format!("{name} is already the leader")),
-        Some(next) if candidates.iter().all(|manager| manager.node.id != next.id) => {
+    if candidates.is_empty() {
+        plan.refuse("no other manager is responding");
+    } else if let Some(next) = &next {
+        if next.id == leader.node_id {
+            plan.refuse(format!("{name} is already the leader"));
+        } else if candidates.iter().all(|manager| manager.node.id != next.id) {
             plan.refuse(format!("{} is not responding: choose another manager", next.hostname));
         }
-        _ => {}
     }
-    let took = match leader.elections.last() {
+
+    let last_duration = match leader.elections.last() {
         Some(last) if last.gap_ms > 0 => format!("; the last leader change took {}", time::precise(last.gap_ms)),
         _ => String::new(),
     };
-    let who = next.map_or_else(|| "another manager".to_owned(), |next| next.hostname);
-    plan.step(PlanAction::Move, who, format!("replaces {name} as the leader"));
-    plan.step(PlanAction::Keep, "changes", format!("wait until the new leader is elected{took}"));
+    let successor = match next {
+        Some(node) => node.hostname,
+        None => "another manager".to_owned(),
+    };
+    plan.step(PlanAction::Move, successor, format!("replaces {name} as the leader"));
+    plan.step(PlanAction::Keep, "changes", format!("wait until the new leader is elected{last_duration}"));
     Ok(plan)
 }
 
 pub async fn join_token(request: &v1::RotateJoinTokenRequest, session: &Session) -> Result<Plan, Report> {
     let role = request.role();
-    let word = role.word();
-    let uses = members::join_token(&session.view(&[Kind::Cluster]).await?, role).map_or(0, |facts| facts.uses);
-    let mut plan = Plan::new(format!("New join token for {word}s"), "create it", word);
+    let role_name = role.word();
+    let view = session.view(&[Kind::Cluster]).await?;
+    let uses = members::join_token(&view, role).map_or(0, |token| token.uses);
+    let mut plan = Plan::new(format!("New join token for {role_name}s"), "create it", role_name);
     plan.step(PlanAction::Cut, "old token", format!("used {}; becomes invalid immediately", count(uses, "time")));
-    plan.step(PlanAction::Create, format!("new {word} token"), "lets machines join from now on");
-    // Docker's tokens cannot expire.
+    plan.step(PlanAction::Create, format!("new {role_name} token"), "lets machines join from now on");
+    // A Docker Swarm gets no warning, because its tokens cannot expire.
     if role == Role::Manager && request.ttl_ms == 0 && session.target.capabilities().tracks_join_tokens {
         plan.warn("a manager receives every key, so set an expiry time for this token");
     }
     Ok(plan)
 }
 
-/// An embedded cluster locks all its managers and ends the tasks of its workers, because they share one process.
+/// Plans `swarm lock`. In an embedded cluster, all nodes share one process, so all managers lock and all tasks stop.
 pub async fn lock(session: &Session) -> Result<Plan, Report> {
-    let (view, connected) = managers_view(&[Kind::Cluster, Kind::Node, Kind::Task], session).await?;
+    let (view, connected_id) = managers_view(&[Kind::Cluster, Kind::Node, Kind::Task], session).await?;
     let is_embedded = matches!(session.call(v1::InfoRequest {}).await, Err(CallError::UnknownCall(_)));
-    Ok(lock_plan(&view, &connected, is_embedded))
+    Ok(lock_plan(&view, &connected_id, is_embedded))
 }
 
-fn lock_plan(view: &ClusterView, connected: &str, is_embedded: bool) -> Plan {
+fn lock_plan(view: &ClusterView, connected_id: &str, is_embedded: bool) -> Plan {
     let cluster = members::cluster_name(view);
-    let what = if is_embedded { format!("the whole cluster {cluster}") } else { view.hostname(connected).to_owned() };
+    let subject =
+        if is_embedded { format!("the whole cluster {cluster}") } else { view.hostname(connected_id).to_owned() };
     let epoch = keys::unlock_epoch(view);
-    let mut plan = Plan::new(format!("Lock {what}"), "lock it", &cluster)
-        .caution(format!("make sure that you have unlock key {epoch}: without it, {what} stays locked"));
+    let mut plan = Plan::new(format!("Lock {subject}"), "lock it", &cluster)
+        .caution(format!("make sure that you have unlock key {epoch}: without it, {subject} stays locked"));
+
     let mut locked = managers(view);
-    locked.retain(|manager| is_embedded || manager.node.id == connected);
+    locked.retain(|manager| is_embedded || manager.node.id == connected_id);
     for manager in &locked {
         plan.step(PlanAction::Cut, &manager.node.hostname, "erases its keys from memory and stops serving requests");
     }
     let tasks =
-        view.tasks.values().filter(|task| is_active(task) && (is_embedded || task.node_id == connected)).count();
+        view.tasks.values().filter(|task| is_active(task) && (is_embedded || task.node_id == connected_id)).count();
     if tasks > 0 {
         plan.step(PlanAction::Cut, "tasks", format!("{tasks} will stop, because they belong to the same process"));
     }
     plan.step(PlanAction::Keep, "disks", "unchanged; the unlock key decrypts them");
+
     if !keys::autolock(view) {
         plan.refuse("autolock is off, so the keys on disk are not protected; turn autolock on first");
     }
     let quorum = Quorum::of(view);
-    let left = quorum.answering.saturating_sub(locked.len());
-    if left * 2 <= quorum.members {
-        let running = if left == 0 {
+    let still_running = quorum.answering.saturating_sub(locked.len());
+    if still_running * 2 <= quorum.members {
+        let running = if still_running == 0 {
             "no manager".to_owned()
         } else {
-            format!("only {left} of {}", count(quorum.members, "manager"))
+            format!("only {still_running} of {}", count(quorum.members, "manager"))
         };
         plan.warn(format!("{running} will keep running: the cluster will lose its quorum"));
     }
     plan
 }
 
-/// Reads only the daemon of this machine, because a worker knows nothing else.
+/// Plans `swarm leave` from the information of this machine's daemon, because a worker cannot read the cluster's state.
 pub async fn leave(force: bool, session: &Session) -> Result<Plan, Report> {
     let info = session.call_daemon(v1::InfoRequest {}).await?;
-    // Only a manager that runs knows the caller's role, but any machine can leave.
-    match session.rehearse(Calls::of(&v1::LeaveRequest { force })).await {
-        Err(refusal) if refusal.exit == Exit::Permission => return Err(refusal),
-        _ => {}
+    // Only a running manager can check the caller's role. Other errors are ignored, because any machine can leave.
+    if let Err(refusal) = session.rehearse(Calls::of(&v1::LeaveRequest { force })).await
+        && refusal.exit == Exit::Permission
+    {
+        return Err(refusal);
     }
+
     let mut plan = Plan::new("Leave the cluster", "leave it", "");
     if info.node_id.is_empty() {
         plan.refuse("this node is not part of a swarm");

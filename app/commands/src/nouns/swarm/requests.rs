@@ -7,8 +7,9 @@ use wardroom_spec::duration;
 use crate::nouns::swarm::join_token::SwarmJoinToken;
 use crate::nouns::swarm::update::SwarmUpdate;
 
-/// The request for the given options. Omitted options change nothing.
+/// Builds the request for `swarm update`. Settings whose options are omitted keep their values.
 pub fn update_request(update: &SwarmUpdate) -> Result<v1::UpdateClusterRequest, Report> {
+    let refuse_runners = if update.runners || update.no_runners { Some(update.no_runners) } else { None };
     let request = v1::UpdateClusterRequest {
         certificate_lifetime_ms: update.cert_expiry.map(duration::millis),
         heartbeat_ms: update.dispatcher_heartbeat.map(duration::millis),
@@ -19,7 +20,7 @@ pub fn update_request(update: &SwarmUpdate) -> Result<v1::UpdateClusterRequest, 
         operators_on_managers: update.operators_on_managers,
         group_admins: update.group_admins,
         old_cluster_gone: update.old_cluster_gone,
-        refuse_runners: (update.runners || update.no_runners).then_some(update.no_runners),
+        refuse_runners,
         ..Default::default()
     };
     if request == v1::UpdateClusterRequest::default() {

@@ -39,22 +39,23 @@ pub struct SwarmUnlockKey {
     pub detach: bool,
 }
 
-/// The note in JSON output that does not contain the new unlock key.
+/// The note that is printed after autolock is turned on with JSON output, which does not contain the new unlock key.
 pub const UNLOCK_KEY_NOTE: &str =
     "autolock takes effect once the unlock key is active; `wardroom swarm unlock-key` shows and activates it";
 
 pub async fn run(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
     super::check_plan_has_rotate(arguments.rotate, session)?;
-    check(arguments)?;
+    check_threshold(arguments)?;
     if arguments.rotate {
         return rotate(arguments, session).await;
     }
     let cluster = session.cluster().await?;
-    let answer = read(arguments, session).await?;
-    let shown = PrintedKey::of(&answer, arguments)?;
-    print(&answer, &shown, arguments, session)?;
-    if let Some(epoch) = swarm::unseen_key(&cluster).filter(|epoch| *epoch == answer.epoch) {
-        return activate_shown_key(epoch, arguments, session).await;
+    let answer = read_key(arguments, session).await?;
+    let printed_key = PrintedKey::new(&answer, arguments)?;
+    print_key(&answer, &printed_key, arguments, session)?;
+
+    if swarm::inactive_key_epoch(&cluster) == Some(answer.epoch) {
+        return activate_shown_key(answer.epoch, arguments, session).await;
     }
     if !arguments.quiet && !session.output.is_json() {
         note_older_keys(&cluster, answer.epoch, session).await;
@@ -74,7 +75,7 @@ async fn activate_shown_key(epoch: u32, arguments: &SwarmUnlockKey, session: &mu
     activate_and_wait(epoch, arguments.detach, arguments.quiet, session).await
 }
 
-fn check(arguments: &SwarmUnlockKey) -> Result<(), Report> {
+fn check_threshold(arguments: &SwarmUnlockKey) -> Result<(), Report> {
     match (arguments.shares, arguments.threshold) {
         (Some(shares), Some(threshold)) if threshold > shares => {
             Err(Report::usage(format!("--threshold {threshold} is larger than --shares {shares}"))
@@ -84,7 +85,7 @@ fn check(arguments: &SwarmUnlockKey) -> Result<(), Report> {
     }
 }
 
-async fn read(arguments: &SwarmUnlockKey, session: &Session) -> Result<v1::GetUnlockKeyResponse, CallError> {
+async fn read_key(arguments: &SwarmUnlockKey, session: &Session) -> Result<v1::GetUnlockKeyResponse, CallError> {
     let message = v1::GetUnlockKeyRequest {
         epoch: arguments.epoch.unwrap_or_default(),
         shares: arguments.shares.unwrap_or_default(),
@@ -106,31 +107,32 @@ async fn rotate(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(),
     if !session.waits(false) {
         return Ok(());
     }
-    let answer = read(arguments, session).await;
-    let answer = answer.map_err(|error| unseen(error.into()))?;
-    let shown = PrintedKey::of(&answer, arguments).map_err(unseen)?;
-    print(&answer, &shown, arguments, session).map_err(unseen)?;
+
+    let answer = read_key(arguments, session).await;
+    let answer = answer.map_err(|error| key_not_shown_error(error.into()))?;
+    let printed_key = PrintedKey::new(&answer, arguments).map_err(key_not_shown_error)?;
+    print_key(&answer, &printed_key, arguments, session).map_err(key_not_shown_error)?;
     activate_and_wait(answer.epoch, arguments.detach, arguments.quiet, session).await
 }
 
 /// Prints and flushes the key, so that it is visible before it is activated.
-fn print(
+fn print_key(
     answer: &v1::GetUnlockKeyResponse,
-    shown: &PrintedKey<'_>,
+    printed_key: &PrintedKey<'_>,
     arguments: &SwarmUnlockKey,
     session: &mut Session,
 ) -> Result<(), Report> {
     if arguments.quiet {
-        return session.output.text(&shown.bare());
+        return session.output.text(&printed_key.plain_text());
     }
     if session.output.is_json() {
-        return session.output.json(&document(answer, shown));
+        return session.output.json(&document(answer, printed_key));
     }
     if arguments.rotate {
         session.output.text("Successfully rotated manager unlock key.\n\n")?;
     }
-    session.output.text(&shown.page(unlock_program(&session.target)))?;
-    if let Some(threshold) = shown.threshold {
+    session.output.text(&printed_key.with_instructions(unlock_program(&session.target)))?;
+    if let Some(threshold) = printed_key.threshold {
         session.output.info(&format!(
             "WARNING: give each share to a different person; any {threshold} shares together are equivalent to the key"
         ));
@@ -138,67 +140,71 @@ fn print(
     Ok(())
 }
 
-/// The program that unlocks the target's managers. Those of a Docker Swarm are unlocked with Docker's client.
+/// Returns the name of the program that unlocks the managers: `wardroom`, or `docker` for a Docker Swarm.
 fn unlock_program(target: &ClusterEndpoint) -> &'static str {
     target.capabilities().cli_name
 }
 
 /// Prints the unlock key after autolock was turned on, and activates it.
-pub async fn show_new(session: &mut Session) -> Result<KeyTarget, Report> {
+pub async fn show_and_activate_new_key(session: &mut Session) -> Result<KeyTarget, Report> {
     let message = v1::GetUnlockKeyRequest::default();
-    let answer = session.call(message).await.map_err(|error| unseen(error.into()))?;
-    let key = answer.key.as_ref().ok_or_else(none_is_set).and_then(swarm::text_of);
+    let answer = session.call(message).await.map_err(|error| key_not_shown_error(error.into()))?;
+    let key = answer.key.as_ref().ok_or_else(|| key_not_shown_error(no_key_error()))?;
+    let key = swarm::key_text(key).map_err(key_not_shown_error)?;
     let program = unlock_program(&session.target);
-    let printed = key.and_then(|key| session.output.text(&text_with(program, key, "after it restarts")));
-    printed.map_err(unseen)?;
+    session.output.text(&key_instructions(program, key, "after it restarts")).map_err(key_not_shown_error)?;
     activate(answer.epoch, session).await
 }
 
-/// Names the managers that need another key than the printed one.
-async fn note_older_keys(cluster: &v1::Cluster, shown: u32, session: &mut Session) {
+/// Prints a note for each manager that the printed key does not unlock.
+async fn note_older_keys(cluster: &v1::Cluster, printed_epoch: u32, session: &mut Session) {
     // Errors are ignored, because this is only a note.
     let (Some(keys), Ok(nodes)) = (&cluster.keys, session.view(&[Kind::Node]).await) else {
         return;
     };
     for manager in &keys.managers {
-        if let Some(remark) = other_key(manager, shown) {
+        if let Some(remark) = other_key_remark(manager, printed_epoch) {
             session.output.note(&format!("{} {remark}", nodes.hostname(&manager.node_id)));
         }
     }
 }
 
-fn other_key(manager: &v1::ManagerKeys, shown: u32) -> Option<String> {
+/// Describes which key a manager needs instead of the printed one. Returns `None` if it needs the printed key.
+fn other_key_remark(manager: &v1::ManagerKeys, printed_epoch: u32) -> Option<String> {
     if !manager.locks {
         return Some("does not need a key yet".to_owned());
     }
-    (manager.unlock_key_epoch != shown).then(|| {
-        let epoch = manager.unlock_key_epoch;
-        format!("still needs the unlock key of epoch {epoch}; show it with `wardroom swarm unlock-key --epoch {epoch}`")
-    })
+    let epoch = manager.unlock_key_epoch;
+    if epoch == printed_epoch {
+        return None;
+    }
+    Some(format!(
+        "still needs the unlock key of epoch {epoch}; show it with `wardroom swarm unlock-key --epoch {epoch}`"
+    ))
 }
 
-/// The only JSON document of the command line that contains a key.
-fn document(answer: &v1::GetUnlockKeyResponse, shown: &PrintedKey<'_>) -> Value {
+/// Builds the JSON output with the key or its shares. No other command prints an unlock key in JSON.
+fn document(answer: &v1::GetUnlockKeyResponse, printed_key: &PrintedKey<'_>) -> Value {
     let mut document = json!({ "epoch": answer.epoch, "index": answer.index });
-    if let Some(threshold) = shown.threshold {
-        document["shares"] = json!(shown.lines);
+    if let Some(threshold) = printed_key.threshold {
+        document["shares"] = json!(printed_key.lines);
         document["threshold"] = threshold.into();
     } else {
-        document["unlock_key"] = shown.lines[0].into();
+        document["unlock_key"] = printed_key.lines[0].into();
     }
     document
 }
 
-/// Activates the printed unlock key of this epoch. Returns the keys that the managers will have.
+/// Activates the unlock key of this epoch after it was printed. Returns the key state that every manager must reach.
 ///
-/// Until then, the managers' disks do not need the new key, so that a key that was never shown locks out no operator.
+/// Managers do not require a new key before it is activated, so a key that was never shown cannot lock anyone out.
 pub async fn activate(epoch: u32, session: &Session) -> Result<KeyTarget, Report> {
     let message = v1::KeepUnlockKeyRequest { epoch };
-    let kept = session.call(message).await.map_err(|error| {
+    let response = session.call(message).await.map_err(|error| {
         let report = Report::from(error).after("the printed unlock key is not active yet");
         report.hint("run `wardroom swarm unlock-key` to show and activate the new key")
     })?;
-    Ok(KeyTarget { index: kept.index, order: kept.order, unlock_key_epoch: epoch, locks: Some(true) })
+    Ok(KeyTarget { index: response.index, order: response.order, unlock_key_epoch: epoch, locks: Some(true) })
 }
 
 /// Activates the key like [`activate`], and waits until every manager needs it.
@@ -211,8 +217,8 @@ pub async fn activate_and_wait(epoch: u32, detach: bool, quiet: bool, session: &
     follow::keys::check("the unlock key is active", &parts, session)
 }
 
-/// The error if a new key could not be read or printed. The key is not active, so no operator is locked out.
-pub fn unseen(mut report: Report) -> Report {
+/// Explains that a new key could not be read or printed. The key is not active, so no operator is locked out.
+pub fn key_not_shown_error(mut report: Report) -> Report {
     if report.quiet {
         report = Report::failure("the output is closed");
     }
@@ -220,17 +226,17 @@ pub fn unseen(mut report: Report) -> Report {
     report.hint("run `wardroom swarm unlock-key` to show and activate it")
 }
 
-/// The error if autolock is off, with Docker's message.
-pub fn none_is_set() -> Report {
+/// Returns Docker's error for a cluster without autolock.
+pub fn no_key_error() -> Report {
     Report::new(Exit::Conflict, "no unlock key is set").hint("set one with `wardroom swarm update --autolock=true`")
 }
 
-/// Docker's text for a new unlock key, for example after `swarm init --autolock`.
+/// Returns Docker's instructions for a new unlock key, as printed by `swarm init --autolock`.
 pub fn unlock_text(key: &str) -> Zeroizing<String> {
-    text_with("wardroom", key, "after it restarts")
+    key_instructions("wardroom", key, "after it restarts")
 }
 
-fn text_with(program: &str, key: &str, when: &str) -> Zeroizing<String> {
+fn key_instructions(program: &str, key: &str, when: &str) -> Zeroizing<String> {
     Zeroizing::new(format!(
         "To unlock a swarm manager {when}, run the `{program} swarm unlock`\n\
          command and provide the following key:\n\n    {key}\n\n\
@@ -244,30 +250,35 @@ pub struct PrintedKey<'a> {
     lines: Vec<&'a str>,
     /// How many shares unlock a manager. `None` for the whole key.
     threshold: Option<u32>,
-    /// The epoch of an earlier key.
-    earlier: Option<u32>,
+    /// The epoch that the user asked for with `--epoch`.
+    requested_epoch: Option<u32>,
 }
 
 impl<'a> PrintedKey<'a> {
-    pub fn of(answer: &'a v1::GetUnlockKeyResponse, arguments: &SwarmUnlockKey) -> Result<Self, Report> {
+    pub fn new(answer: &'a v1::GetUnlockKeyResponse, arguments: &SwarmUnlockKey) -> Result<Self, Report> {
         let is_whole = answer.shares.is_empty();
         let parts = if is_whole { answer.key.as_slice() } else { &answer.shares };
-        let lines: Vec<&str> = parts.iter().map(swarm::text_of).collect::<Result<_, _>>()?;
+        let lines: Vec<&str> = parts.iter().map(swarm::key_text).collect::<Result<_, _>>()?;
         if lines.concat().is_empty() {
-            return Err(none_is_set());
+            return Err(no_key_error());
         }
-        Ok(Self { lines, threshold: arguments.threshold.filter(|_| !is_whole), earlier: arguments.epoch })
+        let threshold = if is_whole { None } else { arguments.threshold };
+        Ok(Self { lines, threshold, requested_epoch: arguments.epoch })
     }
 
-    /// Only the key, or one share a line, for programs.
-    pub fn bare(&self) -> Zeroizing<String> {
+    /// Returns only the key, or one share per line, for `--quiet`.
+    pub fn plain_text(&self) -> Zeroizing<String> {
         Zeroizing::new(self.lines.join("\n") + "\n")
     }
 
-    pub fn page(&self, program: &str) -> Zeroizing<String> {
+    /// Returns the key or its numbered shares, with instructions for unlocking a manager with `program`.
+    pub fn with_instructions(&self, program: &str) -> Zeroizing<String> {
         let Some(threshold) = self.threshold else {
-            let earlier = self.earlier.map(|epoch| format!("that needs the unlock key of epoch {epoch}"));
-            return text_with(program, self.lines[0], earlier.as_deref().unwrap_or("after it restarts"));
+            let when = match self.requested_epoch {
+                Some(epoch) => format!("that needs the unlock key of epoch {epoch}"),
+                None => "after it restarts".to_owned(),
+            };
+            return key_instructions(program, self.lines[0], &when);
         };
         let numbered = self.lines.iter().zip(1..).map(|(share, number)| format!("{number:>5}  {share}\n"));
         Zeroizing::new(format!(

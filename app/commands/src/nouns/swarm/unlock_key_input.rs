@@ -12,9 +12,9 @@ use wardroom_report::{Report, sanitize};
 use crate::input::{extract_key, password_prompt};
 use crate::nouns::swarm::unlock::SwarmUnlock;
 
-/// Longer than every key and share. A longer line is refused.
+/// The maximum length of a line, which is longer than every key and share.
 const LINE_BYTES_MAX: usize = 1024;
-const INSTEAD: &str = "pipe the key in, or use --key-file FILE|- or --key-fd N";
+const INPUT_HINT: &str = "pipe the key in, or use --key-file FILE|- or --key-fd N";
 
 pub enum KeySource {
     Terminal,
@@ -24,25 +24,28 @@ pub enum KeySource {
 /// Text that is read line by line, and the keys found in it.
 pub struct Lines {
     reader: Box<dyn Read>,
-    shown: String,
-    found: VecDeque<SecretBytes>,
+    /// What error messages call the source.
+    display_name: String,
+    /// The keys and shares that were read but not returned yet.
+    queued_keys: VecDeque<SecretBytes>,
     /// The beginning of a key that continues on the next line.
-    begun: SecretBytes,
+    partial_key: SecretBytes,
 }
 
 impl KeySource {
-    /// The source that the options name. Without options, a prompt on the terminal, or standard input.
+    /// Opens the source that the options name. The default is a prompt if standard input is a terminal, and otherwise
+    /// standard input.
     pub fn open(unlock: &SwarmUnlock) -> Result<Self, Report> {
         if !unlock.misplaced.is_empty() {
             return Err(Report::usage("an unlock key cannot be passed as an argument").hint(format!(
                 "if the argument was a key, rotate it, because other users may have seen it and it may be in your \
-                 shell history; {INSTEAD}"
+                 shell history; {INPUT_HINT}"
             )));
         }
         match (&unlock.key_file, unlock.key_fd) {
-            (Some(path), _) if path.as_os_str() == "-" => Self::stdin_unless_seen(),
+            (Some(path), _) if path.as_os_str() == "-" => Self::stdin_unless_terminal(),
             (Some(path), _) => Self::file(path, sanitize(&path.to_string_lossy()).into_owned()),
-            (None, Some(0)) => Self::stdin_unless_seen(),
+            (None, Some(0)) => Self::stdin_unless_terminal(),
             // Opens the caller's descriptor again by its path instead of taking ownership of a descriptor of unknown
             // origin.
             (None, Some(number)) => {
@@ -57,27 +60,26 @@ impl KeySource {
         matches!(self, Self::Terminal)
     }
 
-    /// The next key or share without surrounding white space, or `None` at the end.
+    /// Reads the next key or share, without surrounding whitespace. Returns `None` at the end of the input.
     pub fn next(&mut self, prompt: &str) -> Result<Option<SecretBytes>, Report> {
         match self {
             Self::Terminal => {
-                let line = password_prompt::ask_or_end(prompt, INSTEAD)?;
-                Ok(line.map(|line| {
-                    let found = extract_key::find(line.expose(), extract_key::UNLOCK).codes.into_iter().next();
-                    found.unwrap_or_else(|| trimmed(&line))
-                }))
+                let Some(line) = password_prompt::ask_or_end(prompt, INPUT_HINT)? else { return Ok(None) };
+                let first_key = extract_key::find(line.expose(), extract_key::UNLOCK).codes.into_iter().next();
+                Ok(Some(first_key.unwrap_or_else(|| trimmed(&line))))
             }
             Self::Lines(lines) => lines.next().map_err(|error| {
-                Report::failure(format!("cannot read {}: {error}", lines.shown)).hint("check the source of the key")
+                Report::failure(format!("cannot read {}: {error}", lines.display_name))
+                    .hint("check the source of the key")
             }),
         }
     }
 
     fn stdin() -> Self {
-        Self::Lines(Lines::of(Box::new(Stdin), "standard input".to_owned()))
+        Self::Lines(Lines::new(Box::new(Stdin), "standard input".to_owned()))
     }
 
-    fn stdin_unless_seen() -> Result<Self, Report> {
+    fn stdin_unless_terminal() -> Result<Self, Report> {
         if io::stdin().is_terminal() {
             return Err(Report::usage("standard input is a terminal, which would show the typed text")
                 .hint("omit the option to be prompted"));
@@ -85,42 +87,47 @@ impl KeySource {
         Ok(Self::stdin())
     }
 
-    fn file(path: &Path, shown: String) -> Result<Self, Report> {
+    fn file(path: &Path, display_name: String) -> Result<Self, Report> {
         let opened = File::open(path).map_err(|error| {
-            Report::failure(format!("cannot read {shown}: {error}")).hint("check the source of the key")
+            Report::failure(format!("cannot read {display_name}: {error}")).hint("check the source of the key")
         })?;
-        Ok(Self::Lines(Lines::of(Box::new(opened), shown)))
+        Ok(Self::Lines(Lines::new(Box::new(opened), display_name)))
     }
 }
 
 impl Lines {
-    fn of(reader: Box<dyn Read>, shown: String) -> Self {
-        Self { reader, shown, found: VecDeque::new(), begun: SecretBytes::default() }
+    fn new(reader: Box<dyn Read>, display_name: String) -> Self {
+        Self { reader, display_name, queued_keys: VecDeque::new(), partial_key: SecretBytes::default() }
     }
 
-    /// The next key. Surrounding text is skipped. A single word that is not a key is returned, too, so that the manager
-    /// explains the error.
+    /// Reads the next key, and skips any text around it. A line with a single word is returned even if it is not a
+    /// valid key, so that the manager can explain what is wrong with it.
     fn next(&mut self) -> io::Result<Option<SecretBytes>> {
         loop {
-            if let Some(code) = self.found.pop_front() {
-                return Ok(Some(code));
+            if let Some(key) = self.queued_keys.pop_front() {
+                return Ok(Some(key));
             }
             let Some(line) = next_line(&mut self.reader)? else {
-                let begun = std::mem::take(&mut self.begun);
-                return Ok(Some(begun).filter(|begun| !begun.is_empty()));
+                let partial_key = std::mem::take(&mut self.partial_key);
+                return Ok(if partial_key.is_empty() { None } else { Some(partial_key) });
             };
-            let mut text = Vec::with_capacity(self.begun.len() + line.len());
-            text.extend_from_slice(self.begun.expose());
+
+            let mut text = Vec::with_capacity(self.partial_key.len() + line.len());
+            text.extend_from_slice(self.partial_key.expose());
             text.extend_from_slice(line.expose());
             let text = SecretBytes::new(text);
-            let found = extract_key::find(text.expose(), extract_key::UNLOCK);
-            let begun = found.unfinished_at.filter(|_| text.len() <= LINE_BYTES_MAX);
-            self.begun = SecretBytes::new(begun.map_or(Vec::new(), |at| text.expose()[at..].to_vec()));
-            let is_prose = line.expose().iter().any(u8::is_ascii_whitespace);
-            if found.codes.is_empty() && begun.is_none() && !is_prose {
+            let extracted = extract_key::find(text.expose(), extract_key::UNLOCK);
+            let partial_key_start = if text.len() <= LINE_BYTES_MAX { extracted.unfinished_at } else { None };
+            self.partial_key = SecretBytes::new(match partial_key_start {
+                Some(start) => text.expose()[start..].to_vec(),
+                None => Vec::new(),
+            });
+
+            let is_single_word = !line.expose().iter().any(u8::is_ascii_whitespace);
+            if extracted.codes.is_empty() && partial_key_start.is_none() && is_single_word {
                 return Ok(Some(line));
             }
-            self.found.extend(found.codes);
+            self.queued_keys.extend(extracted.codes);
         }
     }
 }
@@ -138,7 +145,7 @@ fn trimmed(line: &SecretBytes) -> SecretBytes {
     SecretBytes::new(line.expose().trim_ascii().to_vec())
 }
 
-/// The next line that is not blank. Reads single bytes, so that it does not wait for text after the key.
+/// Reads the next line that is not blank. It reads one byte at a time, so that it does not wait for text after the key.
 fn next_line(reader: &mut dyn Read) -> io::Result<Option<SecretBytes>> {
     loop {
         let mut line = Vec::new();
@@ -148,9 +155,12 @@ fn next_line(reader: &mut dyn Read) -> io::Result<Option<SecretBytes>> {
         if length > LINE_BYTES_MAX && !line.expose().ends_with(b"\n") {
             return Err(io::Error::other("a line is too long to be a key"));
         }
+        if length == 0 {
+            return Ok(None);
+        }
         let line = trimmed(&line);
-        if length == 0 || !line.is_empty() {
-            return Ok(Some(line).filter(|_| length > 0));
+        if !line.is_empty() {
+            return Ok(Some(line));
         }
     }
 }

@@ -27,7 +27,7 @@ fn locked() -> v1::LockStatus {
 #[test]
 fn each_missing_unlock_key_is_named() {
     assert_eq!(
-        waits(&locked()),
+        describe_waiting(&locked()),
         "m1 waits for the unlock key of epoch 2 (check ffee0011); \
          m2, m10 wait for the unlock key of epoch 3 (check 0a1b2c3d)"
     );
@@ -58,21 +58,21 @@ fn the_prompt_counts_accepted_shares() {
 
 #[test]
 fn the_error_for_incomplete_input_says_what_is_missing() {
-    let report = ended(&locked(), false, false);
+    let report = incomplete_input_error(&locked(), false, false);
     assert_eq!((report.message.as_str(), report.exit), ("no unlock key was entered", Exit::Usage));
-    assert_eq!(ended(&locked(), false, true).exit, Exit::Locked);
+    assert_eq!(incomplete_input_error(&locked(), false, true).exit, Exit::Locked);
     let shared = v1::LockStatus { shares_have: 1, shares_need: 3, ..locked() };
-    let report = ended(&shared, true, true);
+    let report = incomplete_input_error(&shared, true, true);
     assert_eq!(report.message, "the swarm is still locked: 1 of 3 shares were accepted");
     assert_eq!(report.exit, Exit::Locked);
-    assert!(ended(&locked(), true, false).message.contains("m1 waits for"));
+    assert!(incomplete_input_error(&locked(), true, false).message.contains("m1 waits for"));
 }
 
 #[test]
 fn each_refusal_has_its_exit_code_and_message() {
     let report = |status: Status, wait_ms| {
-        let facts = v1::LockStatus { wait_ms, ..locked() };
-        let report = refusal(status.into(), &facts);
+        let lock = v1::LockStatus { wait_ms, ..locked() };
+        let report = explain_refusal(status.into(), &lock);
         (report.exit, report.message, report.hint.unwrap_or_default())
     };
     let (exit, text, hint) = report(Status::invalid_argument("invalid key string"), 0);
@@ -97,7 +97,7 @@ fn each_refusal_has_its_exit_code_and_message() {
 
 #[test]
 fn the_json_contains_the_epochs_and_no_key() {
-    let document = facts_json(&locked());
+    let document = lock_status_json(&locked());
     assert_eq!(document["managers"][2]["unlock_key_epoch"], 2);
     assert_eq!(document["locked"], true);
     assert!(document.get("key").is_none());
@@ -105,7 +105,7 @@ fn the_json_contains_the_epochs_and_no_key() {
 
 #[test]
 fn the_answer_names_the_key_that_unlocks() {
-    let facts = v1::LockStatus {
+    let status = v1::LockStatus {
         locked: true,
         managers: vec![v1::LockedManager {
             hostname: "m1\u{1b}".into(),
@@ -115,6 +115,9 @@ fn the_answer_names_the_key_that_unlocks() {
         }],
         ..v1::LockStatus::default()
     };
-    assert_eq!(closed(&facts), "Swarm locked.\nm1\u{fffd} waits for the unlock key of epoch 4 (check 0a0b0c0d)\n");
-    assert_eq!(closed(&v1::LockStatus::default()), "Swarm locked.\n");
+    assert_eq!(
+        locked_message(&status),
+        "Swarm locked.\nm1\u{fffd} waits for the unlock key of epoch 4 (check 0a0b0c0d)\n"
+    );
+    assert_eq!(locked_message(&v1::LockStatus::default()), "Swarm locked.\n");
 }

@@ -73,6 +73,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
     if !session.approve_request(Ask::on_terminal_if(autolock_change.is_some()), &mut request, plan).await? {
         return Ok(());
     }
+
     let answer = session.call(request).await?;
     match autolock_change {
         Some(AutolockChange::On) => session.output.accepted(answer.index, Change::UnlockKey),
@@ -80,6 +81,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
         None => session.output.done("updated the settings"),
     }
     session.output.line_or_json("Swarm updated.", &json!({ "index": answer.index }))?;
+
     // The console shows a new key on a page of its own, and activates it there.
     if !session.waits(false) {
         return Ok(());
@@ -91,7 +93,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
             session.output.note(unlock_key::UNLOCK_KEY_NOTE);
             return Ok(());
         }
-        Some(AutolockChange::On) => unlock_key::show_new(session).await?,
+        Some(AutolockChange::On) => unlock_key::show_and_activate_new_key(session).await?,
         Some(AutolockChange::Off) => KeyTarget { index: answer.index, locks: Some(false), ..KeyTarget::default() },
     };
     if update.detach {
@@ -116,13 +118,16 @@ async fn autolock_change(update: &SwarmUpdate, session: &Session) -> Result<Opti
     }
 }
 
-/// Compares the setting with the wanted one. If the unlock key was never shown, autolock counts as off.
-fn change_towards(cluster: &v1::Cluster, wanted: bool) -> Option<AutolockChange> {
-    match (cluster.autolock, wanted) {
-        (true, true) => swarm::unseen_key(cluster).map(|_| AutolockChange::On),
-        (false, true) => Some(AutolockChange::On),
-        (true, false) => Some(AutolockChange::Off),
-        (false, false) => None,
+/// Returns the change that brings autolock to the requested setting, or `None` if it has that setting already.
+fn change_towards(cluster: &v1::Cluster, turn_on: bool) -> Option<AutolockChange> {
+    // Autolock is not in effect until its key has been shown, so turning it on again shows and activates the key.
+    let is_in_effect = cluster.autolock && swarm::inactive_key_epoch(cluster).is_none();
+    if turn_on && !is_in_effect {
+        Some(AutolockChange::On)
+    } else if !turn_on && cluster.autolock {
+        Some(AutolockChange::Off)
+    } else {
+        None
     }
 }
 
