@@ -55,13 +55,13 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Node, session: &mut Session) -> Result<(), Report> {
     match command {
-        Node::Ls(it) => list(it, session).await,
-        Node::Inspect(it) => inspect(it, session).await,
+        Node::Ls(args) => list(args, session).await,
+        Node::Inspect(args) => inspect(args, session).await,
         Node::Ps { references, listing } => tasks(references, listing, session).await,
-        Node::Update(it) => update::update(it, session).await,
-        Node::Promote(it) => update::set_role(it, Role::Manager, session).await,
-        Node::Demote(it) => update::set_role(it, Role::Worker, session).await,
-        Node::Rm(it) => update::remove(it, session).await,
+        Node::Update(args) => update::update(args, session).await,
+        Node::Promote(args) => update::set_role(args, Role::Manager, session).await,
+        Node::Demote(args) => update::set_role(args, Role::Worker, session).await,
+        Node::Rm(args) => update::remove(args, session).await,
     }
 }
 
@@ -97,12 +97,16 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     nodes.retain(|node| is_selected(node, &filters));
     nodes.sort_by(|a, b| natural_order(&a.hostname, &b.hostname));
     let status = session.status().await?;
-    let document = |node: &v1::Node| list_json(node, &status);
-    let table = || list_table(&nodes, &status);
-    session.output.list(&nodes, list.quiet, |node| &node.id, document, table)
+    session.output.list(
+        &nodes,
+        list.quiet,
+        |node| &node.id,
+        |node| list_json(node, &status),
+        || list_table(&nodes, &status),
+    )
 }
 
-/// The table of nodes. As in Docker, the connected node has a mark.
+/// Builds the table of nodes. As in Docker, an asterisk marks the connected node.
 fn list_table(nodes: &[v1::Node], status: &v1::StatusResponse) -> Table {
     Table::with_rows(nodes)
         .column("ID", |node| if node.id == status.answered_by { format!("{} *", node.id) } else { node.id.clone() })
@@ -114,10 +118,12 @@ fn list_table(nodes: &[v1::Node], status: &v1::StatusResponse) -> Table {
         .build()
 }
 
-/// The version that runs on a node. A manager's own status is newer than what it has reported to the cluster.
+/// Returns the wardroom version of a node. For a manager, its live status is preferred to the cluster's older record.
 fn version<'a>(node: &'a v1::Node, status: &'a v1::StatusResponse) -> &'a str {
-    let own = status.managers.iter().find(|manager| manager.node_id == node.id);
-    own.map(|own| own.version.as_str()).filter(|version| !version.is_empty()).unwrap_or(&node.version)
+    match status.managers.iter().find(|manager| manager.node_id == node.id) {
+        Some(manager) if !manager.version.is_empty() => &manager.version,
+        _ => &node.version,
+    }
 }
 
 /// A node's status among the managers, as Docker distinguishes it.
@@ -180,7 +186,7 @@ pub async fn inspect(arguments: &NodeInspect, session: &mut Session) -> Result<(
     if arguments.pretty {
         return batch::each(&arguments.references, session, async |session, reference| {
             let node = session.look_up::<v1::Node>(resolve_self(reference, &status)).await?;
-            session.output.text(&page(&node, manager_status(&node, &status), time::now_ms()))
+            session.output.text(&render_page(&node, manager_status(&node, &status), time::now_ms()))
         })
         .await;
     }
@@ -195,52 +201,51 @@ fn resolve_self<'a>(reference: &'a str, status: &'a v1::StatusResponse) -> &'a s
     if reference == SELF { &status.answered_by } else { reference }
 }
 
-/// Docker's layout, plus further facts.
-fn page(node: &v1::Node, manager_status: ManagerStatus, now_ms: i64) -> String {
+/// Appends a label and its value, with all values in one column. Without a value, the label is a heading.
+fn add_line(page: &mut String, label: &str, value: &str) {
+    // Writing to a string cannot fail.
+    let _ = if value.is_empty() { writeln!(page, "{label}") } else { writeln!(page, "{label:<24}{}", sanitize(value)) };
+}
+
+/// Renders the output of `node inspect --pretty`: Docker's layout, with some additional fields.
+fn render_page(node: &v1::Node, manager_status: ManagerStatus, now_ms: i64) -> String {
     let mut page = String::new();
-    let mut line = |label: &str, text: &str| {
-        // Writing to a string cannot fail.
-        let _ = match text {
-            "" => writeln!(page, "{label}"),
-            text => writeln!(page, "{label:<24}{}", sanitize(text)),
-        };
-    };
-    line("ID:", &node.id);
+    add_line(&mut page, "ID:", &node.id);
     if !node.labels.is_empty() {
-        line("Labels:", "");
+        add_line(&mut page, "Labels:", "");
         for (key, value) in &node.labels {
-            line(&format!(" - {}={}", sanitize(key), sanitize(value)), "");
+            add_line(&mut page, &format!(" - {}={}", sanitize(key), sanitize(value)), "");
         }
     }
-    line("Hostname:", &node.hostname);
-    line("Joined at:", &time::rfc3339(node.created_at_ms));
-    line("Status:", "");
-    line(" State:", enum_names::node_state(node.state));
+    add_line(&mut page, "Hostname:", &node.hostname);
+    add_line(&mut page, "Joined at:", &time::rfc3339(node.created_at_ms));
+    add_line(&mut page, "Status:", "");
+    add_line(&mut page, " State:", enum_names::node_state(node.state));
     if !node.message.is_empty() {
-        line(" Message:", &node.message);
+        add_line(&mut page, " Message:", &node.message);
     }
-    line(" Availability:", enum_names::availability(node.availability));
+    add_line(&mut page, " Availability:", enum_names::availability(node.availability));
     if manager_status != ManagerStatus::NotAManager {
         let is_leader = manager_status == ManagerStatus::Leader;
-        line("Manager Status:", "");
-        line(" Address:", &node.address);
-        line(" Raft Status:", if is_leader { "Reachable" } else { manager_status.label() });
-        line(" Leader:", if is_leader { "Yes" } else { "No" });
+        add_line(&mut page, "Manager Status:", "");
+        add_line(&mut page, " Address:", &node.address);
+        add_line(&mut page, " Raft Status:", if is_leader { "Reachable" } else { manager_status.label() });
+        add_line(&mut page, " Leader:", if is_leader { "Yes" } else { "No" });
     }
     if node.desired_role != 0 && node.desired_role != node.role {
-        line("Becomes:", node.desired_role().word());
+        add_line(&mut page, "Becomes:", node.desired_role().word());
     }
-    line("Certificate:", &time::validity(node.certificate_not_after_ms, now_ms));
+    add_line(&mut page, "Certificate:", &time::validity(node.certificate_not_after_ms, now_ms));
     if !node.version.is_empty() {
-        line("Version:", &node.version);
+        add_line(&mut page, "Version:", &node.version);
     }
     page
 }
 
 pub async fn tasks(references: &[String], listing: &TaskListing, session: &mut Session) -> Result<(), Report> {
     let status = session.status().await?;
-    let own = [SELF.to_owned()];
-    let references = if references.is_empty() { &own[..] } else { references };
+    let connected_node = [SELF.to_owned()];
+    let references = if references.is_empty() { &connected_node[..] } else { references };
     tasks::of_each(references, listing, session, async |session, reference| {
         let node = session.look_up::<v1::Node>(resolve_self(reference, &status)).await?.id;
         Ok(v1::ListRequest { node, ..Default::default() })
@@ -298,7 +303,7 @@ mod tests {
             ..node("a", Role::Manager)
         };
         assert_eq!(
-            page(&node, manager_status(&node, &status()), 1_767_323_044_000),
+            render_page(&node, manager_status(&node, &status()), 1_767_323_044_000),
             "ID:                     a\n\
              Labels:\n \
              - zone=eu\u{fffd}\n\
@@ -315,6 +320,6 @@ mod tests {
              Version:                0.1.0\n"
         );
         let promoted = v1::Node { desired_role: Role::Manager.into(), ..self::node("w", Role::Worker) };
-        assert!(page(&promoted, ManagerStatus::NotAManager, 0).contains("Becomes:                manager\n"));
+        assert!(render_page(&promoted, ManagerStatus::NotAManager, 0).contains("Becomes:                manager\n"));
     }
 }

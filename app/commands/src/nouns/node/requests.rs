@@ -6,7 +6,7 @@ use wardroom_spec::labels;
 
 use crate::nouns::node::update::NodeUpdate;
 
-/// The request for the given options. Omitted options change nothing.
+/// Builds the request for `node update`. Settings whose options are omitted keep their values.
 pub fn update_request(update: &NodeUpdate) -> Result<v1::UpdateNodeRequest, Report> {
     let request = v1::UpdateNodeRequest {
         reference: update.reference.clone(),

@@ -61,55 +61,69 @@ pub struct NodeRm {
 
 pub async fn update(update: &NodeUpdate, session: &mut Session) -> Result<(), Report> {
     let request = update_request(update)?;
-    unambiguous(&update.reference, session).await?;
-    let Some(answer) = change(request, session).await? else {
+    check_unambiguous(&update.reference, session).await?;
+    let Some(answer) = send_update(request, session).await? else {
         return Ok(());
     };
     let document = json!({ "id": answer.id, "hostname": answer.hostname, "index": answer.index });
     session.output.line_or_json(&update.reference, &document)
 }
 
-/// Promotes or demotes nodes. Prints Docker's messages, also for a node that has the role already.
+/// Promotes or demotes nodes. Prints the same messages as Docker, even for a node that already has the role.
 pub async fn set_role(nodes: &NodeChange, role: Role, session: &mut Session) -> Result<(), Report> {
-    let mut changed = Vec::new();
+    let mut documents = Vec::new();
     let outcome = batch::each(&nodes.references, session, async |session, reference| {
-        let Some(document) = set_one(reference, role, session).await? else { return Ok(()) };
-        let is_new = document["changed"] == true;
-        changed.push(document);
-        if session.output.is_json() { Ok(()) } else { session.output.line(&role_message(reference, role, is_new)) }
+        let Some(RoleResult { node_id, is_changed }) = set_node_role(reference, role, session).await? else {
+            return Ok(());
+        };
+        documents.push(json!({ "reference": reference, "id": node_id, "changed": is_changed }));
+        if session.output.is_json() { Ok(()) } else { session.output.line(&role_message(reference, role, is_changed)) }
     })
     .await;
     if session.output.is_json() && !session.only_plans() {
-        session.output.json(&Value::Array(changed))?;
+        session.output.json(&Value::Array(documents))?;
     }
     outcome
 }
 
-/// Refuses a name that a living node shares with a dead manager. A message about the dead one may have used it, and the
-/// living one must not be changed in its place.
-async fn unambiguous(reference: &str, session: &Session) -> Result<(), Report> {
+/// Refuses a hostname that several nodes share, such as a dead manager and its replacement. Otherwise a command that is
+/// meant for the dead node could change the running one.
+async fn check_unambiguous(reference: &str, session: &Session) -> Result<(), Report> {
     check_name(reference, &session.nodes().await?)
 }
 
+/// Fails if `reference` is the hostname of several nodes and the id of none.
 fn check_name(reference: &str, nodes: &[v1::Node]) -> Result<(), Report> {
-    // A worker that has left needs no further command, so its name is free.
-    let counts = |node: &&v1::Node| !node.has_left() || node.role() == Role::Manager;
-    let named = nodes.iter().filter(|node| node.hostname.eq_ignore_ascii_case(reference)).filter(counts);
-    let named: Vec<&v1::Node> = named.collect();
-    if named.len() < 2 || nodes.iter().any(|node| node.id == reference) {
+    let matching_nodes: Vec<&v1::Node> = nodes
+        .iter()
+        .filter(|node| node.hostname.eq_ignore_ascii_case(reference))
+        // A worker that has left does not count, because no further command is needed for it.
+        .filter(|node| !node.has_left() || node.role() == Role::Manager)
+        .collect();
+    if matching_nodes.len() < 2 || nodes.iter().any(|node| node.id == reference) {
         return Ok(());
     }
-    let each = named.iter().map(|node| format!("{} ({})", node.id, enum_names::node_state(node.state).to_lowercase()));
-    Err(Report::usage(format!("node {reference} is ambiguous ({} matches found)", named.len()))
-        .hint(format!("specify one of these ids: {}", each.collect::<Vec<_>>().join(" or "))))
+    let choices: Vec<String> = matching_nodes
+        .iter()
+        .map(|node| format!("{} ({})", node.id, enum_names::node_state(node.state).to_lowercase()))
+        .collect();
+    Err(Report::usage(format!("node {reference} is ambiguous ({} matches found)", matching_nodes.len()))
+        .hint(format!("specify one of these ids: {}", choices.join(" or "))))
 }
 
-async fn set_one(reference: &str, role: Role, session: &mut Session) -> Result<Option<Value>, Report> {
-    unambiguous(reference, session).await?;
+struct RoleResult {
+    node_id: String,
+    /// False if the node already had the role.
+    is_changed: bool,
+}
+
+/// Promotes or demotes one node. Returns `None` if the change was only planned.
+async fn set_node_role(reference: &str, role: Role, session: &mut Session) -> Result<Option<RoleResult>, Report> {
+    check_unambiguous(reference, session).await?;
     let node = session.node(reference).await?;
-    let is_new = node.desired_role() != role;
-    if is_new {
-        if change(role_request(reference, role), session).await?.is_none() {
+    let is_changed = node.desired_role() != role;
+    if is_changed {
+        if send_update(role_request(reference, role), session).await?.is_none() {
             return Ok(None);
         }
     } else {
@@ -120,7 +134,7 @@ async fn set_one(reference: &str, role: Role, session: &mut Session) -> Result<O
         }
         session.output.done(role_message(reference, role, false));
     }
-    Ok(Some(json!({ "reference": reference, "id": node.id, "changed": is_new })))
+    Ok(Some(RoleResult { node_id: node.id, is_changed }))
 }
 
 fn role_message(reference: &str, role: Role, changed: bool) -> String {
@@ -132,13 +146,13 @@ fn role_message(reference: &str, role: Role, changed: bool) -> String {
     }
 }
 
-/// Makes the change, or shows its plan and returns nothing.
-async fn change(
+/// Sends the update once its plan is approved. Returns `None` if the change was only planned.
+async fn send_update(
     mut request: v1::UpdateNodeRequest,
     session: &Session,
 ) -> Result<Option<v1::UpdateNodeResponse>, Report> {
     let reference = request.reference.clone();
-    let ask = if request.role() == Role::Worker { ask_for_manager(&reference, session).await? } else { Ask::Never };
+    let ask = if request.role() == Role::Worker { ask_if_manager(&reference, session).await? } else { Ask::Never };
     let plan = update_plan(&request).about(Kind::Node);
     if !session.approve_request(ask, &mut request, plan).await? {
         return Ok(None);
@@ -161,21 +175,21 @@ fn update_plan(request: &v1::UpdateNodeRequest) -> Plan {
     }
 }
 
-/// Only the loss of a manager needs a question.
-async fn ask_for_manager(reference: &str, session: &Session) -> Result<Ask, Report> {
+/// Decides whether to ask for confirmation before a node is demoted or removed. Only losing a manager requires it.
+async fn ask_if_manager(reference: &str, session: &Session) -> Result<Ask, Report> {
     let may_ask = session.needs_plan(Ask::OnTerminal)?;
     Ok(Ask::on_terminal_if(may_ask && session.node(reference).await?.desired_role() == Role::Manager))
 }
 
 pub async fn remove(remove: &NodeRm, session: &mut Session) -> Result<(), Report> {
     batch::change(&remove.change.references, session, async |session, reference| {
-        unambiguous(reference, session).await?;
+        check_unambiguous(reference, session).await?;
         let mut request =
             v1::RemoveNodeRequest { reference: reference.to_owned(), force: remove.force, ..Default::default() };
         let plan = Plan::new(format!("Remove {reference}"), "remove it", reference)
             .about(Kind::Node)
             .caution("to rejoin the cluster, the machine will need a join token");
-        if !session.approve_request(ask_for_manager(reference, session).await?, &mut request, plan).await? {
+        if !session.approve_request(ask_if_manager(reference, session).await?, &mut request, plan).await? {
             return Ok(None);
         }
         let answer = session.call_about(request, Kind::Node, reference).await?;

@@ -1,4 +1,5 @@
-//! `wardroom secret access` and `wardroom operator inspect`: say who can read what, in both directions.
+//! `wardroom secret access` lists the operators who can read a secret, and `wardroom operator inspect` lists the
+//! secrets that an operator can read.
 
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
@@ -13,34 +14,32 @@ use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::time;
 
-async fn read(session: &Session) -> Result<ClusterView, Report> {
+async fn read_view(session: &Session) -> Result<ClusterView, Report> {
     session.view_with("teams", &[Kind::Cluster, Kind::Teams, Kind::Monitoring, Kind::Operator, Kind::Service]).await
 }
 
+/// Prints who can read the secret, and who could read its current value before.
+// RENAME: print_secret_access
 pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Report> {
-    let view = read(session).await?;
+    let view = read_view(session).await?;
     let secret = session.secret(reference).await?;
     let readers = access::readers(&view, &secret);
     let former = former_readers(&view, &secret);
     let owner = access::owner(&view, &secret.name).map(|team| &team.name);
     let mut services: Vec<&str> = view.services_granted(&secret.id).map(service_name).collect();
     services.sort_unstable();
+
     if session.output.is_json() {
-        let reader = |(operator, way): &(&v1::Operator, Way<'_>)| {
-            json!({
-                "name": operator.name, "role": operator.role().word(), "team": operator.team,
-                "can": way.rights(operator), "why": way.reason(),
-            })
-        };
         return session.output.json(&json!({
             "secret": secret.name,
             "team": owner,
             "services": services,
-            "operators": readers.iter().map(reader).collect::<Value>(),
+            "operators": readers.iter().map(|(operator, way)| reader_json(operator, way)).collect::<Value>(),
             "former_operators": former.iter().map(crate::nouns::secret::exposure::reader).collect::<Value>(),
             "also": access::unnamed_admins(&view),
         }));
     }
+
     let table = Table::with_rows(&readers)
         .column("WHO", |(operator, _)| &operator.name)
         .column("ROLE", |(operator, _)| operator.role().word())
@@ -50,7 +49,11 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
         .build();
     session.output.table(&table)?;
     session.output.flush()?;
-    let owner = owner.map_or("No team".to_owned(), |team| format!("Team {team}"));
+
+    let owner = match owner {
+        Some(team) => format!("Team {team}"),
+        None => "No team".to_owned(),
+    };
     session.output.info(&format!(
         "{owner} owns {}. The following also have admin access: {}.",
         secret.name,
@@ -68,45 +71,60 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
     Ok(())
 }
 
-/// The operators who could read the current value, and no longer can.
+fn reader_json(operator: &v1::Operator, way: &Way<'_>) -> Value {
+    json!({
+        "name": operator.name, "role": operator.role().word(), "team": operator.team,
+        "can": way.rights(operator), "why": way.reason(),
+    })
+}
+
+/// Returns the operators who could read the current value, but no longer can.
 fn former_readers(view: &ClusterView, secret: &v1::Secret) -> Vec<Reader> {
-    let first = secret.current_version().and_then(|current| secret.versions_with_value_of(current).next());
-    let Some(first) = first else { return Vec::new() };
+    let Some(current) = secret.current_version() else { return Vec::new() };
+    // An earlier version may have had the same value, so the search starts at the first such version.
+    let Some(first) = secret.versions_with_value_of(current).next() else { return Vec::new() };
     let mut readers = history::readers(view, secret, Span::since(first.created_at_ms), time::now_ms());
     readers.retain(|reader| reader.is_former);
     readers
 }
 
-pub async fn of_operator(reference: &str, session: &mut Session) -> Result<(), Report> {
-    let view = read(session).await?;
+/// Prints the operator's role and team, and the secrets that it can read.
+pub async fn print_operator_access(reference: &str, session: &mut Session) -> Result<(), Report> {
+    let view = read_view(session).await?;
     let operator: v1::Operator = session.explained(session.find(reference).await, Kind::Operator, reference).await?;
     let mut secrets = session.secrets().await?;
     secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
     let reach = Reach::of(&view, &operator);
-    let reached: Vec<(&v1::Secret, Way<'_>)> = secrets.iter().filter_map(|it| Some((it, reach.way(it)?))).collect();
+    let readable: Vec<(&v1::Secret, Way<'_>)> =
+        secrets.iter().filter_map(|secret| Some((secret, reach.way(secret)?))).collect();
+
     if session.output.is_json() {
-        let entry = |(secret, way): &(&v1::Secret, Way<'_>)| {
-            let rights = way.rights(&operator);
-            json!({ "secret": secret.name, "can": rights, "why": way.reason() })
-        };
         let mut document = super::list::document(&operator);
-        document["reaches"] = reached.iter().map(entry).collect();
+        document["reaches"] = readable
+            .iter()
+            .map(|(secret, way)| json!({ "secret": secret.name, "can": way.rights(&operator), "why": way.reason() }))
+            .collect();
         return session.output.json(&document);
     }
-    let team = access::team_of(&view, &operator);
-    let team =
-        team.map_or("without a team".to_owned(), |it| format!("in team {} ({})", it.name, it.patterns.join(" ")));
-    let comes_with = members::comes_in_with(&operator);
+
+    let team = match access::team_of(&view, &operator) {
+        Some(team) => format!("in team {} ({})", team.name, team.patterns.join(" ")),
+        None => "without a team".to_owned(),
+    };
+    let credentials = members::comes_in_with(&operator);
     session.output.line(&format!(
-        "{} has the role {} {team}, and authenticates with {comes_with}.",
+        "{} has the role {} {team}, and authenticates with {credentials}.",
         operator.name,
         operator.role().word()
     ))?;
-    session.output.line(&format!("Can read {} of {}.", reached.len(), count(secrets.len(), "secret")))?;
-    if reached.iter().all(|(_, way)| matches!(way, Way::Role(_))) && operator.role() != v1::OperatorRole::Viewer {
+    session.output.line(&format!("Can read {} of {}.", readable.len(), count(secrets.len(), "secret")))?;
+
+    // If the role alone gives access to every listed secret, the table would add nothing.
+    let is_all_by_role = readable.iter().all(|(_, way)| matches!(way, Way::Role(_)));
+    if is_all_by_role && operator.role() != v1::OperatorRole::Viewer {
         return Ok(());
     }
-    let table = Table::with_rows(&reached)
+    let table = Table::with_rows(&readable)
         .column("SECRET", |(secret, _)| &secret.name)
         .column("CAN", |(_, way)| way.rights(&operator))
         .column("WHY", |(_, way)| way.reason())

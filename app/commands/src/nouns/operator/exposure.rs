@@ -1,5 +1,5 @@
 //! `wardroom operator exposure`: lists the current values that an operator has set or could read before it lost
-//! access to them, and rotates those that need no person.
+//! access to them, and rotates those that the managers can replace automatically.
 
 use clap::Args;
 use wardroom_api::v1::PlanAction;
@@ -27,25 +27,27 @@ pub struct OperatorExposure {
     pub rotate: bool,
 }
 
-struct KnownValue {
+/// A secret whose current value the operator may know, and the reason why.
+struct ExposedValue {
     secret: v1::Secret,
     knowledge: Knowledge,
 }
 
-impl KnownValue {
-    /// The next value, if the managers can make it.
-    fn next(&self) -> Option<v1::Value> {
+impl ExposedValue {
+    /// Returns the request for a replacement value, if the managers can generate or fetch one without a person.
+    fn replacement(&self) -> Option<v1::Value> {
         let current = self.secret.current_version()?;
         match self.secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
             Some(schedule::Source::Generate(length)) => Some(v1::Value::generated(*length)),
             Some(schedule::Source::Follow(follow)) if follow.every_ms == 0 => Some(v1::Value::at_source(&follow.from)),
-            Some(_) => None,
-            None => current.generated.then(|| v1::Value::generated(current.size)),
+            None if current.generated => Some(v1::Value::generated(current.size)),
+            Some(_) | None => None,
         }
     }
 
-    fn fix(&self) -> String {
-        match (self.next(), wardroom_view::sources::followed(&self.secret)) {
+    /// Describes how the value is rotated, automatically or manually.
+    fn rotation_text(&self) -> String {
+        match (self.replacement(), wardroom_view::sources::followed(&self.secret)) {
             (Some(_), Some(follow)) => format!("gets a new value from {}", follow.from),
             (Some(_), None) => "gets a generated value".to_owned(),
             (None, Some(follow)) => format!("manual: change it at {}", follow.from),
@@ -54,7 +56,7 @@ impl KnownValue {
     }
 }
 
-/// The records of access, and the secrets that are compared with them.
+/// The cluster's access history, and the secrets to check against it, sorted by name.
 struct Records {
     view: ClusterView,
     secrets: Vec<v1::Secret>,
@@ -69,30 +71,37 @@ impl Records {
         Ok(Self { view, secrets })
     }
 
-    /// `None` if no operator of that name has lost anything.
-    fn known_values(&self, name: &str) -> Option<Vec<KnownValue>> {
+    /// Lists the current values that this operator may know. Returns `None` if no such operator has lost any access.
+    fn exposed_values(&self, name: &str) -> Option<Vec<ExposedValue>> {
         let past = PastAccess::of(name, history(&self.view), former_operators(&self.view), time::now_ms());
-        let known = |secret| Some(KnownValue { knowledge: past.of_current(secret)?, secret: secret.clone() });
-        let known: Vec<KnownValue> = self.secrets.iter().filter_map(known).collect();
-        (past.has_departed() || !known.is_empty()).then_some(known)
+        let mut exposed_values = Vec::new();
+        for secret in &self.secrets {
+            if let Some(knowledge) = past.of_current(secret) {
+                exposed_values.push(ExposedValue { secret: secret.clone(), knowledge });
+            }
+        }
+        if past.has_departed() || !exposed_values.is_empty() { Some(exposed_values) } else { None }
     }
 }
 
-fn table(name: &str, known: &[KnownValue]) -> Table {
-    Table::with_rows(known)
+fn table(name: &str, exposed_values: &[ExposedValue]) -> Table {
+    Table::with_rows(exposed_values)
         .column("SECRET", |value| &value.secret.name)
         .column("VERSION", |value| format!("v{}", value.secret.current))
         .column("WHY", |value| format!("{name} {}", value.knowledge.words()))
-        .column("ROTATION", KnownValue::fix)
+        .column("ROTATION", ExposedValue::rotation_text)
         .build()
 }
 
-/// Says after a removal or a change of teams which values these operators know.
-pub async fn mention(operators: &[&str], session: &mut Session) -> Result<(), Report> {
+/// Prints a note with the current values that these operators may know, after they have lost access to them.
+pub async fn note_exposed_values(operators: &[&str], session: &mut Session) -> Result<(), Report> {
     let records = Records::read(session).await?;
     for name in operators {
-        let Some(known) = records.known_values(name).filter(|known| !known.is_empty()) else { continue };
-        let names: Vec<String> = known.iter().map(|value| value.secret.name.clone()).collect();
+        let exposed_values = records.exposed_values(name).unwrap_or_default();
+        if exposed_values.is_empty() {
+            continue;
+        }
+        let names: Vec<String> = exposed_values.iter().map(|value| value.secret.name.clone()).collect();
         session.output.note(&format!(
             "{name} set or could read {}: {}; to rotate them, run `wardroom operator exposure --rotate {name}`",
             count(names.len(), "current value"),
@@ -105,51 +114,68 @@ pub async fn mention(operators: &[&str], session: &mut Session) -> Result<(), Re
 pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<(), Report> {
     session.monitoring("history of removed operators").await?;
     let name = &arguments.name;
-    let known = Records::read(session).await?.known_values(name).ok_or_else(|| {
+    let exposed_values = Records::read(session).await?.exposed_values(name).ok_or_else(|| {
         Report::new(Exit::NotFound, format!("there is no record of an operator {name} who has lost access to values"))
             .hint("`wardroom operator ls` lists the operators who still have access")
     })?;
-    let automatic: Vec<String> =
-        known.iter().filter(|it| it.next().is_some()).map(|it| it.secret.name.clone()).collect();
+    let automatic: Vec<String> = exposed_values
+        .iter()
+        .filter(|value| value.replacement().is_some())
+        .map(|value| value.secret.name.clone())
+        .collect();
     if arguments.rotate && automatic.is_empty() {
         session.output.note("none of these values can be rotated automatically");
     }
     if !arguments.rotate || automatic.is_empty() {
-        return session.output.rows(&table(name, &known));
+        return session.output.rows(&table(name, &exposed_values));
     }
-    rotate(name, &known, &automatic, session).await
+    rotate(name, &exposed_values, &automatic, session).await
 }
 
-async fn rotate(name: &str, known: &[KnownValue], automatic: &[String], session: &mut Session) -> Result<(), Report> {
+/// Rotates the secrets named in `automatic`: those exposed values that the managers can replace themselves.
+async fn rotate(
+    name: &str,
+    exposed_values: &[ExposedValue],
+    automatic: &[String],
+    session: &mut Session,
+) -> Result<(), Report> {
     let mut plan = Plan::new(format!("Rotate the values that {name} could read"), "rotate them", name);
-    for value in known {
-        let action = if value.next().is_some() { PlanAction::Swap } else { PlanAction::Keep };
-        plan.step(action, &value.secret.name, value.fix());
+    for value in exposed_values {
+        let action = if value.replacement().is_some() { PlanAction::Swap } else { PlanAction::Keep };
+        plan.step(action, &value.secret.name, value.rotation_text());
     }
     plan.warn(format!("the values that {name} knows are kept for rollback until you prune them"));
-    plan.listing = Some(table(name, known).into());
+    plan.listing = Some(table(name, exposed_values).into());
     if !session.approve_plan(Ask::Always, plan).await? {
+        // The command only makes a plan, so it just checks that each rotation could run.
         return batch::each(automatic, session, async |session, secret| {
-            // The managers check a source without a value in the request.
+            // The request needs no value for the managers to check the secret's source.
             let request = v1::RotateSecretRequest { reference: secret.to_owned(), ..Default::default() };
             check_runnable(&session.leader_plan(&request, Kind::Secret, secret).await?)
         })
         .await;
     }
+
     batch::change(automatic, session, async |session, secret| {
-        let at = known.binary_search_by(|known| natural_order(&known.secret.name, secret));
-        let value = at.ok().and_then(|at| known[at].next());
+        let value = match exposed_values.binary_search_by(|value| natural_order(&value.secret.name, secret)) {
+            Ok(index) => exposed_values[index].replacement(),
+            Err(_) => None,
+        };
         let request = v1::RotateSecretRequest { reference: secret.to_owned(), value, ..Default::default() };
         Ok(Some(session.call(request).await?.rotation_id))
     })
     .await?;
+
     session.output.done(format!("{} started", count(automatic.len(), "rotation")));
-    let left = known.len() - automatic.len();
-    let by_hand =
-        if left == 0 { String::new() } else { format!("; {} must be rotated manually", count(left, "value")) };
+    let manual_count = exposed_values.len() - automatic.len();
+    let manual_note = if manual_count == 0 {
+        String::new()
+    } else {
+        format!("; {} must be rotated manually", count(manual_count, "value"))
+    };
     session
         .output
-        .note(&format!("{} started (see `wardroom rotation ls`){by_hand}", count(automatic.len(), "rotation")));
+        .note(&format!("{} started (see `wardroom rotation ls`){manual_note}", count(automatic.len(), "rotation")));
     session.output.warn(&format!(
         "the values that {name} knows are kept for rollback; to destroy them, run `wardroom secret prune --keep 0 NAME`"
     ));

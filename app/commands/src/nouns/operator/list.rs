@@ -21,8 +21,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let mut operators = session.operators().await?;
     operators.retain(|operator| filters.named(&operator.id, &operator.name, &BTreeMap::new()));
     operators.sort_by(|a, b| natural_order(&a.name, &b.name));
-    let table = || table(&operators, time::now_ms());
-    session.output.list(&operators, list.quiet, |operator| &operator.id, document, table)
+    session.output.list(&operators, list.quiet, |operator| &operator.id, document, || table(&operators, time::now_ms()))
 }
 
 fn table(operators: &[v1::Operator], now_ms: i64) -> Table {
@@ -37,19 +36,19 @@ fn table(operators: &[v1::Operator], now_ms: i64) -> Table {
         .build()
 }
 
-/// Says what the operator signs in with, and for how long or for which jobs that is valid.
+/// Describes how the operator authenticates, and for how long or for which CI jobs those credentials are valid.
 fn credentials_text(operator: &v1::Operator, now_ms: i64) -> String {
-    match operator.role() {
-        v1::OperatorRole::Runner => {
-            let limit = match &operator.identity {
-                Some(identity) if identity.pins_owner() => format!("for jobs of {}", identity.issuer),
-                Some(identity) => format!("for jobs of any owner at {}; add the runner again", identity.issuer),
-                None => time::validity(operator.ends_at_ms, now_ms),
-            };
-            format!("token for {}, {limit}", operator.secrets.join(" "))
-        }
-        _ if !operator.unix_user.is_empty() => format!("none: Unix user {}", operator.unix_user),
-        _ => time::validity(operator.certificate_not_after_ms, now_ms),
+    if operator.role() == v1::OperatorRole::Runner {
+        let limit = match &operator.identity {
+            Some(identity) if identity.pins_owner() => format!("for jobs of {}", identity.issuer),
+            Some(identity) => format!("for jobs of any owner at {}; add the runner again", identity.issuer),
+            None => time::validity(operator.ends_at_ms, now_ms),
+        };
+        format!("token for {}, {limit}", operator.secrets.join(" "))
+    } else if operator.unix_user.is_empty() {
+        time::validity(operator.certificate_not_after_ms, now_ms)
+    } else {
+        format!("none: Unix user {}", operator.unix_user)
     }
 }
 

@@ -68,13 +68,13 @@ pub const COMMANDS: &[Command] = &[
 
 pub async fn dispatch(command: &Operator, session: &mut Session) -> Result<(), Report> {
     match command {
-        Operator::Add(it) => add(it, session).await,
-        Operator::Ls(it) => list::list(it, session).await,
-        Operator::Inspect { reference } => access::of_operator(reference, session).await,
-        Operator::Update(it) => update::update(it, session).await,
-        Operator::Renew(it) => renew(it, session).await,
-        Operator::Rm(it) => update::remove(&it.references, session).await,
-        Operator::Exposure(it) => exposure::run(it, session).await,
+        Operator::Add(args) => add(args, session).await,
+        Operator::Ls(args) => list::list(args, session).await,
+        Operator::Inspect { reference } => access::print_operator_access(reference, session).await,
+        Operator::Update(args) => update::update(args, session).await,
+        Operator::Renew(args) => renew(args, session).await,
+        Operator::Rm(args) => update::remove(&args.references, session).await,
+        Operator::Exposure(args) => exposure::run(args, session).await,
     }
 }
 
@@ -153,19 +153,19 @@ pub struct OperatorRenew {
     pub expiry: Option<Duration>,
 }
 
-/// Whether a certificate or token is for a new operator, or replaces that of a known one.
+/// Whether a certificate or token is issued to a new operator, or replaces that of an existing one.
 #[derive(Clone, Copy)]
-enum Occasion<'a> {
+enum Issuance<'a> {
     New,
-    Renewal { known: &'a v1::Operator, renew: &'a OperatorRenew },
+    Renewal { existing: &'a v1::Operator, renew: &'a OperatorRenew },
 }
 
-impl Occasion<'_> {
+impl Issuance<'_> {
     fn is_renewal(self) -> bool {
         matches!(self, Self::Renewal { .. })
     }
 
-    /// Sends the request once its plan is approved. Returns nothing if it was only planned.
+    /// Sends the request once its plan is approved. Returns `None` if the change was only planned.
     async fn send(
         self,
         message: v1::AddOperatorRequest,
@@ -175,8 +175,8 @@ impl Occasion<'_> {
         let calls = Calls::of(&message);
         let is_approved = match self {
             Self::New => session.approve(Ask::Never, calls, plans::add(add, session)).await?,
-            Self::Renewal { known, renew } => {
-                session.approve(Ask::Always, calls, async { Ok(plans::renew(known, renew, time::now_ms())) }).await?
+            Self::Renewal { existing, renew } => {
+                session.approve(Ask::Always, calls, async { Ok(plans::renew(existing, renew, time::now_ms())) }).await?
             }
         };
         Ok(if is_approved { Some(session.call(message).await?) } else { None })
@@ -184,40 +184,43 @@ impl Occasion<'_> {
 }
 
 pub async fn add(add: &OperatorAdd, session: &mut Session) -> Result<(), Report> {
-    // An earlier manager would ignore both, and add an operator without limits.
+    // An older manager would ignore the team and the Unix user, and add an operator with unlimited access.
     if add.team.is_some() || add.unix_user.is_some() {
         session.view_with("teams and Unix users", &[Kind::Cluster]).await?;
     }
-    check_not_empty([&add.team, &add.unix_user])?;
+    check_not_empty(add.team.as_deref())?;
+    check_not_empty(add.unix_user.as_deref())?;
     if let Some(user) = &add.unix_user {
         return add_unix_user(add, user, session).await;
     }
     if add.role == v1::OperatorRole::Runner {
-        return add_runner(add, Occasion::New, session).await;
+        return add_runner(add, Issuance::New, session).await;
     }
     if !add.secrets.is_empty() || add.ttl.is_some() || add.issuer.is_some() {
         return Err(Report::usage("--secret, --ttl and --issuer apply only to runners").hint("add --role runner"));
     }
-    add_with_certificate(add, Occasion::New, session).await
+    add_with_certificate(add, Issuance::New, session).await
 }
 
 pub async fn renew(renew: &OperatorRenew, session: &mut Session) -> Result<(), Report> {
-    let known = session.find::<v1::Operator>(&renew.reference).await?;
-    let name = &known.name;
-    if !known.unix_user.is_empty() {
+    let existing = session.find::<v1::Operator>(&renew.reference).await?;
+    let name = &existing.name;
+    if !existing.unix_user.is_empty() {
         return Err(Report::usage(format!("{name} is a Unix user, and has no certificate to renew"))
             .hint(format!("`wardroom operator update {name} --role ROLE` changes the role")));
     }
-    let is_runner = known.role() == v1::OperatorRole::Runner;
-    let identity = known.identity.clone().unwrap_or_default();
+
+    // A renewal is the same request as adding the operator, with the existing settings.
+    let is_runner = existing.role() == v1::OperatorRole::Runner;
+    let identity = existing.identity.clone().unwrap_or_default();
     let add = OperatorAdd {
         name: name.clone(),
-        role: renew.role.unwrap_or(known.role()),
+        role: renew.role.unwrap_or(existing.role()),
         out: renew.out.clone(),
-        expiry: renew.expiry.filter(|_| !is_runner),
-        ttl: renew.expiry.filter(|_| is_runner),
-        secrets: known.secrets.clone(),
-        issuer: known.identity.is_some().then_some(identity.issuer),
+        expiry: if is_runner { None } else { renew.expiry },
+        ttl: if is_runner { renew.expiry } else { None },
+        secrets: existing.secrets.clone(),
+        issuer: existing.identity.as_ref().map(|identity| identity.issuer.clone()),
         audience: identity.audience,
         claims: identity.claims.iter().map(|(name, pattern)| format!("{name}={pattern}")).collect(),
         ..Default::default()
@@ -225,23 +228,24 @@ pub async fn renew(renew: &OperatorRenew, session: &mut Session) -> Result<(), R
     if is_runner && renew.out.is_some() {
         return Err(Report::usage("a runner's token is printed, not written to a file").hint("omit --out"));
     }
-    let occasion = Occasion::Renewal { known: &known, renew };
+    let issuance = Issuance::Renewal { existing: &existing, renew };
     if is_runner {
-        add_runner(&add, occasion, session).await
+        add_runner(&add, issuance, session).await
     } else {
-        add_with_certificate(&add, occasion, session).await
+        add_with_certificate(&add, issuance, session).await
     }
 }
 
-async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion<'_>, session: &mut Session) -> Result<(), Report> {
-    let out = match free_file(add) {
+async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session: &mut Session) -> Result<(), Report> {
+    let out = match unused_bundle_path(add) {
         // The file is probably this operator's bundle, so another file name would not help.
-        Err(error) if error.exit == Exit::Conflict && !occasion.is_renewal() && exists(&add.name, session).await => {
+        Err(error) if error.exit == Exit::Conflict && !issuance.is_renewal() && exists(&add.name, session).await => {
             return Err(Report::new(Exit::Conflict, format!("operator {} already exists", sanitize(&add.name))));
         }
         out => out?,
     };
-    let context = wanted_context(add)?;
+    let context = context_to_create(add)?;
+
     let request = KeyRequest::generate(&OsRandom);
     let message = v1::AddOperatorRequest {
         name: add.name.clone(),
@@ -249,10 +253,11 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion<'_>, session
         csr_pem: request.csr_pem.clone(),
         team: add.team.clone().unwrap_or_default(),
         lifetime_ms: add.expiry.map_or(0, duration::millis),
-        renews: occasion.is_renewal(),
+        renews: issuance.is_renewal(),
         ..Default::default()
     };
-    let Some(answer) = occasion.send(message, add, session).await? else { return Ok(()) };
+    let Some(answer) = issuance.send(message, add, session).await? else { return Ok(()) };
+
     let bundle = Bundle {
         name: add.name.clone(),
         roots_pem: answer.roots_pem.clone(),
@@ -266,12 +271,13 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion<'_>, session
             .hint(format!("operator {name} has no key; create a new one with `wardroom operator renew {name}`"))
     })?;
     if let Some(name) = &context {
-        make_context(name, &bundle)?;
+        create_context(name, &bundle)?;
     }
-    if occasion.is_renewal() {
+    if issuance.is_renewal() {
         renew_own_context(&bundle, session)?;
     }
-    let done = if occasion.is_renewal() { "renewed" } else { "added" };
+
+    let done = if issuance.is_renewal() { "renewed" } else { "added" };
     session.output.created(
         CreatedKind::Operator,
         &add.name,
@@ -283,14 +289,14 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion<'_>, session
             out.display()
         ),
     );
-    print_result(add, occasion, &answer, &out, context.as_deref(), session)
+    print_result(add, issuance, &answer, &out, context.as_deref(), session)
 }
 
 async fn exists(name: &str, session: &Session) -> bool {
     session.find::<v1::Operator>(name).await.is_ok_and(|operator| operator.name == name)
 }
 
-/// Keeps the context of an admin working who has renewed their own certificate through it.
+/// If the user has renewed the certificate that their current context uses, stores the new one in that context.
 fn renew_own_context(bundle: &Bundle, session: &mut Session) -> Result<(), Report> {
     let ClusterEndpoint { place: EndpointKind::Managers { bundle: path, .. }, context: Some(context) } =
         &session.target
@@ -305,9 +311,9 @@ fn renew_own_context(bundle: &Bundle, session: &mut Session) -> Result<(), Repor
     Ok(())
 }
 
-/// An unset variable in a script must not give somebody everything.
-fn check_not_empty<const N: usize>(options: [&Option<String>; N]) -> Result<(), Report> {
-    if options.into_iter().flatten().any(String::is_empty) {
+/// Refuses an empty team or Unix user name. An unset variable in a script would otherwise grant unlimited access.
+fn check_not_empty(name: Option<&str>) -> Result<(), Report> {
+    if name == Some("") {
         return Err(Report::usage("the team name or Unix user name is empty").hint("specify a name"));
     }
     Ok(())
@@ -321,15 +327,17 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
         unix_user: user.to_owned(),
         ..Default::default()
     };
-    let Some(v1::AddOperatorResponse { id, index, .. }) = Occasion::New.send(message, add, session).await? else {
+    let Some(v1::AddOperatorResponse { id, index, .. }) = Issuance::New.send(message, add, session).await? else {
         return Ok(());
     };
+
     let role = add.role.word();
     session.output.created(CreatedKind::Operator, &add.name, format!("Unix user {user} now has the role {role}"));
     let document =
         json!({ "id": id, "name": add.name, "role": role, "team": add.team, "unix_user": user, "index": index });
     session.output.line_or_json(&id, &document)?;
     session.output.flush()?;
+
     let team = add.team.as_ref().map(|team| format!(" in team {team}")).unwrap_or_default();
     session.output.info(&format!(
         "Unix user {user} has the role {role}{team} on every manager. The user must also be a member of the daemon's \
@@ -346,12 +354,16 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
     Ok(())
 }
 
-/// Checks, before the key is generated, that the bundle can be written without replacing a file.
-fn free_file(add: &OperatorAdd) -> Result<PathBuf, Report> {
-    let plain = |name: &str| !name.contains('/') && !name.starts_with('.') && !name.chars().any(char::is_control);
+fn is_plain_file_name(name: &str) -> bool {
+    !name.contains('/') && !name.starts_with('.') && !name.chars().any(char::is_control)
+}
+
+/// Returns the path for the bundle. Fails if the file exists or its directory does not, so that the command stops
+/// before it generates a key that it cannot store.
+fn unused_bundle_path(add: &OperatorAdd) -> Result<PathBuf, Report> {
     let out = match &add.out {
         Some(out) => out.clone(),
-        None if plain(&add.name) => PathBuf::from(format!("{}.bundle", add.name)),
+        None if is_plain_file_name(&add.name) => PathBuf::from(format!("{}.bundle", add.name)),
         None => {
             return Err(Report::usage(format!("{} is not a valid file name", sanitize(&add.name)))
                 .hint("choose a file with --out FILE"));
@@ -361,8 +373,10 @@ fn free_file(add: &OperatorAdd) -> Result<PathBuf, Report> {
         return Err(Report::new(Exit::Conflict, format!("{} already exists", out.display()))
             .hint("a bundle never overwrites a file; choose another file with --out FILE"));
     }
-    let folder = out.parent().filter(|folder| !folder.as_os_str().is_empty());
-    if folder.is_some_and(|folder| !folder.is_dir()) {
+    if let Some(directory) = out.parent()
+        && !directory.as_os_str().is_empty()
+        && !directory.is_dir()
+    {
         return Err(Report::failure(format!("{} cannot be written: its directory does not exist", out.display()))
             .hint("create the directory, or choose another file with --out FILE"));
     }
@@ -370,30 +384,30 @@ fn free_file(add: &OperatorAdd) -> Result<PathBuf, Report> {
 }
 
 /// The name of the context to create, if the options ask for one. Fails if that name cannot be used.
-fn wanted_context(add: &OperatorAdd) -> Result<Option<String>, Report> {
-    let Some(wanted) = &add.save_context else {
+fn context_to_create(add: &OperatorAdd) -> Result<Option<String>, Report> {
+    let Some(requested_name) = &add.save_context else {
         return Ok(None);
     };
-    let name = if wanted.is_empty() { &add.name } else { wanted };
+    let name = if requested_name.is_empty() { &add.name } else { requested_name };
     context_store::check_name(name)?;
-    let folder = context_store::folder(&endpoint::environment).ok_or_else(endpoint::no_config_dir)?;
-    if context_store::Contexts::load(&folder)?.names().contains(&name.as_str()) {
+    let directory = context_store::folder(&endpoint::environment).ok_or_else(endpoint::no_config_dir)?;
+    if context_store::Contexts::load(&directory)?.names().contains(&name.as_str()) {
         return Err(Report::new(Exit::Conflict, format!("context \"{name}\" already exists"))
             .hint("choose another name: --save-context=NAME"));
     }
     Ok(Some(name.clone()))
 }
 
-fn make_context(name: &str, bundle: &Bundle) -> Result<(), Report> {
-    let folder = context_store::folder(&endpoint::environment).ok_or_else(endpoint::no_config_dir)?;
-    context_store::change(&folder, |contexts| {
+fn create_context(name: &str, bundle: &Bundle) -> Result<(), Report> {
+    let directory = context_store::folder(&endpoint::environment).ok_or_else(endpoint::no_config_dir)?;
+    context_store::change(&directory, |contexts| {
         contexts.add(name, &Host::Managers(bundle.managers.clone()), Some(bundle))
     })
 }
 
 fn print_result(
     add: &OperatorAdd,
-    occasion: Occasion<'_>,
+    issuance: Issuance<'_>,
     answer: &v1::AddOperatorResponse,
     out: &Path,
     context: Option<&str>,
@@ -423,10 +437,12 @@ fn print_result(
         ),
     };
     let done =
-        if occasion.is_renewal() { "was renewed, and the old certificate is no longer accepted" } else { "was added" };
+        if issuance.is_renewal() { "was renewed, and the old certificate is no longer accepted" } else { "was added" };
     session.output.info(&format!("{} ({role}) {done}. The key and certificate are in {}.", add.name, out.display()));
-    next.lines().for_each(|line| session.output.info(line));
-    if occasion.is_renewal() {
+    for line in next.lines() {
+        session.output.info(line);
+    }
+    if issuance.is_renewal() {
         session.output.info("If a context has the old certificate, remove it first with `wardroom context rm NAME`.");
     }
     Ok(())
@@ -444,15 +460,15 @@ mod tests {
 
     #[test]
     fn a_bundle_never_replaces_a_file() {
-        assert_eq!(free_file(&options("ada", None)).unwrap(), Path::new("ada.bundle"));
+        assert_eq!(unused_bundle_path(&options("ada", None)).unwrap(), Path::new("ada.bundle"));
         let folder = tempfile::tempdir().unwrap();
         let there = folder.path().join("there");
         std::fs::write(&there, "").unwrap();
-        assert_eq!(free_file(&options("ada", Some(there))).unwrap_err().exit, Exit::Conflict);
+        assert_eq!(unused_bundle_path(&options("ada", Some(there))).unwrap_err().exit, Exit::Conflict);
         let nowhere = folder.path().join("none/ada");
-        assert!(free_file(&options("ada", Some(nowhere))).is_err());
+        assert!(unused_bundle_path(&options("ada", Some(nowhere))).is_err());
         for name in ["../ada", ".ada", "a/b", "a\u{7}"] {
-            assert!(free_file(&options(name, None)).unwrap_err().hint.unwrap().contains("--out"), "{name:?}");
+            assert!(unused_bundle_path(&options(name, None)).unwrap_err().hint.unwrap().contains("--out"), "{name:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Plans the changes of operators and teams, with the access that they give and take.
+//! Builds the plans for changes to operators and teams, which show the access that is gained and lost.
 
 use std::collections::BTreeSet;
 
@@ -22,10 +22,10 @@ use crate::nouns::operator::OperatorRenew;
 use crate::output::{Plan, PlanRefusal};
 use crate::session::Session;
 
-/// The objects that decide who can read what.
+/// The kinds of object that determine who can read which secret.
 const KINDS: &[Kind] = &[Kind::Cluster, Kind::Teams, Kind::Monitoring, Kind::Operator, Kind::Service, Kind::Secret];
 
-/// The names of what somebody can access.
+/// The names of the secrets and services that an operator can access.
 #[derive(Default)]
 struct Access {
     secrets: BTreeSet<String>,
@@ -47,12 +47,13 @@ impl Access {
         }
     }
 
-    /// That of a member who has the role `operator`. Nothing if the team does not exist.
+    /// Returns the access of a team member with the role `operator`. It is empty if the team does not exist.
     fn of_team(view: &ClusterView, team: &str) -> Self {
         let member = v1::Operator { role: OperatorRole::Operator.into(), team: team.to_owned(), ..Default::default() };
         if access::team_of(view, &member).is_some() { Self::of(view, &member) } else { Self::default() }
     }
 
+    /// Adds steps to the plan for the secrets and services that are gained and lost between `self` and `after`.
     fn add_difference(&self, after: &Self, plan: &mut Plan) {
         let differences = [
             ("gains secrets", &after.secrets - &self.secrets),
@@ -74,7 +75,7 @@ pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
     let credentials = match &add.unix_user {
         Some(user) => format!("{role} as the Unix user {user}, on every manager's local socket"),
         None if add.role == OperatorRole::Runner => "a token for CI jobs, shown only once and not stored".to_owned(),
-        None => format!("{role}, with a key and certificate in {}", super::free_file(add)?.display()),
+        None => format!("{role}, with a key and certificate in {}", super::unused_bundle_path(add)?.display()),
     };
     let mut plan =
         Plan::new(format!("New {role} {name}"), "add it", name).with_step(PlanAction::Create, name, credentials);
@@ -88,8 +89,8 @@ pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
     Ok(plan)
 }
 
-/// `viewer in team shop`.
-pub fn new_position(request: &v1::UpdateOperatorRequest) -> String {
+/// Describes the role and team that the request sets, such as `viewer in team shop`.
+pub fn describe_role_and_team(request: &v1::UpdateOperatorRequest) -> String {
     let role = if request.role() == OperatorRole::Unspecified { "" } else { request.role().word() };
     let team = match request.team.as_deref() {
         None => String::new(),
@@ -110,7 +111,7 @@ pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> R
         after.role = request.role;
     }
     let mut plan = Plan::new(format!("Change the access of {name}"), "change it", name);
-    plan.step(PlanAction::Swap, name, format!("is {} from now on", new_position(request)));
+    plan.step(PlanAction::Swap, name, format!("is {} from now on", describe_role_and_team(request)));
     let view = session.view(KINDS).await?;
     if !after.team.is_empty() {
         find_team(&view, &after.team)?;
@@ -119,21 +120,26 @@ pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> R
     Ok(plan)
 }
 
-pub fn renew(known: &v1::Operator, renew: &OperatorRenew, now_ms: i64) -> Plan {
-    let name = &known.name;
-    let is_runner = known.role() == OperatorRole::Runner;
+pub fn renew(existing: &v1::Operator, renew: &OperatorRenew, now_ms: i64) -> Plan {
+    let name = &existing.name;
+    let is_runner = existing.role() == OperatorRole::Runner;
     let what = if is_runner { "token" } else { "certificate" };
     let mut plan = Plan::new(format!("New {what} for {name}"), "renew it", &renew.reference);
     let jobs = if is_runner { ", and running jobs lose their secrets" } else { "" };
     plan.step(PlanAction::Cut, format!("the current {what}"), format!("stops working immediately{jobs}"));
-    let (_, before_ms) = members::operator_lifetime(known);
+
+    let (_, old_expiry_ms) = members::operator_lifetime(existing);
     let mut expiry = "to be sent to the operator".to_owned();
-    if before_ms > 0 {
-        let lifetime_ms = renew.expiry.map_or(before_ms.abs_diff(known.created_at_ms), duration::millis);
-        let after_ms = now_ms.saturating_add_unsigned(lifetime_ms);
-        expiry = format!("expires {} UTC (was {})", time::date(after_ms), time::date(before_ms));
-        if renew.expiry.is_none() && after_ms < now_ms + SOON_MS {
-            plan.warn(format!("it will expire again {}; specify a longer validity", time::relative(now_ms, after_ms)));
+    if old_expiry_ms > 0 {
+        let lifetime_ms = match renew.expiry {
+            Some(lifetime) => duration::millis(lifetime),
+            None => old_expiry_ms.abs_diff(existing.created_at_ms),
+        };
+        let new_expiry_ms = now_ms.saturating_add_unsigned(lifetime_ms);
+        expiry = format!("expires {} UTC (was {})", time::date(new_expiry_ms), time::date(old_expiry_ms));
+        if renew.expiry.is_none() && new_expiry_ms < now_ms + SOON_MS {
+            let when = time::relative(now_ms, new_expiry_ms);
+            plan.warn(format!("it will expire again {when}; specify a longer validity"));
         }
     }
     plan.with_step(PlanAction::Create, format!("a new {what}"), expiry)
@@ -153,17 +159,29 @@ pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> 
     if operator.role() == OperatorRole::Admin && admins == 1 {
         plan.warn("this is the last admin: afterwards, admin access is possible only through a manager's local socket");
     }
-    let reach = Reach::of(&view, &operator);
-    let past = PastAccess::of(name, history(&view), former_operators(&view), crate::time::now_ms());
-    let values = view.secrets.values().filter(|secret| secret.current != 0 && !secret.name.starts_with(CONFIG));
-    let known = values.filter(|secret| reach.way(secret).is_some() || past.of_current(secret).is_some());
-    let mut known: Vec<String> = known.map(|secret| secret.name.clone()).collect();
-    known.sort();
-    if !known.is_empty() {
-        let values = count(known.len(), "current value");
-        plan.warn(format!("{name} could read {values}, which you should rotate afterwards: {}", copies::list(&known)));
+
+    let exposed = exposed_secrets(&view, &operator);
+    if !exposed.is_empty() {
+        let values = count(exposed.len(), "current value");
+        let names = copies::list(&exposed);
+        plan.warn(format!("{name} could read {values}, which you should rotate afterwards: {names}"));
     }
     Ok(plan)
+}
+
+/// Returns the sorted names of the secrets whose current value the operator can read, or has set or could read before.
+fn exposed_secrets(view: &ClusterView, operator: &v1::Operator) -> Vec<String> {
+    let reach = Reach::of(view, operator);
+    let past = PastAccess::of(&operator.name, history(view), former_operators(view), crate::time::now_ms());
+    let mut names: Vec<String> = view
+        .secrets
+        .values()
+        .filter(|secret| secret.current != 0 && !secret.name.starts_with(CONFIG))
+        .filter(|secret| reach.way(secret).is_some() || past.of_current(secret).is_some())
+        .map(|secret| secret.name.clone())
+        .collect();
+    names.sort();
+    names
 }
 
 pub async fn create_team(name: &str, patterns: &[String], session: &Session) -> Result<Plan, Report> {
@@ -193,24 +211,30 @@ pub async fn update_team(request: &v1::UpdateTeamRequest, session: &Session) -> 
     Ok(plan)
 }
 
-/// Adds what the members gain and lose. Refuses a pattern that includes one of another team, or is included in it; the
-/// managers also find patterns that overlap only in part.
+/// Adds to the plan what the members gain and lose with the team's new patterns. Refuses the plan if one of them
+/// includes, or is included in, a pattern of another team. Partial overlaps are detected later, by the managers.
 fn add_new_patterns(mut view: ClusterView, team: v1::Team, plan: &mut Plan) {
     let name = team.name.clone();
     let before = Access::of_team(&view, &name);
     let teams = &mut view.teams.get_or_insert_default().teams;
     teams.retain(|other| other.name != name);
-    let includes = |pattern: &String, other: &str| owns(std::slice::from_ref(pattern), other);
     for other in teams.iter() {
         for theirs in &other.patterns {
-            if let Some(own) = team.patterns.iter().find(|own| includes(own, theirs) || includes(theirs, own)) {
+            let overlapping =
+                team.patterns.iter().find(|ours| pattern_includes(ours, theirs) || pattern_includes(theirs, ours));
+            if let Some(ours) = overlapping {
                 let other = &other.name;
-                plan.refuse(format!("{own} overlaps {theirs} of team {other}, and a name cannot belong to two teams"));
+                plan.refuse(format!("{ours} overlaps {theirs} of team {other}, and a name cannot belong to two teams"));
             }
         }
     }
     teams.push(team);
     before.add_difference(&Access::of_team(&view, &name), plan);
+}
+
+/// Whether `pattern` matches every name that `other` matches.
+fn pattern_includes(pattern: &String, other: &str) -> bool {
+    owns(std::slice::from_ref(pattern), other)
 }
 
 pub async fn remove_team(name: &str, session: &Session) -> Result<Plan, Report> {
@@ -235,8 +259,7 @@ pub async fn remove_team(name: &str, session: &Session) -> Result<Plan, Report> 
 }
 
 fn find_team<'a>(view: &'a ClusterView, name: &str) -> Result<&'a v1::Team, Report> {
-    let found = access::teams(view).iter().find(|team| team.name == name);
-    found.ok_or_else(|| {
+    access::teams(view).iter().find(|team| team.name == name).ok_or_else(|| {
         Report::new(Exit::NotFound, format!("team {name} not found")).hint("`wardroom team ls` lists all teams")
     })
 }

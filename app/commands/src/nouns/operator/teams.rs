@@ -48,7 +48,7 @@ pub async fn dispatch(command: &Team, session: &mut Session) -> Result<(), Repor
     match command {
         Team::Create { name, patterns } => create(name, patterns, session).await,
         Team::Ls => list(session).await,
-        Team::Update(it) => update(it, session).await,
+        Team::Update(args) => update(args, session).await,
         Team::Rm { names } => remove(names, session).await,
     }
 }
@@ -96,20 +96,23 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
         return Ok(());
     }
     let operators = session.operators().await?;
-    let members: Vec<&str> = operators.iter().filter(|it| it.team == *name).map(|it| it.name.as_str()).collect();
-    super::exposure::mention(&members, session).await
+    let members: Vec<&str> =
+        operators.iter().filter(|operator| operator.team == *name).map(|operator| operator.name.as_str()).collect();
+    super::exposure::note_exposed_values(&members, session).await
 }
 
-/// Says what the team owns now, because a pattern can take more than its author thought.
+/// Prints what the team owns after the change, because a pattern can match more names than its author expected.
 async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(), Report> {
     session.output.line_or_json(name, &json!({ "name": name, "index": index }))?;
     session.output.flush()?;
+
     let view = session.view(&[Kind::Cluster, Kind::Teams, Kind::Service, Kind::Secret]).await?;
     let Some(team) = access::teams(&view).iter().find(|team| team.name == name) else { return Ok(()) };
     let services = access::services(&view, team);
-    let own = view.secrets.values().filter(|secret| owns(&team.patterns, &secret.name)).count();
-    let owned = format!("{} and {}", count(own, "secret"), count(services.len(), "service"));
+    let secret_count = view.secrets.values().filter(|secret| owns(&team.patterns, &secret.name)).count();
+    let owned = format!("{} and {}", count(secret_count, "secret"), count(services.len(), "service"));
     session.output.info(&format!("Team {name} ({}) owns {owned}.", team.patterns.join(" ")));
+
     let granted = services.into_iter().flat_map(access::granted).filter_map(|id| view.secrets.get(id));
     let mut shared: Vec<String> =
         granted.filter(|secret| !owns(&team.patterns, &secret.name)).map(|secret| secret.name.clone()).collect();

@@ -30,27 +30,34 @@ pub struct OperatorUpdate {
 }
 
 pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<(), Report> {
-    check_not_empty([&update.team])?;
-    let team = update.team.clone().or_else(|| update.no_team.then(String::new));
+    check_not_empty(update.team.as_deref())?;
+    let team = match &update.team {
+        Some(team) => Some(team.clone()),
+        // An empty name removes the operator from its team.
+        None if update.no_team => Some(String::new()),
+        None => None,
+    };
     if team.is_none() && update.role.is_none() {
         return Err(Report::usage("nothing to change").hint("specify --team, --no-team or --role"));
     }
     session.view_with("teams and Unix users", &[Kind::Cluster]).await?;
+
     let reference = &update.reference;
     let role = update.role.unwrap_or_default().into();
     let message = v1::UpdateOperatorRequest { reference: reference.clone(), team, role };
     if !session.approve(Ask::Never, Calls::of(&message), plans::update(&message, session)).await? {
         return Ok(());
     }
-    let sentence = format!("{reference} is now {}", plans::new_position(&message));
+    let sentence = format!("{reference} is now {}", plans::describe_role_and_team(&message));
     let answer = session.call_about(message, Kind::Operator, reference).await?;
     session.output.done(sentence);
     session.output.line_or_json(reference, &json!({ "id": answer.id, "index": answer.index }))?;
     session.output.flush()?;
-    // The change is made, also if an admin has taken its own rights away.
+
+    // Errors are ignored from here on: the change has succeeded, and an admin may have just given up its own rights.
     let Ok(operator) = session.find::<v1::Operator>(&answer.id).await else { return Ok(()) };
     if !operator.team.is_empty() || operator.role() == v1::OperatorRole::Viewer {
-        let _ = exposure::mention(&[&operator.name], session).await;
+        let _ = exposure::note_exposed_values(&[&operator.name], session).await;
     } else if operator.role() == v1::OperatorRole::Operator {
         session.output.note(&format!("{} is no longer limited to a team and can now read every value", operator.name));
     }
@@ -66,8 +73,8 @@ pub async fn remove(references: &[String], session: &mut Session) -> Result<(), 
         let name = session.look_up::<v1::Operator>(reference).await.map(|operator| operator.name);
         session.call_about(message, Kind::Operator, reference).await?;
         session.output.done(format!("removed {reference}"));
-        // The removal is done, also if an admin has removed itself and may read nothing more.
-        let _ = exposure::mention(&[&name.unwrap_or_default()], session).await;
+        // An error is ignored: the removal has succeeded, and an admin that has removed itself can read nothing more.
+        let _ = exposure::note_exposed_values(&[&name.unwrap_or_default()], session).await;
         Ok(Some(reference.to_owned()))
     })
     .await
