@@ -66,7 +66,7 @@ impl Output {
         matches!(self.format, Format::Json | Format::Jsonl)
     }
 
-    /// Prints one line, after removing any control characters from it.
+    /// Prints one line, after replacing any control characters in it.
     pub fn line(&self, text: &str) -> Result<(), Report> {
         self.print_line(&with_config_names(&sanitize(text)))
     }
@@ -185,7 +185,7 @@ impl Output {
         self.flush()
     }
 
-    /// Prints the results of a template line by line, so that sanitizing them does not remove their line breaks.
+    /// Prints the results of a template line by line, so that sanitizing them does not replace their line breaks.
     fn print_rendered(&self, texts: &[String]) -> Result<(), Report> {
         texts.iter().flat_map(|text| text.split('\n')).try_for_each(|line| self.line(line))
     }
