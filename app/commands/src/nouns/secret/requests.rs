@@ -132,8 +132,8 @@ pub fn rollback_version(secret: &v1::Secret, requested: Option<u32>) -> Result<u
     Err(Report::new(Exit::Conflict, format!("{} has no earlier value to roll back to", secret.name)).hint(hint))
 }
 
-/// Finds the version for `secret exposure NAME@N`. The number 0 selects the current version, or the newest version if
-/// none is current.
+/// Finds the version that the console's leak screen shows. The number 0 selects the current version, or the newest
+/// version if none is current.
 pub fn exposed_version(secret: &v1::Secret, number: u32) -> Result<&v1::Version, Report> {
     let version =
         if number == 0 { secret.current_version().or(secret.versions.last()) } else { secret.version(number) };
