@@ -21,6 +21,7 @@ fn expand(pattern: &str) -> Vec<String> {
 fn every_path_in_architecture_md_and_the_design_pages_exists() {
     let pages = [
         "ARCHITECTURE.md",
+        ".github/CONTRIBUTING.md",
         "agent/DESIGN.md",
         "core/keys/DESIGN.md",
         "core/manager/DESIGN.md",
