@@ -1,4 +1,5 @@
-//! Defines the API calls with which the console reads facts and keys, and their answers. Changes are commands.
+//! Defines the API calls with which the console reads status and keys, and their responses. To change the cluster, the
+//! console runs commands instead.
 
 use wardroom_api::v1;
 
@@ -11,14 +12,14 @@ pub enum Call {
     ReadConfig(v1::ReadConfigRequest),
     GetJoinToken(v1::GetJoinTokenRequest),
     GetUnlockKey(v1::GetUnlockKeyRequest),
-    /// Confirms that an operator has stored that unlock key, so that the managers may need it.
+    /// Confirms that an operator has saved the unlock key of this epoch, so that the managers may start to require it.
     KeepUnlockKey(u32),
-    /// Shows what a locked manager waits for.
+    /// Asks a locked manager what it needs to be unlocked.
     GetLock,
     Unlock(v1::UnlockRequest),
-    /// Asks for a fault in no node, which only a demo understands.
+    /// Finds out whether the cluster is a demo. It requests a fault without naming a node, which only a demo accepts.
     Demo,
-    /// Asks about the daemon behind a local socket. An embedded cluster has none.
+    /// Finds out whether a daemon serves the local socket. An embedded cluster has no daemon.
     Daemon,
 }
 
@@ -31,6 +32,6 @@ pub enum Response {
     UnlockKey(v1::GetUnlockKeyResponse),
     UnlockKeyKept,
     Lock(v1::LockStatus),
-    /// The answer to [`Call::Demo`] or [`Call::Daemon`].
+    /// A [`Call::Demo`] or [`Call::Daemon`] has succeeded.
     Understood,
 }

@@ -1,4 +1,4 @@
-//! Defines why a page cannot be opened, and why its command lines describe no operation.
+//! Defines the errors of operation pages: why a page cannot be opened, and why its input is not a valid operation.
 
 use clap::error::ContextKind;
 use wardroom_api::ClusterView;
@@ -9,7 +9,7 @@ use wardroom_view::managers;
 
 use super::form::{Form, FormError};
 
-/// A name in a command line stands for no object, or for several.
+/// A name in a command line matches no object, or more than one.
 #[derive(Debug, thiserror::Error)]
 pub enum LookupError {
     #[error("there is no secret {0}")]
@@ -76,7 +76,7 @@ pub enum PageError {
     NothingToGrant,
 }
 
-/// Why the input of a page describes no operation. The page shows it instead of a plan.
+/// Why the input of a page is not a valid operation. The page shows this error instead of a plan.
 #[derive(Debug, thiserror::Error)]
 pub enum OperationError {
     #[error(transparent)]
@@ -85,7 +85,7 @@ pub enum OperationError {
     Lookup(#[from] LookupError),
     #[error(transparent)]
     Edit(#[from] EditError),
-    /// The parser of the command line refuses the words.
+    /// The command-line parser has rejected the arguments.
     #[error("{}", usage_line(.0))]
     Usage(#[from] clap::Error),
     #[error("{}", one_line(.0))]
@@ -112,14 +112,17 @@ pub enum OperationError {
 }
 
 impl OperationError {
-    /// Names the form's field in place of the option, if the parser has refused the text of a field.
+    /// If the parser has rejected text that came from a field of the form, returns an error that names the field
+    /// instead of the command-line option. Any other error is returned unchanged.
     pub fn in_form(self, form: &Form) -> Self {
-        let Self::Usage(error) = &self else { return self };
-        let label = error.get(ContextKind::InvalidValue).and_then(|text| form.label_of(&text.to_string()));
-        match (label, std::error::Error::source(error)) {
-            (Some(label), Some(cause)) => FormError::Invalid { label, cause: cause.to_string() }.into(),
-            _ => self,
+        if let Self::Usage(error) = &self
+            && let Some(invalid_value) = error.get(ContextKind::InvalidValue)
+            && let Some(label) = form.label_of(&invalid_value.to_string())
+            && let Some(cause) = std::error::Error::source(error)
+        {
+            return FormError::Invalid { label, cause: cause.to_string() }.into();
         }
+        self
     }
 }
 
@@ -155,23 +158,28 @@ pub fn usage_line(error: &clap::Error) -> String {
     lines.join(" ").trim_start_matches("error: ").to_owned()
 }
 
-/// The causes of a failure and the next step, on one line.
+/// Formats the message and the hint of an error as a single line.
 pub fn one_line(report: &Report) -> String {
     let lines = report.message.lines().chain(report.hint.as_deref());
     let sentences: Vec<&str> = lines.map(|line| line.trim().trim_end_matches('.')).collect();
     with_config_names(&sentences.join("; ").replace(":; ", ": "))
 }
 
-/// The same for an error from the cluster. Unlike a shell, the console knows which managers are missing for a quorum.
+/// Formats an error from the cluster as a single line. If the cluster has no quorum, the line says which managers to
+/// start, because the console knows which ones are unreachable.
 pub fn in_cluster(report: &Report, view: &ClusterView) -> String {
     if report.exit != Exit::NoQuorum {
         return one_line(report);
     }
-    let all = managers::managers(view);
-    let down: Vec<&str> = all.iter().filter(|it| !it.answers()).map(|it| it.node.hostname.as_str()).collect();
-    match (all.len() / 2 + 1).saturating_sub(all.len() - down.len()) {
+
+    let managers = managers::managers(view);
+    let unreachable: Vec<&str> =
+        managers.iter().filter(|manager| !manager.answers()).map(|manager| manager.node.hostname.as_str()).collect();
+    let quorum = managers.len() / 2 + 1;
+    let reachable_count = managers.len() - unreachable.len();
+    match quorum.saturating_sub(reachable_count) {
         0 => "the cluster has no leader: try again after the election".to_owned(),
-        1 => format!("no quorum: start {}", down.join(" or ")),
-        missing => format!("no quorum: start {missing} of {}", down.join(", ")),
+        1 => format!("no quorum: start {}", unreachable.join(" or ")),
+        missing => format!("no quorum: start {missing} of {}", unreachable.join(", ")),
     }
 }

@@ -26,7 +26,7 @@ use crate::widgets::Text;
 #[derive(Debug, PartialEq)]
 pub struct Job {
     pub requests: Vec<Request>,
-    /// What they read for the file name `-`, and as the answer to a prompt.
+    /// The secret input that the commands read from the file name `-`, or as the answer to a prompt.
     pub input: Option<Confidential>,
     pub stage: Stage,
 }
@@ -35,56 +35,58 @@ pub struct Job {
 pub enum Request {
     /// A command line without the program's name.
     Line(Vec<String>),
-    /// From the matrix of grants.
+    /// The changes that are staged in the matrix of grants.
     Grants(Vec<GrantChange>),
-    /// From the editor, for the service with this id at the version `expected`.
+    /// A spec from the editor. It replaces the spec of the service `id` if that service still has version `expected`.
     Spec { id: String, spec: Box<ServiceSpec>, expected: u64 },
 }
 
-/// What a page runs.
+/// The validated requests that a page runs.
 #[derive(Debug)]
 pub struct Operation {
-    /// One for each object.
+    /// One request for each object that the operation applies to.
     pub requests: Vec<Request>,
     pub command: &'static Command,
-    /// Whether a read-only session refuses it.
+    /// Whether the operation changes something, in which case a read-only session refuses it.
     pub changes: bool,
-    /// Whether it reads the hidden field of its page.
+    /// Whether the command reads the hidden field of its page.
     pub reads_input: bool,
     /// Lines below the plan, such as the difference between two texts.
     pub details: Vec<Text>,
 }
 
 impl Operation {
-    /// There must be at least one line. Only the first is parsed here, because the others differ only in their object,
-    /// and there may be thousands.
+    /// Creates an operation from one or more command lines. Only the first is parsed here, because the others differ
+    /// only in their object, and there may be thousands.
     pub fn of_lines(lines: Vec<Vec<String>>) -> Result<Self, OperationError> {
         let verbs: BTreeSet<&String> = lines.iter().filter_map(|line| line.get(1)).collect();
         if verbs.len() > 1 {
             return Err(OperationError::MixedChanges { verbs: verbs.into_iter().cloned().collect() });
         }
-        let with_dash = lines.iter().filter(|line| line.iter().any(|word| word == "-")).count();
-        let parsed = parse(&mut grammar::parser(), lines[0].iter().map(OsString::from))?;
-        if with_dash > 1 || (lines.len() > 1 && names_value_file(&parsed.arguments)) {
+
+        let lines_reading_input = lines.iter().filter(|line| line.iter().any(|arg| arg == "-")).count();
+        let Parsed { arguments, command, changes } =
+            parse(&mut grammar::parser(), lines[0].iter().map(OsString::from))?;
+        if lines_reading_input > 1 || (lines.len() > 1 && rotates_from_file(&arguments)) {
             return Err(OperationError::OneValueForSeveral);
         }
+
         let requests = lines.into_iter().map(Request::Line).collect();
-        let Parsed { command, changes, .. } = parsed;
-        Ok(Self { requests, command, changes, reads_input: with_dash > 0, details: Vec::new() })
+        Ok(Self { requests, command, changes, reads_input: lines_reading_input > 0, details: Vec::new() })
     }
 
-    /// A change of services that has no command line.
+    /// Creates an operation for a service update that has no command line.
     pub fn of_services(request: Request) -> Self {
         let command = COMMANDS.iter().find(|command| command.path() == "service update").expect("a known command");
         Self { requests: vec![request], command, changes: true, reads_input: false, details: Vec::new() }
     }
 
-    /// A command without a plan must not be run for one.
+    /// Whether the command supports a planning run. Any other command must not be run to get a plan.
     pub fn has_plan(&self) -> bool {
         self.command.review != Review::None && (self.changes || self.command.changes == Changes::Never)
     }
 
-    /// Whether it only prints an answer, so that it needs no page.
+    /// Whether the command only prints information, so that it can run without a page.
     pub fn only_reads(&self) -> bool {
         !self.changes && !self.has_plan() && !self.reads_input
     }
@@ -92,13 +94,13 @@ impl Operation {
     /// The first command line, for messages.
     pub fn line(&self) -> String {
         match self.requests.first() {
-            Some(Request::Line(words)) => words.join(" "),
+            Some(Request::Line(args)) => args.join(" "),
             _ => self.command.path(),
         }
     }
 }
 
-fn names_value_file(arguments: &Arguments) -> bool {
+fn rotates_from_file(arguments: &Arguments) -> bool {
     matches!(&arguments.command, Some(Noun::Secret(Secret::Rotate(rotate))) if rotate.source.file.is_some())
 }
 
@@ -108,17 +110,18 @@ pub struct Parsed {
     changes: bool,
 }
 
-/// Parses a command line without the program's name.
-pub fn parse(parser: &mut clap::Command, words: impl Iterator<Item = OsString>) -> Result<Parsed, OperationError> {
-    let matches = parser.try_get_matches_from_mut(std::iter::once("wardroom".into()).chain(words))?;
+/// Parses a command line without the program's name. Refuses commands and options that do not work in the console.
+pub fn parse(parser: &mut clap::Command, args: impl Iterator<Item = OsString>) -> Result<Parsed, OperationError> {
+    let matches = parser.try_get_matches_from_mut(std::iter::once("wardroom".into()).chain(args))?;
     let arguments = grammar::from_matches(&matches)?;
     let (Some(noun), Some((command, changes))) = (&arguments.command, grammar::command(&matches)) else {
         return Err(OperationError::NoCommand);
     };
+
     let selection = &arguments.selection;
-    let selects = selection.host.is_some() || selection.context.is_some() || selection.bundle.is_some();
-    // A new context stores these options.
-    if selects && !matches!(noun, Noun::Context(Context::Create { .. })) {
+    let selects_cluster = selection.host.is_some() || selection.context.is_some() || selection.bundle.is_some();
+    // `context create` does not connect with these options. It only stores them in the new context.
+    if selects_cluster && !matches!(noun, Noun::Context(Context::Create { .. })) {
         return Err(OperationError::OtherCluster);
     }
     if arguments.read_only {
@@ -127,30 +130,32 @@ pub fn parse(parser: &mut clap::Command, words: impl Iterator<Item = OsString>) 
     if arguments.plan {
         return Err(OperationError::PlanOption);
     }
-    match needs_shell(noun) {
+    match reason_to_need_shell(noun) {
         Some(reason) => Err(OperationError::NeedsShell(reason)),
         None => Ok(Parsed { arguments, command, changes }),
     }
 }
 
 /// Why a command cannot run in the console. `None` if it can.
-fn needs_shell(command: &Noun) -> Option<&'static str> {
+fn reason_to_need_shell(command: &Noun) -> Option<&'static str> {
     Some(match command {
         Noun::Run(_) | Noun::Build(_) | Noun::Render(_) => "it starts a program that needs its own terminal",
         Noun::Demo(arguments::Demo { command: None, .. }) | Noun::Learn(_) | Noun::Daemon(_) => {
             "it starts a separate cluster or node"
         }
         Noun::Metrics { listen: Some(_) } | Noun::Audit(Audit::Forward(_)) => "it runs until it is stopped",
-        Noun::Audit(Audit::Ls(it)) if it.follow => "it runs until it is stopped; screen 7 shows the audit log live",
-        Noun::Service(Service::Logs(it)) if it.follow => {
+        Noun::Audit(Audit::Ls(ls)) if ls.follow => "it runs until it is stopped; screen 7 shows the audit log live",
+        Noun::Service(Service::Logs(logs)) if logs.follow => {
             "it runs until it is stopped; press l on a service to follow its logs"
         }
         Noun::Swarm(Swarm::Init(_) | Swarm::Join(_) | Swarm::Leave { .. }) | Noun::Backup(Backup::Restore(_)) => {
             "it changes which cluster this machine belongs to"
         }
-        Noun::Backup(Backup::Create(it)) if it.file.as_os_str() == "-" => "it writes binary data to standard output",
-        Noun::Swarm(Swarm::JoinToken(it)) if it.rotate => return None,
-        Noun::Swarm(Swarm::UnlockKey(it)) if it.rotate && it.shares.is_none() => return None,
+        Noun::Backup(Backup::Create(create)) if create.file.as_os_str() == "-" => {
+            "it writes binary data to standard output"
+        }
+        Noun::Swarm(Swarm::JoinToken(token)) if token.rotate => return None,
+        Noun::Swarm(Swarm::UnlockKey(key)) if key.rotate && key.shares.is_none() => return None,
         Noun::Swarm(Swarm::Unlock(_) | Swarm::UnlockKey(_) | Swarm::JoinToken(_)) => {
             "these options make it read or print a key, which the console does only on dedicated pages"
         }

@@ -5,8 +5,9 @@
 //! typed command --------+-> Page with a form -> command lines -> Job -> plan -> y -> Job -> outcome -> verdict
 //! ```
 //!
-//! A page only fills in command lines. The runtime runs them with the code of the command line: once for the plan, and
-//! again after the confirmation. A new page goes into [`catalog`]; a command without one is typed after `:`.
+//! A page only builds command lines. The runtime runs them with the same code as the command-line front end: once to
+//! get the plan, and again after the user has confirmed it. New pages go into [`catalog`]. A command that has no page
+//! can still be typed after `:`.
 
 mod call;
 pub mod catalog;

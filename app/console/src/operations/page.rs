@@ -26,7 +26,7 @@ pub enum ConsoleChange {
     Config(EditedConfig),
 }
 
-/// What has opened a page, so that it can be built again.
+/// How a page was opened, so that it can be built again with current data.
 #[derive(Clone, Debug)]
 pub enum Origin {
     Key(OperationId),
@@ -40,30 +40,31 @@ pub struct PassphraseFields {
     pub repeated: FieldRef<Hidden>,
 }
 
-/// Creates the command line for the object with that index.
+/// Builds the command line for the object with the given index from the form's input.
 type Compose = Box<dyn Fn(&Form, usize) -> Vec<String>>;
 
 /// A form, and one command line for each object that it changes. Secret input is in no command line: it is added to
 /// the call when the operation runs.
 pub struct Page {
     pub form: Form,
-    /// If it is set, it is made instead of the command lines.
+    /// If set, the page makes this change instead of running its command lines.
     pub console_change: Option<ConsoleChange>,
-    /// Without one, the title says what the command does.
+    /// If `None`, the help text of the command is the title.
     title: Option<String>,
+    /// The hidden field whose content the command reads as its input.
     value: Option<FieldRef<Hidden>>,
-    /// Whether the hidden input is the likely cause when the command fails, so that it has to be typed again.
+    /// Whether a failure of the command probably means that the hidden input is wrong and must be typed again.
     pub suspects_value: bool,
     passphrase: Option<PassphraseFields>,
-    /// For a page that edits an object: the command lines of the form as it was opened.
-    unchanged: Option<Vec<Vec<String>>>,
+    /// If the page edits an object, the command lines of the unedited form.
+    initial_lines: Option<Vec<Vec<String>>>,
     pub origin: Option<Origin>,
     pub subjects: Vec<Subject>,
-    /// Whether the plan reads files or asks other systems, so that it is not made while a text is half typed.
+    /// Whether planning reads files or queries other systems. Such a plan is not requested while the user is typing.
     pub has_slow_plan: bool,
-    /// What a confirmation does, if the command makes no plan that says it.
+    /// The label of the confirmation key, used if the command has no plan that provides one.
     pub verb: &'static str,
-    objects: usize,
+    object_count: usize,
     compose: Compose,
 }
 
@@ -73,7 +74,7 @@ impl Page {
         Self::for_each(form, vec![()], move |form, ()| compose(form))
     }
 
-    /// A page whose input applies to each of the objects. There must be at least one.
+    /// A page with one command line for each of the `objects`, which must not be empty.
     pub fn for_each<T: 'static>(
         form: Form,
         objects: Vec<T>,
@@ -86,39 +87,42 @@ impl Page {
             value: None,
             suspects_value: false,
             passphrase: None,
-            unchanged: None,
+            initial_lines: None,
             origin: None,
             subjects: Vec::new(),
             has_slow_plan: false,
             verb: "run it",
-            objects: objects.len(),
+            object_count: objects.len(),
             compose: Box::new(move |form, index| compose(form, &objects[index])),
         }
     }
 
-    /// An operation without options.
-    pub fn of_line(words: Vec<String>) -> Self {
-        Self::of_lines(vec![words])
+    /// A page without fields that runs one command line.
+    pub fn of_line(line: Vec<String>) -> Self {
+        Self::of_lines(vec![line])
     }
 
-    /// An operation without options on several objects.
+    /// A page without fields that runs several command lines.
     pub fn of_lines(lines: Vec<Vec<String>>) -> Self {
         Self::for_each(Form::default(), lines, |_, line| line.clone())
     }
 
-    /// A command line that the user has typed, for correction. If it reads standard input, a hidden field takes that.
+    /// A page on which the user can correct a typed command line. If the command reads standard input (`-`), the page
+    /// has a hidden field for that input.
     pub fn of_typed(text: &str) -> Self {
         let mut form = Form::default();
         let command = form.add(line("Command", text));
-        let input = text.split(' ').any(|word| word == "-").then(|| form.add(hidden("Input")));
-        // Moves the focus behind the line, so that `y` confirms it.
+        let reads_input = text.split(' ').any(|arg| arg == "-");
+        let input = if reads_input { Some(form.add(hidden("Input"))) } else { None };
+        // The focus starts after the command, so that `y` confirms the command instead of being typed into it.
         form.focus = 1;
         Self::new(form, move |form| shlex::split(command.text(form)).unwrap_or_default())
             .with_value(input)
             .with_slow_plan()
     }
 
-    /// `similar_line` is what a shell has instead. It is empty if no single command does the same.
+    /// A page for a change that is not run as a command line. `similar_line` is the equivalent shell command, or empty
+    /// if there is none.
     pub fn of_console_change(change: ConsoleChange, similar_line: Vec<String>) -> Self {
         Self { console_change: Some(change), ..Self::of_line(similar_line) }
     }
@@ -127,12 +131,12 @@ impl Page {
         Self { title: Some(title.into()), ..self }
     }
 
-    /// Names the field for the value of a secret, if the form has one.
+    /// Sets the hidden field whose content the command reads as its input.
     pub fn with_value(self, value: Option<FieldRef<Hidden>>) -> Self {
         Self { value, ..self }
     }
 
-    /// The same for a passphrase that only the command can check.
+    /// Like [`Self::with_value`], for a passphrase that only the command can check. It is asked for again on failure.
     pub fn with_unchecked_value(self, value: FieldRef<Hidden>) -> Self {
         Self { value: Some(value), suspects_value: true, ..self }
     }
@@ -141,9 +145,9 @@ impl Page {
         Self { passphrase: Some(fields), ..self }
     }
 
-    /// For a form that shows how an object is now. It cannot be run until a field is changed.
+    /// Marks the page as editing an existing object, so that it cannot be run until the user has changed a field.
     pub fn editing(self) -> Self {
-        Self { unchanged: Some(self.lines()), ..self }
+        Self { initial_lines: Some(self.lines()), ..self }
     }
 
     /// See [`Self::has_slow_plan`].
@@ -155,36 +159,45 @@ impl Page {
         Self { verb, ..self }
     }
 
-    /// An object that was changed or removed since the form was made.
+    /// Returns the first of the page's objects that has been changed or removed since the page was opened.
     pub fn changed_subject(&self, view: &ClusterView) -> Option<&Subject> {
         self.subjects.iter().find(|subject| subject.is_unchanged(view) != Some(true))
     }
 
-    /// The hidden input of the command: the value of a secret, or a new passphrase.
+    /// Returns a copy of the command's hidden input: a new passphrase, or the value of a secret. `None` if it is empty.
     pub fn input(&self) -> Option<Confidential> {
-        let field = self.passphrase().map(|fields| fields.first).or(self.value)?;
-        let typed = field.secret(&self.form);
-        if typed.is_empty() { None } else { Some(Confidential::new(typed.copy(false))) }
+        let field = match self.passphrase() {
+            Some(passphrase) => passphrase.first,
+            None => self.value?,
+        };
+        let secret = field.secret(&self.form);
+        if secret.is_empty() { None } else { Some(Confidential::new(secret.copy(false))) }
     }
 
-    /// Text that the field with the focus does not take is meant to be the value, unless there is one already. A single
-    /// character is a key that has followed a paste closely.
+    /// Pastes text into the focused field. If that field refuses it and the value field is still empty, the text goes
+    /// into the value field instead.
     pub fn paste(&mut self, text: &str) -> Result<(), FormError> {
+        // A single character is not a value, but a key that was pressed right after a paste.
         let may_be_value = text.len() > 1 && self.typed_value().is_some_and(SecretInput::is_empty);
-        match self.form.paste(text) {
+        let result = self.form.paste(text);
+        let is_wrong_field = matches!(
+            result,
             Err(FormError::NoFocus | FormError::TakesNoPaste | FormError::SeveralLines | FormError::NotANumber)
-                if may_be_value && self.value.is_some_and(|value| self.form.focus_hidden(value)) =>
-            {
-                self.form.paste(text)
-            }
-            pasted => pasted,
+        );
+        if is_wrong_field
+            && may_be_value
+            && let Some(value_field) = self.value
+            && self.form.focus_hidden(value_field)
+        {
+            return self.form.paste(text);
         }
+        result
     }
 
-    /// Refuses a form that is not complete, or changes nothing.
+    /// Returns an error if the form is incomplete or invalid, or if it edits an object without changing anything.
     pub fn check(&self) -> Result<(), FormError> {
         self.form.check()?;
-        if self.unchanged.as_ref().is_some_and(|unchanged| *unchanged == self.lines()) {
+        if self.initial_lines.as_ref().is_some_and(|initial_lines| *initial_lines == self.lines()) {
             return Err(FormError::Unchanged);
         }
         Ok(())
@@ -198,48 +211,57 @@ impl Page {
     /// The first field of the new passphrase that has to be corrected, and why.
     pub fn wrong_passphrase_field(&self) -> Option<(FieldRef<Hidden>, String)> {
         let PassphraseFields { first, repeated } = self.passphrase()?;
-        let typed = Zeroizing::new(first.secret(&self.form).copy(false));
-        if let Err(report) = check_new_passphrase(&typed) {
+        let passphrase = Zeroizing::new(first.secret(&self.form).copy(false));
+        if let Err(report) = check_new_passphrase(&passphrase) {
             return Some((first, report.message));
         }
-        if std::str::from_utf8(&typed).map_or(0, |text| text.chars().count()) < PASSPHRASE_MIN {
+        let is_long_enough = std::str::from_utf8(&passphrase).is_ok_and(|text| text.chars().count() >= PASSPHRASE_MIN);
+        if !is_long_enough {
             return Some((first, format!("type a passphrase of at least {PASSPHRASE_MIN} characters")));
         }
-        let problem = match repeated.secret(&self.form) {
-            again if again.is_empty() => "type the passphrase again",
-            again if again.same_as(first.secret(&self.form)) => return None,
-            _ => "the passphrases do not match",
-        };
-        Some((repeated, problem.to_owned()))
+
+        let repetition = repeated.secret(&self.form);
+        if repetition.is_empty() {
+            return Some((repeated, "type the passphrase again".to_owned()));
+        }
+        if !repetition.same_as(first.secret(&self.form)) {
+            return Some((repeated, "the passphrases do not match".to_owned()));
+        }
+        None
     }
 
-    /// The field for the value of a secret, if it is shown.
+    /// The field for the value of a secret, if it is visible.
     pub fn value_field(&self) -> Option<FieldRef<Hidden>> {
-        self.value.filter(|field| field.is_visible(&self.form))
+        let field = self.value?;
+        if field.is_visible(&self.form) { Some(field) } else { None }
     }
 
-    /// The title while the command line is not valid yet.
+    /// Returns the title to show while there is no plan. A page for a single object includes that object's name.
     pub fn title(&self) -> String {
-        let title = self.title.as_deref().unwrap_or_else(|| title_of(&(self.compose)(&self.form, 0)));
+        let title = match &self.title {
+            Some(title) => title.as_str(),
+            None => command_title(&(self.compose)(&self.form, 0)),
+        };
         match self.subjects.as_slice() {
-            [only] if !title.contains(only.name()) => format!("{title}: {}", only.name()),
+            [subject] if !title.contains(subject.name()) => format!("{title}: {}", subject.name()),
             _ => title.to_owned(),
         }
     }
 
-    /// `None` if the form has no field for the value of a secret.
+    /// Returns the content of the field for a secret's value, if the form has such a field.
     pub fn typed_value(&self) -> Option<&SecretInput> {
         self.value.map(|field| field.secret(&self.form))
     }
 
-    /// `None` if the form does not ask for a passphrase now.
+    /// Returns the fields for a new passphrase, if the form has them and they are visible.
     pub fn passphrase(&self) -> Option<PassphraseFields> {
-        self.passphrase.filter(|fields| fields.first.is_visible(&self.form))
+        let fields = self.passphrase?;
+        if fields.first.is_visible(&self.form) { Some(fields) } else { None }
     }
 
     /// The arguments of `wardroom`, one line for each object.
     pub fn lines(&self) -> Vec<Vec<String>> {
-        (0..self.objects).map(|index| (self.compose)(&self.form, index)).collect()
+        (0..self.object_count).map(|index| (self.compose)(&self.form, index)).collect()
     }
 
     /// The command lines for a shell, without the options that select the cluster.
@@ -247,18 +269,9 @@ impl Page {
         self.shell_lines().collect()
     }
 
-    /// The same, of which a screen builds only the first.
+    /// Like [`Self::shell`], but lazy, because the screen needs only the first line and the number of lines.
     pub fn shell_lines(&self) -> impl ExactSizeIterator<Item = String> {
-        let shell = |words: Vec<String>| {
-            // A shell knows the home folder only outside of quotes.
-            let quoted = words.iter().map(|word| match word.strip_prefix("~/") {
-                Some(below_home) => format!("~/{}", quoted(below_home)).into(),
-                None => quoted(word),
-            });
-            let line = std::iter::once("wardroom".into()).chain(quoted);
-            line.collect::<Vec<_>>().join(" ")
-        };
-        (0..self.objects).map(move |index| shell((self.compose)(&self.form, index)))
+        (0..self.object_count).map(move |index| shell_command(&(self.compose)(&self.form, index)))
     }
 }
 
@@ -271,22 +284,44 @@ impl fmt::Debug for Page {
     }
 }
 
-/// What the command does that the line begins with.
-pub fn title_of(line: &[String]) -> &'static str {
-    let begins_line = |command: &&Command| match line {
+/// Formats the arguments as a `wardroom` command, quoted for a shell.
+fn shell_command(line: &[String]) -> String {
+    let mut command = "wardroom".to_owned();
+    for arg in line {
+        command.push(' ');
+        // A shell expands `~` to the home directory only outside of quotes.
+        if let Some(below_home) = arg.strip_prefix("~/") {
+            command.push_str("~/");
+            command.push_str(&quoted(below_home));
+        } else {
+            command.push_str(&quoted(arg));
+        }
+    }
+    command
+}
+
+/// Returns the help text of the command that the line runs, or a general title if the command is unknown.
+pub fn command_title(line: &[String]) -> &'static str {
+    match COMMANDS.iter().rfind(|command| starts_with_command(line, command)) {
+        Some(command) => command.help,
+        None => "Change the cluster",
+    }
+}
+
+fn starts_with_command(line: &[String], command: &Command) -> bool {
+    match line {
         [verb, ..] if command.noun.is_empty() => verb == command.verb,
         [noun, verb, ..] => noun == command.noun && verb == command.verb,
         _ => false,
-    };
-    COMMANDS.iter().rfind(begins_line).map_or("Change the cluster", |command| command.help)
+    }
 }
 
-/// The option with its value, unless the value is empty.
+/// Returns the arguments for a command-line option and its value, or none if the value is empty.
 pub fn option(name: &str, value: &str) -> Vec<String> {
-    if value.is_empty() { Vec::new() } else { words([name, value]) }
+    if value.is_empty() { Vec::new() } else { args([name, value]) }
 }
 
-/// The words of a command line, without the empty ones.
-pub fn words<const N: usize>(texts: [&str; N]) -> Vec<String> {
+/// Converts the texts to command-line arguments. Empty texts are skipped, so that `""` stands for an omitted flag.
+pub fn args<const N: usize>(texts: [&str; N]) -> Vec<String> {
     texts.iter().filter(|text| !text.is_empty()).map(|text| (*text).to_owned()).collect()
 }

@@ -14,13 +14,14 @@ pub struct ShownPlan {
     pub plan: Plan,
     /// How the command runs once the plan is confirmed.
     pub confirmed: Stage,
-    /// The positions of the requests that have no plan, and are left out.
+    /// The indexes of the requests that could not be planned. They are skipped when the operation runs.
     pub left_out: BTreeSet<usize>,
     pub versions: Option<VersionChange>,
 }
 
 impl ShownPlan {
-    /// `transcripts` has one for each request. `title` is used if none of them has a plan.
+    /// Combines the transcripts of a planning run, which are in the order of the requests. `title` is used if none of
+    /// them contains a plan.
     pub fn new(transcripts: Vec<Transcript>, operation: &Operation, title: &str, view: &ClusterView) -> Self {
         let mut plans = Vec::new();
         let mut notes = Vec::new();
@@ -30,22 +31,31 @@ impl ShownPlan {
             if transcript.plans.is_empty() && transcript.error.is_some() {
                 left_out.insert(position);
             }
-            errors.extend(transcript.error.map(|error| (position, in_cluster(&error, view))));
+            if let Some(error) = transcript.error {
+                errors.push((position, in_cluster(&error, view)));
+            }
             notes.extend(transcript.notes.into_iter().filter(|note| note.level != NoteLevel::Info));
             plans.extend(transcript.plans);
         }
+
         let confirmed = match plans.as_slice() {
-            [only] => Stage::Run(Some(only.basis())),
-            all => Stage::RunAll(all.iter().map(Plan::basis).map(Basis::without_leader).collect()),
+            [plan] => Stage::Run(Some(plan.basis())),
+            _ => Stage::RunAll(plans.iter().map(Plan::basis).map(Basis::without_leader).collect()),
         };
+
         let has_plans = !plans.is_empty();
         let mut plan = Plan::joined(plans, operation.command.noun).unwrap_or_else(|| Plan::new(title, "run it", ""));
-        // What the user types is sent only with the change.
-        plan.lacks_value |= operation.reads_input;
-        plan.is_checked &= !plan.lacks_value;
+        // The hidden input is not sent during planning, so the plan could not take it into account.
+        if operation.reads_input {
+            plan.lacks_value = true;
+        }
+        if plan.lacks_value {
+            plan.is_checked = false;
+        }
         if !has_plans && errors.is_empty() {
             plan.step(PlanAction::Keep, "the cluster", "stays as it is: there is nothing to change");
         }
+
         for (position, error) in errors {
             if has_plans && left_out.contains(&position) {
                 plan.warn(format!("not changed: {error}"));
@@ -57,11 +67,12 @@ impl ShownPlan {
         for note in notes {
             plan.warn(note.text);
         }
+
         let versions = VersionChange::of(&plan, view);
         Self { plan, confirmed, left_out, versions }
     }
 
-    /// For a command that makes no plan, because it changes nothing that matters.
+    /// Creates a placeholder plan for a command that does not support planning. It only shows the command's help text.
     pub fn without_effects(operation: &Operation, title: &str, verb: &'static str) -> Self {
         let mut plan = Plan::new(title, verb, "");
         plan.step(PlanAction::Unspecified, operation.command.path(), operation.command.help);
@@ -69,7 +80,7 @@ impl ShownPlan {
         Self { plan, confirmed: Stage::Run(None), left_out: BTreeSet::new(), versions: None }
     }
 
-    /// The name that confirms the change: that of the object, without a version.
+    /// The name that the user types to confirm the change: the object's name without its `@version`.
     pub fn name(&self) -> &str {
         self.plan.name.split('@').next().unwrap_or_default()
     }

@@ -6,6 +6,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{BackupRecord, Forwarder, Node, Operator, Receiver, Role, Secret, Service, Team};
 use wardroom_view::attention::Attention;
 use wardroom_view::exposure::Exposure;
+use wardroom_view::format::service_name;
 
 use super::PageError;
 
@@ -15,14 +16,15 @@ pub struct Selected<'a> {
     pub secret: Option<&'a Secret>,
     /// The version of the secret, in a list of versions.
     pub version: Option<u32>,
-    /// The leak that is shown. Its secret may be removed.
+    /// The leak that the screen shows. Its secret may have been removed.
     pub leak: Option<&'a Exposure>,
     pub service: Option<&'a Service>,
     pub node: Option<&'a Node>,
     pub operator: Option<&'a Operator>,
     pub team: Option<&'a Team>,
-    /// The name of the source, or of the stack.
+    /// The name of the source.
     pub source: Option<&'a str>,
+    /// The name of the stack.
     pub stack: Option<&'a str>,
     pub finding: Option<&'a Attention>,
     pub backup: Option<&'a BackupRecord>,
@@ -33,11 +35,27 @@ pub struct Selected<'a> {
     pub token_role: Role,
     pub is_read_only: bool,
     pub now_ms: i64,
-    /// The ids of the marked rows that are shown, in order. `None` if no row is marked.
+    /// The ids of the marked rows that pass the filter, in list order. `None` if no row is marked.
     pub marked: Option<Vec<String>>,
 }
 
 impl<'a> Selected<'a> {
+    pub fn source(&self) -> Result<&'a str, PageError> {
+        self.source.ok_or(PageError::NoSourceSelected)
+    }
+
+    pub fn stack(&self) -> Result<&'a str, PageError> {
+        self.stack.ok_or(PageError::NoStackSelected)
+    }
+
+    pub fn operator(&self) -> Result<&'a Operator, PageError> {
+        self.operator.ok_or(PageError::NoOperatorSelected)
+    }
+
+    pub fn team(&self) -> Result<&'a Team, PageError> {
+        self.team.ok_or(PageError::NoTeamSelected)
+    }
+
     pub fn secret(&self) -> Result<&'a Secret, PageError> {
         self.secret.ok_or(PageError::NoSecretSelected)
     }
@@ -55,6 +73,16 @@ impl<'a> Selected<'a> {
         self.targets(self.secret, &self.view.secrets, PageError::NoSecretSelected)
     }
 
+    /// The names of the marked secrets, or else of the selected one.
+    pub fn secret_names(&self) -> Result<Targets<'a, str>, PageError> {
+        Ok(self.secrets()?.map(|secret| secret.name.as_str()))
+    }
+
+    /// The names of the marked services, or else of the selected one.
+    pub fn service_names(&self) -> Result<Targets<'a, str>, PageError> {
+        Ok(self.services()?.map(service_name))
+    }
+
     /// The marked services, or else the selected one.
     pub fn services(&self) -> Result<Targets<'a, Service>, PageError> {
         self.targets(self.service, &self.view.services, PageError::NoServiceSelected)
@@ -65,11 +93,12 @@ impl<'a> Selected<'a> {
         self.targets(self.node, &self.view.nodes, PageError::NoNodeSelected)
     }
 
-    /// Refuses marked rows, for an operation that has no sense for several.
+    /// Returns an error if any row is marked. Operations that work on only one object call this.
     pub fn without_marks(&self) -> Result<&Self, PageError> {
         if self.marked.is_some() { Err(PageError::RowsAreMarked) } else { Ok(self) }
     }
 
+    /// Looks up the marked objects in `by_id`. If no row is marked, returns the `selected` object.
     fn targets<T>(
         &self,
         selected: Option<&'a T>,
@@ -78,7 +107,7 @@ impl<'a> Selected<'a> {
     ) -> Result<Targets<'a, T>, PageError> {
         let objects = match &self.marked {
             None => selected.map(|object| vec![object]),
-            // A filter may hide marked rows. Only what is shown is changed.
+            // A filter may hide all marked rows, and hidden rows are never changed.
             Some(ids) if ids.is_empty() => return Err(PageError::NoMarkedRowShown),
             Some(ids) => ids.iter().map(|id| by_id.get(id)).collect(),
         };
@@ -86,7 +115,7 @@ impl<'a> Selected<'a> {
     }
 }
 
-/// The objects of one operation. There is at least one.
+/// The objects that one operation applies to. The list is never empty.
 pub struct Targets<'a, T: ?Sized>(Vec<&'a T>);
 
 impl<'a, T: ?Sized> Targets<'a, T> {
@@ -94,7 +123,7 @@ impl<'a, T: ?Sized> Targets<'a, T> {
         Self(vec![object])
     }
 
-    /// The object whose options the form offers.
+    /// The first object, from which a form takes its defaults.
     pub fn first(&self) -> &'a T {
         self.0[0]
     }
@@ -103,15 +132,16 @@ impl<'a, T: ?Sized> Targets<'a, T> {
         self.0.iter().copied()
     }
 
-    /// A part of each object.
+    /// Maps each object to a part of it, such as its name.
     pub fn map<U: ?Sized>(&self, part: impl Fn(&'a T) -> &'a U) -> Targets<'a, U> {
         Targets(self.iter().map(part).collect())
     }
 
-    /// The value that all objects have, if they have the same.
+    /// Returns the result of `value` if it is the same for all objects.
     pub fn common<V: PartialEq>(&self, value: impl Fn(&T) -> V) -> Option<V> {
-        let first = value(self.first());
-        self.iter().skip(1).all(|object| value(object) == first).then_some(first)
+        let first_value = value(self.first());
+        let is_common = self.iter().skip(1).all(|object| value(object) == first_value);
+        if is_common { Some(first_value) } else { None }
     }
 }
 

@@ -1,14 +1,13 @@
-//! Notices when an object changes under the page that was made for it.
+//! Detects that an object has changed while a page for it is open.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Node, Operator, Receiver, Secret, Service, Team};
 use wardroom_view::access;
 use wardroom_view::format::service_name;
 
-use super::selected::Targets;
 use super::{Selected, lookup};
 
-/// An object as it was when its page was made. The texts and defaults of the form depend on it.
+/// A copy of an object from the time when its page was opened. The form's texts and defaults are based on this copy.
 #[derive(Debug)]
 pub enum Subject {
     Secret(Box<Secret>),
@@ -20,32 +19,46 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// The marked objects, or else those of the selected row.
+    /// Copies the marked objects, or else the objects of the selected row.
     pub fn selected(selected: &Selected<'_>) -> Vec<Self> {
-        let mut all = Vec::new();
-        all.extend(selected.secrets().iter().flat_map(Targets::iter).map(|it| Self::Secret(it.clone().into())));
-        all.extend(selected.services().iter().flat_map(Targets::iter).map(|it| Self::Service(it.clone().into())));
-        all.extend(selected.nodes().iter().flat_map(Targets::iter).map(|it| Self::Node(it.clone().into())));
-        all.extend(selected.operator.map(|it| Self::Operator(it.clone().into())));
-        all.extend(selected.team.cloned().map(Self::Team));
-        all.extend(selected.receiver.map(|it| Self::Receiver(it.clone().into())));
-        all
+        let mut subjects = Vec::new();
+        if let Ok(secrets) = selected.secrets() {
+            subjects.extend(secrets.iter().map(|secret| Self::Secret(secret.clone().into())));
+        }
+        if let Ok(services) = selected.services() {
+            subjects.extend(services.iter().map(|service| Self::Service(service.clone().into())));
+        }
+        if let Ok(nodes) = selected.nodes() {
+            subjects.extend(nodes.iter().map(|node| Self::Node(node.clone().into())));
+        }
+        if let Some(operator) = selected.operator {
+            subjects.push(Self::Operator(operator.clone().into()));
+        }
+        if let Some(team) = selected.team {
+            subjects.push(Self::Team(team.clone()));
+        }
+        if let Some(receiver) = selected.receiver {
+            subjects.push(Self::Receiver(receiver.clone().into()));
+        }
+        subjects
     }
 
-    /// The objects of a command line's noun that its arguments name.
+    /// Copies the objects that a command line names, such as the secret `db` in `secret rotate db`.
     pub fn named(line: &[String], view: &ClusterView) -> Vec<Self> {
         let [noun, _verb, arguments @ ..] = line else { return Vec::new() };
-        let find = |argument: &String| {
-            let name = argument.split(['@', '=']).next()?;
-            Some(match noun.as_str() {
-                "secret" => Self::Secret(lookup::secret(view, name).ok()?.clone().into()),
-                "service" => Self::Service(lookup::service(view, name).ok()?.clone().into()),
-                "node" => Self::Node(lookup::node(view, name).ok()?.clone().into()),
-                "operator" => Self::Operator(lookup::operator(view, name).ok()?.clone().into()),
-                _ => return None,
-            })
-        };
-        arguments.iter().filter_map(find).collect()
+        arguments.iter().filter_map(|argument| Self::find(noun, argument, view)).collect()
+    }
+
+    /// Finds the object of the kind `noun` that an argument names. A suffix such as `@2` or `=3` is ignored.
+    fn find(noun: &str, argument: &str, view: &ClusterView) -> Option<Self> {
+        let name = argument.split(['@', '=']).next()?;
+        Some(match noun {
+            "secret" => Self::Secret(lookup::secret(view, name).ok()?.clone().into()),
+            "service" => Self::Service(lookup::service(view, name).ok()?.clone().into()),
+            "node" => Self::Node(lookup::node(view, name).ok()?.clone().into()),
+            "operator" => Self::Operator(lookup::operator(view, name).ok()?.clone().into()),
+            _ => return None,
+        })
     }
 
     pub fn name(&self) -> &str {
@@ -59,29 +72,32 @@ impl Subject {
         }
     }
 
-    /// Whether all that a form shows of the object is as it was. `None` if the object is removed.
+    /// Whether the settings that a form can show are still the same in `view`. `None` if the object has been removed.
     pub fn is_unchanged(&self, view: &ClusterView) -> Option<bool> {
         Some(match self {
-            // It may only be left out of a view of a large cluster.
-            Self::Secret(was) if view.left_out.all > 0 && !view.secrets.contains_key(&was.id) => true,
-            Self::Secret(was) => {
-                let now = view.secrets.get(&was.id)?;
-                (now.current, now.max_age_ms, now.keep_versions, &now.labels, &now.schedule)
-                    == (was.current, was.max_age_ms, was.keep_versions, &was.labels, &was.schedule)
+            // The view of a large cluster contains only some of the secrets, so a missing secret may still exist.
+            Self::Secret(old) if view.left_out.all > 0 && !view.secrets.contains_key(&old.id) => true,
+            Self::Secret(old) => {
+                let new = view.secrets.get(&old.id)?;
+                new.current == old.current
+                    && new.max_age_ms == old.max_age_ms
+                    && new.keep_versions == old.keep_versions
+                    && new.labels == old.labels
+                    && new.schedule == old.schedule
             }
-            Self::Service(was) => view.services.get(&was.id)?.spec == was.spec,
-            Self::Node(was) => {
-                let now = view.nodes.get(&was.id)?;
-                (now.availability, now.desired_role, &now.labels) == (was.availability, was.desired_role, &was.labels)
+            Self::Service(old) => view.services.get(&old.id)?.spec == old.spec,
+            Self::Node(old) => {
+                let new = view.nodes.get(&old.id)?;
+                new.availability == old.availability && new.desired_role == old.desired_role && new.labels == old.labels
             }
-            Self::Operator(was) => {
-                let now = view.operators.get(&was.id)?;
-                (now.role, &now.team) == (was.role, &was.team)
+            Self::Operator(old) => {
+                let new = view.operators.get(&old.id)?;
+                new.role == old.role && new.team == old.team
             }
-            Self::Team(was) => access::teams(view).iter().find(|team| team.name == was.name)? == was,
-            Self::Receiver(was) => {
-                let now = view.monitoring.as_ref()?.receivers.iter().find(|receiver| receiver.name == was.name)?;
-                (now.kind, &now.target, now.heartbeat_ms) == (was.kind, &was.target, was.heartbeat_ms)
+            Self::Team(old) => access::teams(view).iter().find(|team| team.name == old.name)? == old,
+            Self::Receiver(old) => {
+                let new = view.monitoring.as_ref()?.receivers.iter().find(|receiver| receiver.name == old.name)?;
+                new.kind == old.kind && new.target == old.target && new.heartbeat_ms == old.heartbeat_ms
             }
         })
     }

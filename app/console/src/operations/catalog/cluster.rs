@@ -1,4 +1,4 @@
-//! Has the pages for a new join token and for a backup.
+//! Builds the pages that rotate a join token and create a backup.
 
 use wardroom_api::v1::Role;
 use wardroom_api::{ClusterView, Word};
@@ -6,19 +6,16 @@ use wardroom_view::members;
 
 use crate::operations::Page;
 use crate::operations::form::{Form, choice, hidden, line, new_path};
-use crate::operations::page::{PassphraseFields, words};
+use crate::operations::page::{PassphraseFields, args, option};
 
 pub fn token_page(role: Role) -> Page {
     let mut form = Form::default();
     let ttl = form.add(line("Expires after", "").hint("such as 1h or 7d; empty: never"));
     let max_uses = form.add(line("Machines", "").hint("how many may join; empty: no limit"));
     Page::new(form, move |form| {
-        let mut line = words(["swarm", "join-token", "--rotate"]);
-        for (option, field) in [("--ttl", ttl), ("--max-uses", max_uses)] {
-            if !field.text(form).is_empty() {
-                line.extend(words([option, field.text(form)]));
-            }
-        }
+        let mut line = args(["swarm", "join-token", "--rotate"]);
+        line.extend(option("--ttl", ttl.text(form)));
+        line.extend(option("--max-uses", max_uses.text(form)));
         line.push(role.word().to_owned());
         line
     })
@@ -41,14 +38,15 @@ pub fn backup_page(view: &ClusterView, file: Option<&str>) -> Page {
     let repeated = form.add(repeated.only_with(&key, &BackupKey::Passphrase));
     let recipients = line("Recipients", "")
         .required()
-        .checked(super::monitoring::backups::are_recipients)
+        .checked(super::monitoring::backups::check_recipients)
         .hint("age1..., separated by spaces");
     let recipients = form.add(recipients.only_with(&key, &BackupKey::Recipients));
+
     let page = Page::new(form, move |form| {
-        let mut line = words(["backup", "create"]);
+        let mut line = args(["backup", "create"]);
         if *key.chosen(form) == BackupKey::Recipients {
             for recipient in recipients.text(form).split_whitespace() {
-                line.extend(words(["--recipient", recipient]));
+                line.extend(args(["--recipient", recipient]));
             }
         }
         line.push(path.text(form).to_owned());

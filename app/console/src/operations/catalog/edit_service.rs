@@ -8,12 +8,12 @@ use wardroom_view::format::service_name;
 use crate::operations::Request;
 use crate::operations::{ConsoleChange, EditError, Operation, OperationError, Page};
 
-const HEAD: &str = "\
+const FILE_HEADER: &str = "\
 # The service's current settings, as a stack file. Edit them, save, and close the editor. Nothing changes until you
 # confirm the plan. Secrets appear only by name, without their values. $ is a literal dollar sign.
 ";
 
-/// The text of a service, and the version of the service from which it was created.
+/// A service's settings as the text of a stack file, and the version of the service that the text is based on.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Edited {
     pub service_id: String,
@@ -25,10 +25,12 @@ pub fn stack_file(spec: &ServiceSpec) -> String {
     compose::emit_as_it_is(&compose::write(spec))
 }
 
+/// Writes the service's settings as a stack file for the editor. Fails if the file would lose any setting.
 pub fn begin(service: &Service) -> Result<Edited, EditError> {
     let spec = service.spec.clone().unwrap_or_default();
-    let text = format!("{HEAD}{}", stack_file(&spec)).into_bytes();
-    if read(&text, &spec).ok().as_ref() != Some(&spec) {
+    let text = format!("{FILE_HEADER}{}", stack_file(&spec)).into_bytes();
+    let is_lossless = parse_spec(&text, &spec).is_ok_and(|parsed_spec| parsed_spec == spec);
+    if !is_lossless {
         return Err(EditError::NoStackFile { service: service_name(service).to_owned() });
     }
     Ok(Edited { service_id: service.id.clone(), version: service.version_index, text })
@@ -38,64 +40,67 @@ pub fn page(edited: Edited) -> Page {
     Page::of_console_change(ConsoleChange::Edited(edited), Vec::new()).titled("Change a service")
 }
 
+/// Creates the operation that applies the edited text. Fails if the service has changed or been removed in the
+/// meantime, or if the text is invalid or changes nothing.
 pub fn operation(edited: &Edited, view: &ClusterView) -> Result<Operation, OperationError> {
-    let service = view.services.get(&edited.service_id);
-    let service = service.ok_or(EditError::ServiceRemoved)?;
+    let service = view.services.get(&edited.service_id).ok_or(EditError::ServiceRemoved)?;
     let name = service_name(service).to_owned();
     if service.version_index != edited.version {
         return Err(EditError::ServiceChanged(name).into());
     }
     let before = service.spec.clone().unwrap_or_default();
-    let spec = read(&edited.text, &before)?;
+    let spec = parse_spec(&edited.text, &before)?;
     if spec == before {
         return Err(EditError::Unchanged.into());
     }
     Ok(Operation::of_services(Request::Spec { id: service.id.clone(), spec: Box::new(spec), expected: edited.version }))
 }
 
-/// Parses the text, or returns all its errors.
-fn read(text: &[u8], before: &ServiceSpec) -> Result<ServiceSpec, EditError> {
+/// Parses a stack file that must define only the service `before`, and returns the new spec of that service.
+fn parse_spec(text: &[u8], before: &ServiceSpec) -> Result<ServiceSpec, EditError> {
     let mut problems = Problems::default();
-    let around = DeployContext {
+    let context = DeployContext {
         stack: "",
         folder: "",
         lookup: &|_| None,
         file: &|path| Err(compose::EnvFileError::NoFolder { path: path.to_owned() }),
     };
-    let found = compose::read("service.yml", text, &mut problems).map(|tree| {
-        let compose = compose::shape(&tree, &mut problems);
-        compose::convert(&compose, &around, &mut problems)
-    });
-    let Some(mut found) = found.filter(|_| problems.is_empty()) else {
+    let Some(tree) = compose::read("service.yml", text, &mut problems) else {
         return Err(EditError::InvalidStackFile(problems));
     };
-    if let Some(new) = found.secrets.iter().find(|secret| secret.origin != Origin::External) {
-        return Err(EditError::NewSecret(new.name.clone()));
+    let compose_file = compose::shape(&tree, &mut problems);
+    let mut stack = compose::convert(&compose_file, &context, &mut problems);
+    if !problems.is_empty() {
+        return Err(EditError::InvalidStackFile(problems));
     }
-    match (found.services.pop(), found.services.is_empty()) {
-        (Some(one), true) if one.value.name == before.name => Ok(merged_with_previous(one.value, before)),
-        _ => Err(EditError::OtherServices { service: before.name.clone() }),
+
+    if let Some(new_secret) = stack.secrets.iter().find(|secret| secret.origin != Origin::External) {
+        return Err(EditError::NewSecret(new_secret.name.clone()));
     }
+    if stack.services.len() != 1 || stack.services[0].value.name != before.name {
+        return Err(EditError::OtherServices { service: before.name.clone() });
+    }
+    Ok(merged_with_previous(stack.services.remove(0).value, before))
 }
 
-/// Adds the settings that a stack file does not have, and restores the order of lists, so that tasks are not replaced
-/// without need.
+/// Copies the settings that a stack file cannot express from `before`, and restores the order of unchanged lists.
+/// Otherwise the spec would differ in ways that replace tasks needlessly.
 fn merged_with_previous(new: ServiceSpec, before: &ServiceSpec) -> ServiceSpec {
     let run = new.run.map(|run| {
         let old = before.run.clone().unwrap_or_default();
         RunSpec {
-            env: in_order(run.env, &old.env),
-            networks: in_order(run.networks, &old.networks),
-            mounts: in_order(run.mounts, &old.mounts),
-            ports: in_order(run.ports, &old.ports),
+            env: keep_old_order(run.env, &old.env),
+            networks: keep_old_order(run.networks, &old.networks),
+            mounts: keep_old_order(run.mounts, &old.mounts),
+            ports: keep_old_order(run.ports, &old.ports),
             force: old.force,
             ..run
         }
     });
-    let grants = new.grants.into_iter().map(|grant| known(grant, &before.grants)).collect();
+    let grants = new.grants.into_iter().map(|grant| merge_grant(grant, &before.grants)).collect();
     ServiceSpec {
         run,
-        grants: in_order(grants, &before.grants),
+        grants: keep_old_order(grants, &before.grants),
         update: unset_if_default(new.update, before.update.as_ref(), &before.update_or_default()),
         rollback: unset_if_default(new.rollback, before.rollback.as_ref(), &before.rollback_or_default()),
         restart: unset_if_default(new.restart, before.restart.as_ref(), &before.restart_or_default()),
@@ -104,17 +109,18 @@ fn merged_with_previous(new: ServiceSpec, before: &ServiceSpec) -> ServiceSpec {
     }
 }
 
-/// Keeps an unset field unset if the text has its default.
+/// Returns `new`, except that a setting that was unset stays unset if its new value is just the default.
 fn unset_if_default<T: PartialEq>(new: Option<T>, old: Option<&T>, default: &T) -> Option<T> {
-    new.filter(|new| old.is_some() || new != default)
+    if old.is_none() && new.as_ref() == Some(default) { None } else { new }
 }
 
-fn known(mut grant: Grant, before: &[Grant]) -> Grant {
-    let same = |old: &&Grant| (&old.secret_name, &old.target) == (&grant.secret_name, &grant.target);
-    let Some(old) = before.iter().find(same) else { return grant };
+/// Completes a grant from the stack file with the data of the old grant for the same secret and target, if any.
+fn merge_grant(mut grant: Grant, old_grants: &[Grant]) -> Grant {
+    let old = old_grants.iter().find(|old| old.secret_name == grant.secret_name && old.target == grant.target);
+    let Some(old) = old else { return grant };
     grant.secret_id.clone_from(&old.secret_id);
     if grant.on_change() == OnChange::Unspecified {
-        // Without the line, the default applies, not the previous setting.
+        // If the user has deleted the setting from the text, the default applies instead of the old setting.
         grant.on_change = match old.on_change() {
             OnChange::Unspecified => OnChange::Unspecified.into(),
             _ => OnChange::Auto.into(),
@@ -123,10 +129,10 @@ fn known(mut grant: Grant, before: &[Grant]) -> Grant {
     grant
 }
 
-/// Returns the old list if the new one has the same items in another order.
-fn in_order<T: PartialEq + Clone>(new: Vec<T>, old: &[T]) -> Vec<T> {
-    let same = new.len() == old.len() && old.iter().all(|item| new.contains(item));
-    if same { old.to_vec() } else { new }
+/// Returns the old list if the new one has the same items in any order. Otherwise returns the new list.
+fn keep_old_order<T: PartialEq + Clone>(new: Vec<T>, old: &[T]) -> Vec<T> {
+    let has_same_items = new.len() == old.len() && old.iter().all(|item| new.contains(item));
+    if has_same_items { old.to_vec() } else { new }
 }
 
 #[cfg(test)]

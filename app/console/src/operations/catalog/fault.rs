@@ -1,47 +1,49 @@
-//! Has the page that causes and ends faults in the nodes of a demo.
+//! Builds the page that simulates and clears faults in the nodes of a demo.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Node as Machine, Role};
+use wardroom_api::v1::{Node, Role};
 use wardroom_commands::nouns::demo::FAULTS;
 use wardroom_view::members;
 
 use crate::operations::Page;
 use crate::operations::form::{Choice, Form, NewField, choice};
 use crate::operations::lookup::node_reference;
-use crate::operations::page::words;
+use crate::operations::page::args;
 
 const LABEL: &str = "What happens";
 
-/// The word of the command line, which refusals use too, and what it does.
-type Offer = (&'static str, &'static str);
+/// A fault that the page offers: its argument for `demo fault`, and a description of its effect.
+type FaultOption = (&'static str, &'static str);
 
-const STOP: Offer = ("stop", "its process exits");
-const FREEZE: Offer = ("freeze", "it hangs, and its connections stay open");
-const CUT: Offer = ("cut", "it loses its network");
-const FILL_DISK: Offer = ("fill-disk", "its disk is full");
-const START: Offer = ("start", "clears any fault (thaw, join, free-disk)");
+const STOP: FaultOption = ("stop", "its process exits");
+const FREEZE: FaultOption = ("freeze", "it hangs, and its connections stay open");
+const CUT: FaultOption = ("cut", "it loses its network");
+const FILL_DISK: FaultOption = ("fill-disk", "its disk is full");
+const START: FaultOption = ("start", "clears any fault (thaw, join, free-disk)");
 
-/// What the cluster knows about a node. It cannot tell why one does not answer.
+/// What the cluster knows about a node. It cannot tell which fault has made a node unreachable.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition {
+enum NodeStatus {
     Manager,
     Worker,
     Unreachable,
 }
 
-impl Condition {
+impl NodeStatus {
     const ALL: [Self; 3] = [Self::Manager, Self::Worker, Self::Unreachable];
 
-    fn of(view: &ClusterView, node: &Machine) -> Self {
-        match node.role() {
-            _ if members::is_node_unreachable(view, node) => Self::Unreachable,
-            Role::Manager => Self::Manager,
-            _ => Self::Worker,
+    fn of_node(view: &ClusterView, node: &Node) -> Self {
+        if members::is_node_unreachable(view, node) {
+            Self::Unreachable
+        } else if node.role() == Role::Manager {
+            Self::Manager
+        } else {
+            Self::Worker
         }
     }
 
-    /// A node that seems to be well may have a fault that nobody has noticed yet.
-    fn offers(self) -> &'static [Offer] {
+    /// The faults to offer. `START` is always included, because a node that looks healthy may have an undetected fault.
+    fn fault_options(self) -> &'static [FaultOption] {
         match self {
             Self::Manager => &[STOP, FREEZE, CUT, FILL_DISK, START],
             Self::Worker => &[STOP, FREEZE, CUT, START],
@@ -50,46 +52,61 @@ impl Condition {
     }
 }
 
-/// Offers what is possible for the chosen node.
-pub fn page(view: &ClusterView, selected: Option<&Machine>) -> Page {
+/// Builds the page for `demo fault`, which offers only the faults that are possible for the chosen node.
+pub fn page(view: &ClusterView, selected: Option<&Node>) -> Page {
     let mut form = Form::default();
-    let name = form.add(node_field(view, first_node(view, selected)));
-    let faults = Condition::ALL.map(|condition| {
-        let nodes = view.nodes.values().filter(|node| Condition::of(view, node) == condition);
+    let node = form.add(node_field(view, default_node(view, selected)));
+    // Each status has its own field of faults, which is visible while a node with that status is chosen.
+    let fault_fields = NodeStatus::ALL.map(|status| {
+        let nodes = view.nodes.values().filter(|node| NodeStatus::of_node(view, node) == status);
         let names: Vec<String> = nodes.map(|node| node_reference(node).to_owned()).collect();
-        let options = condition.offers().iter().map(|(word, effect)| (*word, format!("{word:<11}{effect}")));
-        form.add(choice(LABEL, options).only_with_any(&name, &names))
+        let options = status.fault_options().iter().map(|(arg, effect)| (*arg, format!("{arg:<11}{effect}")));
+        form.add(choice(LABEL, options).only_with_any(&node, &names))
     });
-    // The node was selected before the page was opened.
+    // The focus starts on the fault, because the user has already selected the node in the list.
     form.step(true);
+
     Page::new(form, move |form| {
-        let fault = faults.iter().find(|fault| fault.is_visible(form)).map_or("", |fault| fault.chosen(form));
-        words(["demo", "fault", fault, name.chosen_if_any(form).map_or("", String::as_str)])
+        let fault = match fault_fields.iter().find(|field| field.is_visible(form)) {
+            Some(field) => *field.chosen(form),
+            None => "",
+        };
+        fault_line(fault, node.chosen_if_any(form))
     })
 }
 
-/// The page with the fields and options that the keys of lessons in format 1 count on.
-pub fn former_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
-    let node = first_node(view, selected);
-    let (default, _) = if node.is_some_and(|node| members::is_node_unreachable(view, node)) { START } else { STOP };
+/// Builds the page with the older layout, which the recorded keys of lessons in format 1 rely on.
+pub fn former_page(view: &ClusterView, selected: Option<&Node>) -> Page {
+    let node = default_node(view, selected);
+    let is_unreachable = node.is_some_and(|node| members::is_node_unreachable(view, node));
+    let (default_fault, _) = if is_unreachable { START } else { STOP };
+
     let mut form = Form::default();
-    let fault = form.add(choice(LABEL, FAULTS.map(|option| (option.word, option.effect))).choose(&default));
-    let name = form.add(node_field(view, node));
-    Page::new(form, move |form| {
-        words(["demo", "fault", fault.chosen(form), name.chosen_if_any(form).map_or("", String::as_str)])
-    })
+    let fault = form.add(choice(LABEL, FAULTS.map(|option| (option.word, option.effect))).choose(&default_fault));
+    let node = form.add(node_field(view, node));
+    Page::new(form, move |form| fault_line(fault.chosen(form), node.chosen_if_any(form)))
 }
 
-/// Without a selected node, one that is down and can be brought back, or else the leader.
-fn first_node<'a>(view: &'a ClusterView, selected: Option<&'a Machine>) -> Option<&'a Machine> {
-    let unreachable = || view.nodes.values().find(|node| members::is_node_unreachable(view, node));
-    let leader = || view.nodes.get(&view.leader()?.node_id);
-    selected.or_else(unreachable).or_else(leader)
+fn fault_line(fault: &str, node: Option<&String>) -> Vec<String> {
+    args(["demo", "fault", fault, node.map(String::as_str).unwrap_or_default()])
 }
 
-fn node_field(view: &ClusterView, chosen: Option<&Machine>) -> NewField<Choice<String>> {
+/// Returns the node to preselect: the selected one, or else an unreachable one that could be restarted, or else the
+/// leader.
+fn default_node<'a>(view: &'a ClusterView, selected: Option<&'a Node>) -> Option<&'a Node> {
+    if selected.is_some() {
+        return selected;
+    }
+    if let Some(node) = view.nodes.values().find(|node| members::is_node_unreachable(view, node)) {
+        return Some(node);
+    }
+    view.nodes.get(&view.leader()?.node_id)
+}
+
+fn node_field(view: &ClusterView, preselected: Option<&Node>) -> NewField<Choice<String>> {
     let mut names: Vec<&str> = view.nodes.values().map(node_reference).collect();
     names.sort_unstable();
     let options = names.into_iter().map(|name| (name.to_owned(), name));
-    choice("Node", options).choose(&chosen.map_or("", node_reference).to_owned())
+    let preselected_name = preselected.map(node_reference).unwrap_or_default();
+    choice("Node", options).choose(&preselected_name.to_owned())
 }

@@ -2,17 +2,20 @@
 
 use crate::operations::Page;
 use crate::operations::form::{Form, choice, line, path, switch};
-use crate::operations::page::{option, words};
+use crate::operations::page::{args, option};
 
-/// The name of the file, or that of its folder if the file has one of the usual names.
-fn name_of_stack(path: &str) -> &str {
-    let (folders, file) = path.rsplit_once('/').unwrap_or(("", path));
-    let stem = file.split('.').next().unwrap_or_default();
-    let folder = folders.rsplit('/').next().filter(|folder| !matches!(*folder, "" | "." | ".." | "~"));
-    folder.filter(|_| matches!(stem, "compose" | "docker-compose" | "stack" | "docker-stack")).unwrap_or(stem)
+/// Derives a stack's name from its file name. For a generic name such as `compose.yml`, uses the directory's name.
+fn default_stack_name(path: &str) -> &str {
+    let (parent_path, file_name) = path.rsplit_once('/').unwrap_or(("", path));
+    let stem = file_name.split('.').next().unwrap_or_default();
+    let dir_name = parent_path.rsplit('/').next().unwrap_or_default();
+
+    let is_generic_stem = matches!(stem, "compose" | "docker-compose" | "stack" | "docker-stack");
+    let has_dir_name = !matches!(dir_name, "" | "." | ".." | "~");
+    if is_generic_stem && has_dir_name { dir_name } else { stem }
 }
 
-/// `name` is that of a stack to update, or empty.
+/// Builds the page for `stack deploy`. `name` is the stack to update, or empty for a new stack.
 pub fn stack_page(name: &str) -> Page {
     let mut form = Form::default();
     let file = form.add(path("Stack file", "").required());
@@ -22,8 +25,11 @@ pub fn stack_page(name: &str) -> Page {
     let page = Page::new(form, move |form| {
         let prune = if prune.is_on(form) { "--prune" } else { "" };
         let credentials = if credentials.is_on(form) { "--with-registry-auth" } else { "" };
-        let name = Some(name.text(form)).filter(|name| !name.is_empty()).unwrap_or(name_of_stack(file.text(form)));
-        words(["stack", "deploy", prune, credentials, "-c", file.text(form), name])
+        let name = match name.text(form) {
+            "" => default_stack_name(file.text(form)),
+            name => name,
+        };
+        args(["stack", "deploy", prune, credentials, "-c", file.text(form), name])
     });
     page.titled("Deploy a stack").with_slow_plan()
 }
@@ -35,7 +41,7 @@ pub fn environment_page() -> Page {
     let meanings = [("", "an error"), ("literal", "plain text"), ("expand", "a variable")];
     let dollar = form.add(choice("A $ in a value", meanings));
     let page = Page::new(form, move |form| {
-        let mut line = words(["env", "import", name.text(form), file.text(form)]);
+        let mut line = args(["env", "import", name.text(form), file.text(form)]);
         line.extend(option("--dollar", dollar.chosen(form)));
         line
     });
@@ -48,8 +54,10 @@ pub fn config_page() -> Page {
     let file = form.add(path("File", "").required());
     let is_template = form.add(switch("Template", false, "expand it for each task, as a Go template"));
     let page = Page::new(form, move |form| {
-        let mut line = words(["config", "create", name.text(form), file.text(form)]);
-        line.extend(option("--template-driver", if is_template.is_on(form) { "golang" } else { "" }));
+        let mut line = args(["config", "create", name.text(form), file.text(form)]);
+        if is_template.is_on(form) {
+            line.extend(option("--template-driver", "golang"));
+        }
         line
     });
     page.titled("New config")

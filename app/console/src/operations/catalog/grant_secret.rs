@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::Word;
 use wardroom_api::v1::{Grant, GrantChange, OnChange};
+use wardroom_api::{ClusterView, Word};
 use wardroom_view::format::{self, service_name};
 
 use crate::operations::Request;
 use crate::operations::form::{Choice, FieldRef, Form, Line, NewField, choice, line, proposal};
-use crate::operations::page::words;
+use crate::operations::page::args;
 use crate::operations::{ConsoleChange, Operation, Page, PageError, Selected};
 
 /// The effects of a rotation on the tasks with the file.
@@ -21,7 +21,7 @@ const ON_ROTATION: [(OnChange, &str); 4] = [
 
 const DEFAULT_MODE: u32 = 0o444;
 
-/// The fields for the file that the tasks get.
+/// The fields that describe the file in which tasks receive the secret.
 struct FileFields {
     target: FieldRef<Line>,
     mode: FieldRef<Line>,
@@ -42,9 +42,8 @@ impl FileFields {
         Self { target, mode, owner, on_change, signal }
     }
 
-    /// The grant in the format of `--secret-add`, without the settings that have their default.
-    fn option(&self, form: &Form, secret: &str, pinned: u32) -> String {
-        let version = if pinned == 0 { String::new() } else { format!("@{pinned}") };
+    /// Formats the grant as the value of `--secret-add`, omitting default settings. `pinned` is a fixed version, or 0.
+    fn to_option_value(&self, form: &Form, secret: &str, pinned: u32) -> String {
         let mut settings = Vec::new();
         let target = self.target.text(form);
         if !target.is_empty() && target != secret {
@@ -64,30 +63,41 @@ impl FileFields {
             OnChange::Signal => settings.push(format!("on-change=signal:{}", self.signal.text(form))),
             other => settings.push(format!("on-change={}", other.word())),
         }
+
         if settings.is_empty() && pinned == 0 {
             return secret.to_owned();
         }
-        std::iter::once(format!("source={secret}{version}")).chain(settings).collect::<Vec<_>>().join(",")
+        let version = if pinned == 0 { String::new() } else { format!("@{pinned}") };
+        settings.insert(0, format!("source={secret}{version}"));
+        settings.join(",")
     }
 }
 
-/// Preselects only the service and the secret of the selected row, so that one key cannot grant a secret to a service
-/// that nobody has chosen.
+/// Which service and secret a grant page starts with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Preselection {
+    /// Only those of the selected row, so that a single key cannot grant a secret to a service that nobody has chosen.
+    SelectedRow,
+    /// Whatever the selected row leaves open is filled in, preferably with a pair that has no grant yet.
+    ProposePair,
+}
+
+/// Builds the page that grants a secret to a service.
 pub fn page(selected: &Selected<'_>) -> Result<Page, PageError> {
-    page_with(selected, false)
+    build_page(selected, Preselection::SelectedRow)
 }
 
-/// The page as lessons expect it, which also proposes a pair without a grant.
+/// Builds the page with the older defaults, which the recorded keys of lessons in format 1 rely on.
 pub fn former_page(selected: &Selected<'_>) -> Result<Page, PageError> {
-    page_with(selected, true)
+    build_page(selected, Preselection::ProposePair)
 }
 
-/// The page replaces only the grant whose settings it has shown.
-fn page_with(selected: &Selected<'_>, proposes: bool) -> Result<Page, PageError> {
+fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Page, PageError> {
     let view = selected.view;
+    let is_secret_fixed = selected.secret.is_some() && preselection == Preselection::SelectedRow;
     let mut services: Vec<&str> = view.services.values().map(service_name).collect();
     let mut secrets: Vec<&str> = match selected.secret {
-        Some(secret) if !proposes => vec![&secret.name],
+        Some(secret) if is_secret_fixed => vec![&secret.name],
         _ => view.secrets.values().map(|secret| secret.name.as_str()).collect(),
     };
     services.sort_unstable();
@@ -95,52 +105,77 @@ fn page_with(selected: &Selected<'_>, proposes: bool) -> Result<Page, PageError>
     let (Some(&first_service), Some(&first_secret)) = (services.first(), secrets.first()) else {
         return Err(PageError::NothingToGrant);
     };
-    let grant = |service: &str, secret: &str| {
-        view.service_named(service)?.spec.as_ref()?.grants.iter().find(|grant| grant.secret_name == secret)
-    };
-    let mut secret = selected.secret.map_or("", |secret| secret.name.as_str());
-    let mut service = selected.service.map_or("", service_name);
-    if proposes && service.is_empty() {
-        service = services.iter().copied().find(|name| grant(name, secret).is_none()).unwrap_or(first_service);
+
+    let mut secret = selected.secret.map(|secret| secret.name.as_str()).unwrap_or_default();
+    let mut service = selected.service.map(service_name).unwrap_or_default();
+    if preselection == Preselection::ProposePair {
+        if service.is_empty() {
+            let without_grant = services.iter().copied().find(|name| find_grant(view, name, secret).is_none());
+            service = without_grant.unwrap_or(first_service);
+        }
+        if secret.is_empty() {
+            let without_grant = secrets.iter().copied().find(|name| find_grant(view, service, name).is_none());
+            secret = without_grant.unwrap_or(first_secret);
+        }
     }
-    if proposes && secret.is_empty() {
-        secret = secrets.iter().copied().find(|name| grant(service, name).is_none()).unwrap_or(first_secret);
-    }
+
     let mut form = Form::default();
     let service_field = form.add(name_choice("Service", &services, service));
-    // The title names a secret that the user has selected.
-    let has_secret = selected.secret.is_some() && !proposes;
-    let secret_field = if has_secret { None } else { Some(form.add(name_choice("Secret", &secrets, secret))) };
-    let selected_secret = secret.to_owned();
-    form.focus = usize::from(selected.service.is_some());
-    let shown = grant(service, secret).cloned();
-    let file = FileFields::add(&mut form, shown.as_ref().unwrap_or(&Grant { mode: DEFAULT_MODE, ..Grant::default() }));
-    let title = match (secret, service) {
+    // A fixed secret needs no field, because the title names it.
+    let secret_field = if is_secret_fixed { None } else { Some(form.add(name_choice("Secret", &secrets, secret))) };
+    if selected.service.is_some() {
+        form.focus = 1;
+    }
+    let existing_grant = find_grant(view, service, secret).cloned();
+    let default_grant = Grant { mode: DEFAULT_MODE, ..Grant::default() };
+    let file = FileFields::add(&mut form, existing_grant.as_ref().unwrap_or(&default_grant));
+
+    let initial_secret = secret.to_owned();
+    let initial_service = service.to_owned();
+    let page = Page::new(form, move |form| {
+        let service = service_field.chosen(form);
+        let secret = match &secret_field {
+            Some(field) => field.chosen(form),
+            None => &initial_secret,
+        };
+        let mut line = args(["service", "update"]);
+        let mut pinned = 0;
+        // An existing grant is replaced only if it is the one whose settings the form has shown.
+        if let Some(grant) = &existing_grant
+            && *service == initial_service
+            && grant.secret_name == *secret
+        {
+            line.extend(args(["--secret-rm", secret]));
+            pinned = grant.pinned;
+        }
+        line.extend(args(["--secret-add", &file.to_option_value(form, secret, pinned), service]));
+        line
+    });
+    Ok(page.titled(page_title(secret, service)))
+}
+
+/// `secret` and `service` are the preselected names. Each is empty if nothing is preselected.
+fn page_title(secret: &str, service: &str) -> String {
+    match (secret, service) {
         ("", "") => "Grant a secret to a service".to_owned(),
         ("", service) => format!("Grant a secret to {service}"),
         (secret, _) => format!("Grant {secret} to a service"),
-    };
-    let shown_service = service.to_owned();
-    let page = Page::new(form, move |form| {
-        let service = service_field.chosen(form);
-        let secret = secret_field.as_ref().map_or(&selected_secret, |field| field.chosen(form));
-        let mut line = words(["service", "update"]);
-        let replaced = shown.as_ref().filter(|grant| *service == shown_service && grant.secret_name == *secret);
-        if replaced.is_some() {
-            line.extend(words(["--secret-rm", secret]));
-        }
-        let pinned = replaced.map_or(0, |grant| grant.pinned);
-        line.extend(words(["--secret-add", &file.option(form, secret, pinned), service]));
-        line
-    });
-    Ok(page.titled(title))
+    }
 }
 
-/// An empty `chosen` leaves the choice to the user.
-fn name_choice(label: &'static str, names: &[&str], chosen: &str) -> NewField<Choice<String>> {
-    let none = if chosen.is_empty() { Some("") } else { None };
-    let options = none.into_iter().chain(names.iter().copied()).map(|name| (name.to_owned(), name));
-    choice(label, options).choose(&chosen.to_owned()).required()
+fn find_grant<'a>(view: &'a ClusterView, service: &str, secret: &str) -> Option<&'a Grant> {
+    let spec = view.service_named(service)?.spec.as_ref()?;
+    spec.grants.iter().find(|grant| grant.secret_name == secret)
+}
+
+/// A required choice between `names`. If `preselected` is empty, the field starts blank and the user has to choose.
+fn name_choice(label: &'static str, names: &[&str], preselected: &str) -> NewField<Choice<String>> {
+    let mut options = Vec::new();
+    if preselected.is_empty() {
+        options.push((String::new(), ""));
+    }
+    options.extend(names.iter().map(|&name| (name.to_owned(), name)));
+    choice(label, options).choose(&preselected.to_owned()).required()
 }
 
 /// A service and a secret: one cell of the matrix.
@@ -156,6 +191,7 @@ impl Pair {
     }
 }
 
+/// A staged change to one cell of the matrix of grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Edit {
     Add(Grant),
@@ -163,7 +199,7 @@ pub enum Edit {
 }
 
 impl Edit {
-    /// The grant that the cell would contain.
+    /// The grant that the cell will contain once the edit is applied.
     pub fn grant(&self) -> Option<&Grant> {
         match self {
             Self::Add(grant) => Some(grant),
@@ -174,23 +210,23 @@ impl Edit {
 
 /// Groups the edits by service, because a request may contain each service only once.
 fn changes(edits: &BTreeMap<Pair, Edit>) -> Vec<GrantChange> {
-    let mut found: BTreeMap<&str, GrantChange> = BTreeMap::new();
+    let mut by_service: BTreeMap<&str, GrantChange> = BTreeMap::new();
     for (Pair { service_id, secret_id }, edit) in edits {
-        let change = found.entry(service_id).or_default();
+        let change = by_service.entry(service_id).or_default();
         change.service.clone_from(service_id);
         match edit {
             Edit::Add(grant) => change.add.push(grant.clone()),
             Edit::Remove => change.remove.push(secret_id.clone()),
         }
     }
-    found.into_values().collect()
+    by_service.into_values().collect()
 }
 
 pub fn staged_page() -> Page {
     Page::of_console_change(ConsoleChange::Staged, Vec::new()).titled("Change access to secrets")
 }
 
-/// Sends all grant changes that are staged in the matrix in one request.
+/// Creates the operation that sends all staged changes of the matrix in one request.
 pub fn staged(edits: &BTreeMap<Pair, Edit>) -> Operation {
     Operation::of_services(Request::Grants(changes(edits)))
 }
@@ -206,8 +242,8 @@ mod tests {
             (Pair::new("web", "b"), Edit::Add(Grant::default())),
             (Pair::new("api", "b"), Edit::Remove),
         ]);
-        let found = changes(&edits);
-        let shape = found.iter().map(|it| (it.service.as_str(), it.add.len(), it.remove.len()));
+        let changes = changes(&edits);
+        let shape = changes.iter().map(|change| (change.service.as_str(), change.add.len(), change.remove.len()));
         assert_eq!(shape.collect::<Vec<_>>(), [("api", 0, 1), ("web", 1, 1)]);
     }
 }

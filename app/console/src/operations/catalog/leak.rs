@@ -4,12 +4,12 @@ use wardroom_view::exposure::Exposure;
 
 use crate::operations::Page;
 use crate::operations::form::{Form, hidden, new_path};
-use crate::operations::page::words;
+use crate::operations::page::args;
 
 pub fn find_page() -> Page {
     let mut form = Form::default();
     let text = form.add(hidden("Leaked text").hint("the value, or any text that contains it"));
-    Page::new(form, |_| words(["scan", "-"])).titled("Find a leaked value").with_verb("search").with_value(Some(text))
+    Page::new(form, |_| args(["scan", "-"])).titled("Find a leaked value").with_verb("search").with_value(Some(text))
 }
 
 pub fn report_page(leak: &Exposure) -> Page {
@@ -18,6 +18,6 @@ pub fn report_page(leak: &Exposure) -> Page {
     let proposed = format!("leak-{}-v{version}.md", leak.secret.replace('/', "-"));
     let file = form.add(new_path("File", &proposed).required().hint("a new file on this machine"));
     let reference = if leak.is_whole { leak.secret.clone() } else { format!("{}@{version}", leak.secret) };
-    Page::new(form, move |form| words(["secret", "exposure", &reference, "--report", file.text(form)]))
+    Page::new(form, move |form| args(["secret", "exposure", &reference, "--report", file.text(form)]))
         .titled("Save the report")
 }

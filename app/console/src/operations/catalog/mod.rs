@@ -1,16 +1,16 @@
 //! Lists the operations that a key opens. Each subject has a file with the functions that build its pages.
 //!
-//! To add one, give it an [`OperationId`]. The compiler then asks on which clusters it exists and for its page. Add a
-//! binding to `keymap`. If a typed command without its arguments should open the page too, add it to [`typed`].
+//! To add an operation, give it an [`OperationId`]. The compiler then points to the matches that define which clusters
+//! support it and which page it opens. Add a binding to `keymap`. If typing the command without its arguments should
+//! also open the page, add the command to [`typed`].
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::Node;
-use wardroom_view::format::service_name;
+use wardroom_api::v1::{Node, Secret};
 use wardroom_view::{Backend, Capabilities, keys, rotations};
 
 use self::monitoring::{alerts, backups};
 use super::lookup::{self, node_reference};
-use super::page::words;
+use super::page::args;
 use super::selected::Targets;
 use super::{Origin, Page, PageError, Selected, Subject};
 
@@ -81,11 +81,11 @@ pub enum OperationId {
     EndBackupSchedule,
     AddReceiver,
     ReplaceReceiver,
-    /// Or the selected forwarder.
+    /// Removes the selected receiver or forwarder.
     RemoveReceiver,
     EditAlertSettings,
     MuteOrUnmute,
-    /// While the secret is being rotated, cancels that.
+    /// If the secret is being rotated, cancels the rotation instead.
     RollBackSecret,
     EditPolicy,
     FindLeak,
@@ -102,7 +102,7 @@ pub enum OperationId {
 }
 
 impl OperationId {
-    /// Refuses an operation that this kind of cluster does not have.
+    /// Returns an error if this kind of cluster does not support the operation.
     pub fn check_supported(self, view: &ClusterView, is_demo: bool) -> Result<(), PageError> {
         let capabilities = Capabilities::of(view);
         let is_supported = match self {
@@ -191,12 +191,13 @@ impl OperationId {
         )
     }
 
-    /// The page for the selected objects.
+    /// Builds the page of this operation for the selected objects.
     pub fn page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
-        Ok(self.about(selected, self.build(selected)?))
+        let page = self.build_page(selected)?;
+        Ok(self.with_origin_and_subjects(selected, page))
     }
 
-    /// The same page as the keys of a lesson in format 1 expect it.
+    /// Like [`Self::page`], but with the older layouts that the recorded keys of lessons in format 1 rely on.
     pub fn former_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
         let page = match self {
             Self::CauseFault => fault::former_page(selected.view, selected.without_marks()?.node),
@@ -204,108 +205,119 @@ impl OperationId {
                 revoke::old_versions_page(selected.view, selected.secret()?)
             }
             Self::GrantSecret => grant_secret::former_page(selected.without_marks()?)?,
-            _ => self.build(selected)?,
+            _ => self.build_page(selected)?,
         };
-        Ok(self.about(selected, page))
+        Ok(self.with_origin_and_subjects(selected, page))
     }
 
-    fn about(self, selected: &Selected<'_>, mut page: Page) -> Page {
+    /// Records how the page was opened and which objects it depends on, so that it can be rebuilt when they change.
+    fn with_origin_and_subjects(self, selected: &Selected<'_>, mut page: Page) -> Page {
         page.origin = Some(Origin::Key(self));
-        if self == Self::GrantSecret || !self.needs_no_row() {
+        let uses_selection = self == Self::GrantSecret || !self.needs_no_row();
+        if uses_selection {
             page.subjects = Subject::selected(selected);
         }
         page
     }
 
-    fn build(self, selected: &Selected<'_>) -> Result<Page, PageError> {
+    fn build_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
         let view = selected.view;
-        let secret_names = || selected.secrets().map(|secrets| secrets.map(|secret| secret.name.as_str()));
-        let service_names = || selected.services().map(|services| services.map(service_name));
-        let source = || selected.source.ok_or(PageError::NoSourceSelected);
-        let operator = || selected.operator.ok_or(PageError::NoOperatorSelected);
-        let team = || selected.team.ok_or(PageError::NoTeamSelected);
-        let stack = || selected.stack.ok_or(PageError::NoStackSelected);
         Ok(match self {
             Self::CreateSecret => secrets::create_page(view, ""),
             Self::RotateSecret => secrets::rotate_page(view, &selected.secrets()?, secrets::OldValue::ByKindOfSecret),
-            Self::RevokeSecret if selected.marked.is_some() => revoke::all_versions_page(view, &secret_names()?),
+            Self::RevokeSecret if selected.marked.is_some() => {
+                revoke::all_versions_page(view, &selected.secret_names()?)
+            }
             Self::RevokeSecret => revoke::version_page(view, selected.secret()?, selected.version.unwrap_or(0)),
-            Self::PruneSecret => revoke::prune_page(&secret_names()?),
-            Self::WriteOffCopies => unconfirmed_copies::write_off_page(view, &secret_names()?)?,
-            Self::RemoveSecret => without_form(&["secret", "rm"], &secret_names()?),
+            Self::PruneSecret => revoke::prune_page(&selected.secret_names()?),
+            Self::WriteOffCopies => unconfirmed_copies::write_off_page(view, &selected.secret_names()?)?,
+            Self::RemoveSecret => without_form(&["secret", "rm"], &selected.secret_names()?),
             Self::PauseOrResumeRotation => steer_rotation::pause_or_resume_page(view, selected.secret()?)?,
             Self::CancelRotation => steer_rotation::cancel_page(view, selected.secret()?)?,
             Self::GrantSecret => grant_secret::page(selected.without_marks()?)?,
-            Self::WithdrawSecret => {
-                without_form(&["service", "update", "--secret-rm", &selected.secret()?.name], &service_names()?)
-            }
+            Self::WithdrawSecret => without_form(
+                &["service", "update", "--secret-rm", &selected.secret()?.name],
+                &selected.service_names()?,
+            ),
             Self::CreateService => services::create_page(view),
             Self::ScaleService => services::scale_page(&selected.services()?, None),
-            Self::ReplaceTasks => without_form(&["service", "update", "--force"], &service_names()?),
-            Self::RollBackService => without_form(&["service", "rollback"], &service_names()?),
-            Self::RemoveService => without_form(&["service", "rm"], &service_names()?),
+            Self::ReplaceTasks => without_form(&["service", "update", "--force"], &selected.service_names()?),
+            Self::RollBackService => without_form(&["service", "rollback"], &selected.service_names()?),
+            Self::RemoveService => without_form(&["service", "rm"], &selected.service_names()?),
             Self::PromoteOrDemoteNode => nodes::role_page(&selected.nodes()?),
             Self::SetAvailability => nodes::availability_page(&unambiguous_nodes(selected)?),
             Self::EditLabels => nodes::labels_page(selected.without_marks()?.node()?),
             Self::RemoveNode => nodes::remove_page(&unambiguous_nodes(selected)?),
             Self::StepDown => nodes::step_down_page(view, selected.manager),
             Self::CauseFault => fault::page(view, selected.without_marks()?.node),
-            Self::RotateUnlockKey => Page::of_line(words(["swarm", "unlock-key", "--rotate"])),
+            Self::RotateUnlockKey => Page::of_line(args(["swarm", "unlock-key", "--rotate"])),
             Self::ToggleAutolock => {
-                Page::of_line(words(["swarm", "update", &format!("--autolock={}", !keys::autolock(view))]))
+                Page::of_line(args(["swarm", "update", &format!("--autolock={}", !keys::autolock(view))]))
             }
-            Self::RotateDiskKeys => Page::of_line(words(["swarm", "dek", "--rotate"])),
-            Self::Lock => Page::of_line(words(["swarm", "lock"])),
-            Self::RotateRoot => Page::of_line(words(["swarm", "ca", "--rotate"])),
+            Self::RotateDiskKeys => Page::of_line(args(["swarm", "dek", "--rotate"])),
+            Self::Lock => Page::of_line(args(["swarm", "lock"])),
+            Self::RotateRoot => Page::of_line(args(["swarm", "ca", "--rotate"])),
             Self::RotateJoinToken => cluster::token_page(selected.token_role),
-            Self::RemoveOperator => Page::of_line(words(["operator", "rm", &operator()?.name])),
+            Self::RemoveOperator => Page::of_line(args(["operator", "rm", &selected.operator()?.name])),
             Self::BackUp => cluster::backup_page(view, None),
             Self::VerifyBackup => backups::verify_page(view, selected.backup, selected.is_read_only),
             Self::ExportBackup => backups::export_page(view, selected.backup),
             Self::ScheduleBackups => backups::schedule_page(view),
-            Self::EndBackupSchedule => Page::of_line(words(["backup", "schedule", "--off"])),
+            Self::EndBackupSchedule => Page::of_line(args(["backup", "schedule", "--off"])),
             Self::AddReceiver => alerts::add_page(),
             Self::ReplaceReceiver => alerts::edit_page(selected.receiver.ok_or(PageError::NoReceiverSelected)?),
             Self::RemoveReceiver => alerts::remove_page(selected)?,
             Self::EditAlertSettings => alerts::settings_page(view),
             Self::MuteOrUnmute => alerts::mute_or_unmute_page(selected.finding.ok_or(PageError::NoFindingSelected)?),
             Self::AddOperator => operators::add_page(view, ""),
-            Self::EditOperator => operators::update_page(view, operator()?, selected.now_ms),
-            Self::RenewOperator => operators::renew_page(operator()?, selected.now_ms)?,
-            Self::GiveNodeToTeam => operators::own_node_page(view, team()?)?,
-            Self::CreateTeam => operators::team_page(None),
-            Self::EditTeam => operators::team_page(Some(team()?)),
-            Self::AddMember => operators::member_page(view, team()?),
-            Self::RemoveTeam => Page::of_line(words(["team", "rm", &team()?.name])),
-            Self::RollBackSecret => match selected.without_marks()?.secret()? {
-                secret if view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running) => {
-                    steer_rotation::cancel_page(view, secret)?
-                }
-                secret => rollback::page(view, secret, selected.version)?,
-            },
+            Self::EditOperator => operators::update_page(view, selected.operator()?, selected.now_ms),
+            Self::RenewOperator => operators::renew_page(selected.operator()?, selected.now_ms)?,
+            Self::GiveNodeToTeam => operators::assign_node_page(view, selected.team()?)?,
+            Self::CreateTeam => operators::create_team_page(),
+            Self::EditTeam => operators::edit_team_page(selected.team()?),
+            Self::AddMember => operators::member_page(view, selected.team()?),
+            Self::RemoveTeam => Page::of_line(args(["team", "rm", &selected.team()?.name])),
+            Self::RollBackSecret => {
+                cancel_or_rollback_page(view, selected.without_marks()?.secret()?, selected.version)?
+            }
             Self::EditPolicy => policy::page(view, selected.without_marks()?.secret()?),
             Self::FindLeak => leak::find_page(),
             Self::SaveLeakReport => leak::report_page(selected.leak.ok_or(PageError::NoSecretSelected)?),
             Self::CreateConfig => from_files::config_page(),
             Self::ImportEnvironment => from_files::environment_page(),
             Self::AddSource => sources::add_page(view, ""),
-            Self::ReplaceLogin => sources::add_page(view, source()?),
-            Self::ImportFromSource => sources::import_page(source()?),
-            Self::RemoveSource => Page::of_line(words(["source", "rm", source()?])),
+            Self::ReplaceLogin => sources::add_page(view, selected.source()?),
+            Self::ImportFromSource => sources::import_page(selected.source()?),
+            Self::RemoveSource => Page::of_line(args(["source", "rm", selected.source()?])),
             Self::DeployStack => from_files::stack_page(""),
-            Self::UpdateStack => from_files::stack_page(stack()?),
-            Self::RemoveStack => Page::of_line(words(["stack", "rm", stack()?])),
+            Self::UpdateStack => from_files::stack_page(selected.stack()?),
+            Self::RemoveStack => Page::of_line(args(["stack", "rm", selected.stack()?])),
         })
     }
 }
 
-/// The page that runs the command once for each name.
-fn without_form(command: &[&str], names: &Targets<'_, str>) -> Page {
-    let line = |name| command.iter().copied().chain([name]).map(str::to_owned).collect();
-    Page::of_lines(names.iter().map(line).collect())
+/// Builds the page that cancels the secret's running rotation, or else the page that restores an earlier value.
+fn cancel_or_rollback_page(view: &ClusterView, secret: &Secret, version: Option<u32>) -> Result<Page, PageError> {
+    if view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running) {
+        steer_rotation::cancel_page(view, secret)
+    } else {
+        rollback::page(view, secret, version)
+    }
 }
 
-/// The marked or selected nodes, if a command line can name each of them.
+/// Builds a page without fields that runs the command once for each name.
+fn without_form(command: &[&str], names: &Targets<'_, str>) -> Page {
+    let mut lines = Vec::new();
+    for name in names.iter() {
+        let mut line: Vec<String> = command.iter().copied().map(str::to_owned).collect();
+        line.push(name.to_owned());
+        lines.push(line);
+    }
+    Page::of_lines(lines)
+}
+
+/// Returns the marked or selected nodes. Fails if one of them shares its hostname with another node, because the
+/// command line would then be ambiguous.
 fn unambiguous_nodes<'a>(selected: &Selected<'a>) -> Result<Targets<'a, Node>, PageError> {
     let nodes = selected.nodes()?;
     for node in nodes.iter() {

@@ -1,8 +1,8 @@
-//! Has the pages that change or remove nodes, and hand leadership over.
+//! Builds the pages that change or remove nodes, and the page that transfers leadership.
 
 use std::collections::BTreeMap;
 
-use wardroom_api::v1::{Availability, Node as Machine, Role};
+use wardroom_api::v1::{Availability, Node, Role};
 use wardroom_api::{ClusterView, Word};
 use wardroom_commands::advice::quoted;
 use wardroom_view::managers::managers;
@@ -12,91 +12,106 @@ use crate::operations::Page;
 use crate::operations::form::switch;
 use crate::operations::form::{Form, choice, word_list};
 use crate::operations::lookup::node_reference;
-use crate::operations::page::words;
+use crate::operations::page::args;
 use crate::operations::selected::Targets;
 
 /// The page that makes a manager a worker, and a worker a manager.
-pub fn role_page(nodes: &Targets<'_, Machine>) -> Page {
-    let line = |node: &Machine| {
-        let verb = if node.desired_role() == Role::Manager { "demote" } else { "promote" };
-        words(["node", verb, node_reference(node)])
-    };
-    Page::of_lines(nodes.iter().map(line).collect())
+pub fn role_page(nodes: &Targets<'_, Node>) -> Page {
+    Page::of_lines(nodes.iter().map(toggle_role_line).collect())
 }
 
-pub fn availability_page(nodes: &Targets<'_, Machine>) -> Page {
+fn toggle_role_line(node: &Node) -> Vec<String> {
+    let verb = if node.desired_role() == Role::Manager { "demote" } else { "promote" };
+    args(["node", verb, node_reference(node)])
+}
+
+pub fn availability_page(nodes: &Targets<'_, Node>) -> Page {
     let options = [
         (Availability::Active, "accepts tasks"),
         (Availability::Pause, "keeps its tasks, accepts no new ones"),
         (Availability::Drain, "its tasks move to other nodes"),
     ];
-    // Preselects another availability than the current one.
+    // The user wants to change the availability, so the default differs from the current one.
     let is_active = nodes.first().availability() == Availability::Active;
     let default = if is_active { Availability::Drain } else { Availability::Active };
-    let hint = nodes.common(Machine::availability).map_or_else(String::new, |now| format!("{} now", now.word()));
+    let hint = match nodes.common(Node::availability) {
+        Some(current) => format!("{} now", current.word()),
+        None => String::new(),
+    };
+
     let mut form = Form::default();
     let availability = form.add(choice("Availability", options).choose(&default).hint(hint));
     Page::for_each(form, nodes.map(node_reference).to_vec(), move |form, name| {
-        words(["node", "update", "--availability", availability.chosen(form).word(), name])
+        args(["node", "update", "--availability", availability.chosen(form).word(), name])
     })
 }
 
-pub fn labels_page(node: &Machine) -> Page {
+/// Builds the page that edits a node's labels as one line. Its command adds and removes only the labels that differ.
+pub fn labels_page(node: &Node) -> Page {
     let name = node_reference(node).to_owned();
-    let (text, shown) = editable(&node.labels);
-    let hint = match node.labels.len() - shown.len() {
+    let (text, old_labels) = editable_labels(&node.labels);
+    let hint = match node.labels.len() - old_labels.len() {
         0 => "the full list; omitted labels are removed".to_owned(),
         others => format!("{others} more cannot be shown and stay unchanged"),
     };
     let mut form = Form::default();
     let labels = form.add(word_list("Labels", &text).hint(hint));
+
     Page::new(form, move |form| {
-        let wanted = labels.words(form);
-        let wanted: Vec<(&str, &str)> = wanted.iter().map(|word| word.split_once('=').unwrap_or((word, ""))).collect();
-        let mut line = words(["node", "update"]);
-        for (key, value) in wanted.iter().filter(|(key, value)| shown.get(*key).is_none_or(|known| known != value)) {
-            line.extend(words(["--label-add", &format!("{key}={value}")]));
+        let typed_labels = labels.words(form);
+        let new_labels: Vec<(&str, &str)> =
+            typed_labels.iter().map(|label| label.split_once('=').unwrap_or((label, ""))).collect();
+        let mut line = args(["node", "update"]);
+        for &(key, value) in &new_labels {
+            if old_labels.get(key).map(String::as_str) != Some(value) {
+                line.extend(args(["--label-add", &format!("{key}={value}")]));
+            }
         }
-        for key in shown.keys().filter(|key| wanted.iter().all(|(other, _)| other != key)) {
-            line.extend(words(["--label-rm", key]));
+        for key in old_labels.keys() {
+            if !new_labels.iter().any(|(new_key, _)| new_key == key) {
+                line.extend(args(["--label-rm", key]));
+            }
         }
         line.push(name.clone());
         line
     })
 }
 
-/// The text of the labels that a field can hold unchanged, and these labels.
-fn editable(labels: &BTreeMap<String, String>) -> (String, BTreeMap<String, String>) {
+/// Formats the labels as the text of a field, and returns that text with the labels that it contains. A label is
+/// skipped if the field could not hold it unchanged: it has `=` in its key or a control character, or does not fit.
+fn editable_labels(labels: &BTreeMap<String, String>) -> (String, BTreeMap<String, String>) {
     let mut text = String::new();
-    let mut shown = BTreeMap::new();
+    let mut included_labels = BTreeMap::new();
     for (key, value) in labels.iter().filter(|(key, _)| !key.contains('=')) {
         let label = format!("{key}={value}");
-        let longer = format!("{text} {}", quoted(&label)).trim_start().to_owned();
-        if !label.contains(char::is_control) && LineInput::with(&longer).text() == longer {
-            text = longer;
-            shown.insert(key.clone(), value.clone());
+        let extended_text = format!("{text} {}", quoted(&label)).trim_start().to_owned();
+        if !label.contains(char::is_control) && LineInput::with(&extended_text).text() == extended_text {
+            text = extended_text;
+            included_labels.insert(key.clone(), value.clone());
         }
     }
-    (text, shown)
+    (text, included_labels)
 }
 
 /// The page that hands leadership over to another manager.
-pub fn step_down_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
-    let found = managers(view);
-    let others = found.iter().filter(|manager| !manager.leads() && !manager.learns);
-    let reference = |node: &Machine| node_reference(node).to_owned();
-    let names = others.map(|manager| (Some(reference(manager.node)), manager.node.hostname.as_str()));
-    let options = std::iter::once((None, "the most up-to-date manager")).chain(names);
+pub fn step_down_page(view: &ClusterView, selected: Option<&Node>) -> Page {
+    let managers = managers(view);
+    let mut options = vec![(None, "the most up-to-date manager")];
+    for manager in managers.iter().filter(|manager| !manager.leads() && !manager.learns) {
+        options.push((Some(node_reference(manager.node).to_owned()), manager.node.hostname.as_str()));
+    }
+    let preselected = selected.map(|node| node_reference(node).to_owned());
+
     let mut form = Form::default();
-    let next = form.add(choice("Next leader", options).choose(&selected.map(reference)));
-    Page::new(form, move |form| words(["swarm", "step-down", next.chosen(form).as_deref().unwrap_or_default()]))
+    let next = form.add(choice("Next leader", options).choose(&preselected));
+    Page::new(form, move |form| args(["swarm", "step-down", next.chosen(form).as_deref().unwrap_or_default()]))
 }
 
-pub fn remove_page(nodes: &Targets<'_, Machine>) -> Page {
+pub fn remove_page(nodes: &Targets<'_, Node>) -> Page {
     let mut form = Form::default();
     let force = form.add(switch("Force", false, "even if the node is up; draining it first is safer"));
     Page::for_each(form, nodes.map(node_reference).to_vec(), move |form, name| {
         let force = if force.is_on(form) { "--force" } else { "" };
-        words(["node", "rm", force, name])
+        args(["node", "rm", force, name])
     })
 }

@@ -9,104 +9,133 @@ use wardroom_view::{Capabilities, secrets, time};
 
 use crate::operations::Page;
 use crate::operations::form::{FieldRef, Form, Line, Switch, number, proposal, switch, word_list};
-use crate::operations::page::words;
+use crate::operations::page::args;
 
-/// The length of the values that a new schedule generates, if that of the current value is not known.
-const LENGTH: u32 = 32;
+/// The length of the values that a new schedule generates, if the secret has no current value to take it from.
+const DEFAULT_LENGTH: u32 = 32;
 
-/// The fields that a Docker Swarm does not have.
+/// The fields for a secret's rotation policy, which a Docker Swarm does not support.
 struct PolicyFields {
     max_age: FieldRef<Line>,
-    ends: FieldRef<Line>,
-    /// Only for a secret that has a schedule, or whose value was generated.
+    expires: FieldRef<Line>,
+    /// Present only if the secret has a schedule or a generated value.
     is_automatic: Option<FieldRef<Switch>>,
-    /// Only for a secret that is rotated for its age.
+    /// Present only if the secret has a time at which it is due for rotation.
     hours: Option<FieldRef<Line>>,
     keep: FieldRef<Line>,
     retire_hook: FieldRef<Line>,
 }
 
-fn age_text(secret: &Secret) -> String {
+fn max_age_text(secret: &Secret) -> String {
     if secret.max_age_ms == 0 { String::new() } else { duration::text(secret.max_age_ms) }
 }
 
-fn end_text(secret: &Secret) -> String {
+fn expiry_text(secret: &Secret) -> String {
     secrets::ends_at_ms(secret).map(time::date).unwrap_or_default()
 }
 
-fn hook_text(secret: &Secret) -> &str {
-    secret.retire_hook.as_ref().map_or("", |hook| &hook.name)
+fn retire_hook_name(secret: &Secret) -> &str {
+    match &secret.retire_hook {
+        Some(hook) => &hook.name,
+        None => "",
+    }
+}
+
+/// Describes how the secret is, or could be, rotated automatically. `None` if it has no schedule and its value was not
+/// generated.
+fn automatic_rotation_text(secret: &Secret) -> Option<String> {
+    let is_generated = secret.current_version().is_some_and(|version| version.generated);
+    match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
+        Some(Source::Follow(follow)) => Some(format!("sync from {}", follow.from)),
+        Some(Source::Hook(name)) => Some(format!("run the hook {name} at the maximum age")),
+        None if !is_generated => None,
+        Some(Source::Generate(_)) | None => Some("generate a new value at the maximum age".to_owned()),
+    }
 }
 
 impl PolicyFields {
     fn add(form: &mut Form, secret: &Secret) -> Self {
-        let max_age = form.add(proposal("Maximum age", &age_text(secret)).hint("such as 90d; empty: none"));
-        let renewal = match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
-            Some(Source::Follow(follow)) => Some(format!("sync from {}", follow.from)),
-            Some(Source::Hook(name)) => Some(format!("run the hook {name} at the maximum age")),
-            None if !secret.current_version().is_some_and(|version| version.generated) => None,
-            Some(Source::Generate(_)) | None => Some("generate a new value at the maximum age".to_owned()),
-        };
-        let is_automatic = renewal.map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
+        let max_age = form.add(proposal("Maximum age", &max_age_text(secret)).hint("such as 90d; empty: none"));
+        let is_automatic =
+            automatic_rotation_text(secret).map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
         let hours = proposal("Hours", &secret.rotate_hours).hint("such as 02:00-05:00; empty: any");
-        let hours = (secret.due_at_ms > 0).then(|| form.add(hours));
+        let hours = if secret.due_at_ms > 0 { Some(form.add(hours)) } else { None };
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions to keep for rollback"));
-        let ends = form.add(proposal("Expires", &end_text(secret)).hint("such as 2027-03-01; empty: unknown"));
-        let retire_hook = form.add(proposal("Retire hook", hook_text(secret)).hint("revokes old values; empty: none"));
-        Self { max_age, ends, is_automatic, hours, keep, retire_hook }
+        let expires = form.add(proposal("Expires", &expiry_text(secret)).hint("such as 2027-03-01; empty: unknown"));
+        let retire_hook =
+            form.add(proposal("Retire hook", retire_hook_name(secret)).hint("revokes old values; empty: none"));
+        Self { max_age, expires, is_automatic, hours, keep, retire_hook }
     }
 
-    /// The options for what the user has changed.
-    fn words(&self, form: &Form, secret: &Secret) -> Vec<String> {
+    /// Returns the options of `secret update` for the fields that differ from the secret's current settings.
+    fn to_args(&self, form: &Form, secret: &Secret) -> Vec<String> {
         let mut line = Vec::new();
-        match self.max_age.text(form) {
-            same if same == age_text(secret) => {}
-            "" => line.extend(words(["--max-age", "0"])),
-            age => line.extend(words(["--max-age", age])),
+
+        let max_age = self.max_age.text(form);
+        if max_age != max_age_text(secret) {
+            line.extend(args(["--max-age", if max_age.is_empty() { "0" } else { max_age }]));
         }
-        match self.ends.text(form) {
-            same if same == end_text(secret) => {}
-            "" => line.extend(words(["--expires", "never"])),
-            end => line.extend(words(["--expires", end])),
+
+        let expires = self.expires.text(form);
+        if expires != expiry_text(secret) {
+            line.extend(args(["--expires", if expires.is_empty() { "never" } else { expires }]));
         }
-        let length = secret.current_version().map_or(LENGTH, |version| version.size);
-        match (self.is_automatic.map(|field| field.is_on(form)), secret.schedule.is_some()) {
-            (Some(true), false) => line.extend(words(["--rotate-generate", &length.to_string()])),
-            (Some(false), true) => line.extend(words(["--rotate-off"])),
-            _ => {}
+
+        if let Some(is_automatic) = self.is_automatic {
+            let was_automatic = secret.schedule.is_some();
+            if is_automatic.is_on(form) && !was_automatic {
+                let length = secret.current_version().map_or(DEFAULT_LENGTH, |version| version.size);
+                line.extend(args(["--rotate-generate", &length.to_string()]));
+            } else if !is_automatic.is_on(form) && was_automatic {
+                line.extend(args(["--rotate-off"]));
+            }
         }
-        if let Some(hours) = self.hours.map(|field| field.text(form)).filter(|hours| *hours != secret.rotate_hours) {
-            line.extend(words(["--rotate-hours", wardroom_view::alerts::or_any(hours)]));
+
+        if let Some(hours) = self.hours
+            && hours.text(form) != secret.rotate_hours
+        {
+            line.extend(args(["--rotate-hours", wardroom_view::alerts::or_any(hours.text(form))]));
         }
-        match self.retire_hook.text(form) {
-            same if same == hook_text(secret) => {}
-            "" => line.extend(words(["--retire-off"])),
-            name => line.extend(words(["--retire-hook", name])),
+
+        let hook = self.retire_hook.text(form);
+        if hook != retire_hook_name(secret) {
+            line.extend(if hook.is_empty() { args(["--retire-off"]) } else { args(["--retire-hook", hook]) });
         }
+
         if self.keep.text(form) != secret.keep_versions.to_string() {
-            line.extend(words(["--keep", self.keep.text(form)]));
+            line.extend(args(["--keep", self.keep.text(form)]));
         }
         line
     }
 }
 
+/// Builds the page that edits a secret's policy and labels. Its command contains only the settings that differ.
 pub fn page(view: &ClusterView, secret: &Secret) -> Page {
     let secret = secret.clone();
-    let before: Vec<String> = secret.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let old_labels: Vec<String> = secret.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+
     let mut form = Form::default();
-    let policy = Capabilities::of(view).has_rotation_policies.then(|| PolicyFields::add(&mut form, &secret));
-    let quoted: Vec<_> = before.iter().map(|label| wardroom_commands::advice::quoted(label)).collect();
-    let labels = form.add(word_list("Labels", &quoted.join(" ")).hint("such as tier=1 app=shop"));
+    let has_policy = Capabilities::of(view).has_rotation_policies;
+    let policy = if has_policy { Some(PolicyFields::add(&mut form, &secret)) } else { None };
+    let quoted_labels: Vec<_> = old_labels.iter().map(|label| wardroom_commands::advice::quoted(label)).collect();
+    let labels = form.add(word_list("Labels", &quoted_labels.join(" ")).hint("such as tier=1 app=shop"));
+
     let title = format!("Edit {}", secret.name);
     let page = Page::new(form, move |form| {
-        let mut line = words(["secret", "update"]);
-        line.extend(policy.iter().flat_map(|policy| policy.words(form, &secret)));
-        let after = labels.words(form);
-        let is_kept = |key: &&String| after.iter().any(|label| label.split('=').next() == Some(key));
-        line.extend(
-            after.iter().filter(|label| !before.contains(label)).flat_map(|label| words(["--label-add", label])),
-        );
-        line.extend(secret.labels.keys().filter(|key| !is_kept(key)).flat_map(|key| words(["--label-rm", key])));
+        let mut line = args(["secret", "update"]);
+        if let Some(policy) = &policy {
+            line.extend(policy.to_args(form, &secret));
+        }
+        let new_labels = labels.words(form);
+        for label in new_labels.iter().filter(|label| !old_labels.contains(label)) {
+            line.extend(args(["--label-add", label]));
+        }
+        for key in secret.labels.keys() {
+            let is_still_listed = new_labels.iter().any(|label| label.split('=').next() == Some(key));
+            if !is_still_listed {
+                line.extend(args(["--label-rm", key]));
+            }
+        }
         line.push(secret.name.clone());
         line
     });

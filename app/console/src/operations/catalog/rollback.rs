@@ -1,4 +1,4 @@
-//! Makes a kept value of a secret or config current again, through an ordinary rotation.
+//! Makes an earlier value of a secret or config current again, through an ordinary rotation.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Secret, Version};
@@ -7,35 +7,49 @@ use wardroom_view::{Capabilities, secrets, time};
 
 use super::edit_config::is_config;
 use crate::operations::form::{Form, choice};
-use crate::operations::page::words;
+use crate::operations::page::args;
 use crate::operations::{Page, PageError};
 
-/// The versions that may become current again, newest first.
+/// Returns the stored versions whose value differs from the current one, newest first. Fails if there are none.
 pub fn candidates<'a>(view: &ClusterView, secret: &'a Secret) -> Result<Vec<&'a Version>, PageError> {
     if !Capabilities::of(view).reads_stored_values && !is_config(secret) {
         return Err(PageError::ValueNotReadable);
     }
-    let current = secret.current_version().map(Version::first_with_value);
-    let is_other = |version: &&Version| version.has_value() && Some(version.first_with_value()) != current;
-    let kept: Vec<&Version> = secret.versions.iter().rev().filter(is_other).collect();
-    if kept.is_empty() { Err(PageError::NothingKept(shown(&secret.name).to_owned())) } else { Ok(kept) }
+
+    let current_value = secret.current_version().map(Version::first_with_value);
+    let newest_first = secret.versions.iter().rev();
+    let candidates: Vec<&Version> = newest_first
+        .filter(|version| version.has_value() && Some(version.first_with_value()) != current_value)
+        .collect();
+    if candidates.is_empty() {
+        return Err(PageError::NothingKept(shown(&secret.name).to_owned()));
+    }
+    Ok(candidates)
 }
 
-/// `selected` is the version of the selected row.
+/// Builds the page that restores an earlier value. `selected` is the version of the selected row, if any.
 pub fn page(view: &ClusterView, secret: &Secret, selected: Option<u32>) -> Result<Page, PageError> {
     let noun = if is_config(secret) { "config" } else { "secret" };
     let name = shown(&secret.name).to_owned();
-    let line = move |number: u32| words([noun, "rollback", "--to", &number.to_string(), &name]);
-    // No other version is offered in place of the selected one. The leader says why that cannot come back.
-    if let Some(gone) = selected.and_then(|number| secret.version(number)).filter(|version| !version.has_value()) {
-        return Ok(Page::of_line(line(gone.number)));
+
+    // If the selected version has no value, the page must not offer another version in its place. The command is sent
+    // as it is, so that the leader explains why that version cannot be restored.
+    if let Some(number) = selected
+        && let Some(version) = secret.version(number)
+        && !version.has_value()
+    {
+        return Ok(Page::of_line(rollback_line(noun, &name, version.number)));
     }
-    let option = |version: &Version| {
+
+    let options = candidates(view, secret)?.into_iter().map(|version| {
         (version.number, format!("v{} of {}", version.number, time::day_and_minute(version.created_at_ms)))
-    };
-    let previous = secrets::rollback_target(secret).map_or(0, |version| version.number);
-    let versions = choice("Value of", candidates(view, secret)?.into_iter().map(option));
+    });
+    let default_version = secrets::rollback_target(secret).map_or(0, |version| version.number);
     let mut form = Form::default();
-    let version = form.add(versions.choose(&previous).choose(&selected.unwrap_or(0)));
-    Ok(Page::new(form, move |form| line(*version.chosen(form))))
+    let version = form.add(choice("Value of", options).choose(&default_version).choose(&selected.unwrap_or(0)));
+    Ok(Page::new(form, move |form| rollback_line(noun, &name, *version.chosen(form))))
+}
+
+fn rollback_line(noun: &str, name: &str, version: u32) -> Vec<String> {
+    args([noun, "rollback", "--to", &version.to_string(), name])
 }

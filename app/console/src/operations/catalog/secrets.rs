@@ -11,13 +11,13 @@ use wardroom_view::{Capabilities, environments};
 use crate::operations::Page;
 use crate::operations::form::path;
 use crate::operations::form::{
-    Choice, FieldRef, Form, Hidden, Line, Switch, choice, hidden, line, number, switch, word_list,
+    Choice, FieldRef, Form, Hidden, Line, NewField, Switch, choice, hidden, line, number, switch, word_list,
 };
-use crate::operations::page::words;
+use crate::operations::page::args;
 use crate::operations::selected::Targets;
 
-/// The length of a value that the leader generates.
-const LENGTH: u32 = 32;
+/// The default length of a value that the leader generates.
+const DEFAULT_LENGTH: u32 = 32;
 
 /// The kinds of sources that create a value for each request.
 const ISSUERS: [&str; 3] = ["certificate", "postgres", "mariadb"];
@@ -29,7 +29,7 @@ enum ValueSource {
     Random,
     Typed,
     File,
-    /// Only for a new secret.
+    /// Read from an external source. This is offered only for a new secret.
     AtSource,
 }
 
@@ -45,15 +45,18 @@ struct ValueFields {
 }
 
 impl ValueFields {
+    /// Adds the fields to the form. `stores` are the names of the external sources to offer.
     fn add(form: &mut Form, default: ValueSource, length: u32, stores: &[&str]) -> Self {
-        let sources = [
+        let mut options = vec![
             (ValueSource::Random, "random"),
             (ValueSource::Typed, "type or paste"),
             (ValueSource::File, "from a file"),
         ];
-        let at_source = stores.first().map(|_| (ValueSource::AtSource, "a source"));
-        let source = choice(SOURCE_LABEL, sources.into_iter().chain(at_source)).choose(&default);
-        let source = form.add(source);
+        if !stores.is_empty() {
+            options.push((ValueSource::AtSource, "a source"));
+        }
+        let source = form.add(choice(SOURCE_LABEL, options).choose(&default));
+
         let length = form.add(
             number("Characters", length)
                 .hint("never shown; does not change a password in another system")
@@ -69,162 +72,212 @@ impl ValueFields {
         Self { source, length, typed, path, trim, store, store_path }
     }
 
-    /// The same choice as words of the command line.
-    fn words(&self, form: &Form) -> Vec<String> {
+    /// Returns the command-line arguments that say where the value comes from.
+    fn to_args(&self, form: &Form) -> Vec<String> {
         match self.source.chosen(form) {
-            ValueSource::Random => words(["--generate", self.length.text(form)]),
-            ValueSource::Typed => words(["-"]),
+            ValueSource::Random => args(["--generate", self.length.text(form)]),
+            ValueSource::Typed => args(["-"]),
             ValueSource::AtSource => {
-                words(["--from", &format!("{}:{}", self.store.chosen(form), self.store_path.text(form))])
+                args(["--from", &format!("{}:{}", self.store.chosen(form), self.store_path.text(form))])
             }
             ValueSource::File => {
                 let trim = if self.trim.is_on(form) { "--trim" } else { "" };
-                words([trim, self.path.text(form)])
+                args([trim, self.path.text(form)])
             }
         }
     }
 }
 
-/// The fields for the age at which a value is due. One of them is shown, by the source of the value.
+/// The fields for a value's maximum age. Only one of them is visible, depending on where the value comes from.
 #[derive(Clone, Copy)]
 struct AgeFields {
     generated: FieldRef<Line>,
     /// For a source that only stores values.
     stored: FieldRef<Line>,
-    /// For a source that issues certificates or accounts, which needs to know their lifetime.
+    /// For a source that issues certificates or accounts, and therefore needs to know their lifetime.
     issued: FieldRef<Line>,
     manual: FieldRef<Line>,
 }
 
 impl AgeFields {
     fn add(form: &mut Form, value: &ValueFields, view: &ClusterView) -> Self {
-        let names = |issues: bool| -> Vec<String> {
-            let found = sources::Source::all(view).into_iter().filter(|it| ISSUERS.contains(&it.kind()) == issues);
-            found.map(|source| source.name().to_owned()).collect()
-        };
-        let optional = || line("Rotate after", "").hint("such as 90d; empty: no auto-rotation");
+        let mut issuing_sources = Vec::new();
+        let mut storing_sources = Vec::new();
+        for source in sources::Source::all(view) {
+            if ISSUERS.contains(&source.kind()) {
+                issuing_sources.push(source.name().to_owned());
+            } else {
+                storing_sources.push(source.name().to_owned());
+            }
+        }
+
         let required = line("Rotate after", "").required().hint("required, such as 30d");
         let manual = line("Remind after", "").hint("such as 90d; you rotate it manually");
         Self {
-            generated: form.add(optional().only_with(&value.source, &ValueSource::Random)),
-            stored: form.add(optional().only_with_any(&value.store, &names(false))),
-            issued: form.add(required.only_with_any(&value.store, &names(true))),
+            generated: form.add(optional_age_field().only_with(&value.source, &ValueSource::Random)),
+            stored: form.add(optional_age_field().only_with_any(&value.store, &storing_sources)),
+            issued: form.add(required.only_with_any(&value.store, &issuing_sources)),
             manual: form.add(manual.only_with_any(&value.source, &[ValueSource::Typed, ValueSource::File])),
         }
     }
 
-    fn words(self, form: &Form, value: &ValueFields) -> Vec<String> {
-        let is_random = *value.source.chosen(form) == ValueSource::Random;
+    /// Returns the options for the maximum age, if one is given. A random value is then also rotated automatically.
+    fn to_args(self, form: &Form, value: &ValueFields) -> Vec<String> {
         let fields = [self.generated, self.stored, self.issued, self.manual];
-        let shown = fields.into_iter().find(|field| field.is_visible(form));
-        match shown.map_or("", |field| field.text(form)) {
-            "" => Vec::new(),
-            age if is_random => words(["--max-age", age, "--rotate-generate", value.length.text(form)]),
-            age => words(["--max-age", age]),
+        let Some(visible_field) = fields.into_iter().find(|field| field.is_visible(form)) else { return Vec::new() };
+        let age = visible_field.text(form);
+        if age.is_empty() {
+            Vec::new()
+        } else if *value.source.chosen(form) == ValueSource::Random {
+            args(["--max-age", age, "--rotate-generate", value.length.text(form)])
+        } else {
+            args(["--max-age", age])
         }
     }
 }
 
+fn optional_age_field() -> NewField<Line> {
+    line("Rotate after", "").hint("such as 90d; empty: no auto-rotation")
+}
+
+/// For a name such as `prod.API_KEY`, returns `prod` if that environment exists.
+fn existing_environment<'a>(view: &ClusterView, name: &'a str) -> Option<&'a str> {
+    let (prefix, _) = name.split_once('.')?;
+    let mut variables = view.secrets.values().filter_map(environments::variable);
+    if variables.any(|variable| variable.environment == prefix) { Some(prefix) } else { None }
+}
+
+/// Builds the page for `secret create`. If `name` is a variable of an existing environment, the page proposes that
+/// environment's label and a typed value.
 pub fn create_page(view: &ClusterView, name: &str) -> Page {
-    let mut form = Form::default();
-    let is_environment = |wanted: &&str| {
-        view.secrets.values().filter_map(environments::variable).any(|variable| variable.environment == *wanted)
+    let environment = existing_environment(view, name);
+    let (labels, default_source) = match environment {
+        Some(environment) => (format!("{}={environment}", environments::LABEL), ValueSource::Typed),
+        None => (String::new(), ValueSource::Random),
     };
-    let environment = name.split_once('.').map(|(prefix, _)| prefix).filter(is_environment);
-    let labels = environment.map_or_else(String::new, |it| format!("{}={it}", environments::LABEL));
-    let default = if environment.is_some() { ValueSource::Typed } else { ValueSource::Random };
-    let name = form.add(line("Name", name).required());
     let mut stores: Vec<&str> = view.sources.values().map(sources::name).collect();
     stores.sort_unstable();
-    let value = ValueFields::add(&mut form, default, LENGTH, &stores);
+
+    let mut form = Form::default();
+    let name = form.add(line("Name", name).required());
+    let value = ValueFields::add(&mut form, default_source, DEFAULT_LENGTH, &stores);
     if environment.is_some() {
-        // The value comes next. Typed into the name, it would be shown and stored in clear.
+        // The focus starts on the value. If the user typed it into the name, it would be shown and stored in plaintext.
         form.focus = 2;
     }
     let labels = form.add(word_list("Labels", &labels).hint("such as tier=1 app=shop"));
-    let age = Capabilities::of(view).has_rotation_policies.then(|| AgeFields::add(&mut form, &value, view));
-    let typed = value.typed;
+    let has_policy = Capabilities::of(view).has_rotation_policies;
+    let age = if has_policy { Some(AgeFields::add(&mut form, &value, view)) } else { None };
+
+    let hidden_field = value.typed;
     let page = Page::new(form, move |form| {
-        let mut line = words(["secret", "create"]);
+        let mut line = args(["secret", "create"]);
         for label in labels.words(form) {
             line.extend(["--label".to_owned(), label]);
         }
         if let Some(age) = age {
-            line.extend(age.words(form, &value));
+            line.extend(age.to_args(form, &value));
         }
         line.push(name.text(form).to_owned());
-        line.extend(value.words(form));
+        line.extend(value.to_args(form));
         line
     });
-    page.titled("New secret").with_value(Some(typed))
+    page.titled("New secret").with_value(Some(hidden_field))
 }
 
-/// The number of characters, if the managers generate the value, so that any other random one can take its place.
+/// Returns the length of the secret's value if the managers generate it. `None` if the value comes from elsewhere.
 fn generated_length(secret: &Secret) -> Option<u32> {
-    if let Some(Source::Generate(length)) = secret.schedule.as_ref().and_then(|it| it.source.as_ref()) {
+    if let Some(schedule) = &secret.schedule
+        && let Some(Source::Generate(length)) = &schedule.source
+    {
         return Some(*length);
     }
     let version = secret.current_version().or(secret.versions.last())?;
-    version.generated.then_some(version.size)
+    if version.generated { Some(version.size) } else { None }
 }
 
-/// How the form of a rotation begins: whether it erases the old value.
+/// Whether the value is generated or follows a source. A manual value is not replaceable: it may exist nowhere else.
+fn is_replaceable(secret: &Secret) -> bool {
+    followed(secret).is_some() || generated_length(secret).is_some()
+}
+
+/// Whether the form of a rotation starts with the switch that erases the old value turned on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum OldValue {
-    /// The operator has typed `--erase-old`.
+    /// The switch is on, because the operator has typed `--erase-old`.
     Erased,
-    /// Erased only if the secret gets its values from a generator or a source.
+    /// The switch is on only if the secret gets its values from a generator or a source.
     ByKindOfSecret,
 }
 
-/// A manual value may exist nowhere else. If one of the secrets has such a value, by default none is
-/// replaced at random or erased.
+/// Builds the page for `secret rotate`. If any of the secrets has a manual value, the defaults neither generate a
+/// random value nor erase the old one.
 pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value: OldValue) -> Page {
-    let is_replaceable = |secret: &Secret| followed(secret).is_some() || generated_length(secret).is_some();
     let mut form = Form::default();
     let value = if let Some(follow) = followed(secrets.first()) {
         form.add(choice(SOURCE_LABEL, [((), format!("the current value of {}", follow.from))]));
         None
     } else {
         let default = if secrets.iter().all(is_replaceable) { ValueSource::Random } else { ValueSource::Typed };
-        let length = secrets.iter().map(|secret| generated_length(secret).unwrap_or(LENGTH)).max();
-        Some(ValueFields::add(&mut form, default, length.unwrap_or(LENGTH), &[]))
+        let length = secrets.iter().map(|secret| generated_length(secret).unwrap_or(DEFAULT_LENGTH)).max();
+        Some(ValueFields::add(&mut form, default, length.unwrap_or(DEFAULT_LENGTH), &[]))
     };
-    let mut erase_old = Vec::new();
-    if secrets.iter().any(|secret| secret.current > 0) {
-        let is_wanted = old_value == OldValue::Erased;
-        let is_on = is_wanted || secrets.iter().filter(|secret| secret.current > 0).all(is_replaceable);
-        let field = |is_on| switch("Old value", is_on, erase_old_text(view, secrets));
-        match &value {
-            // A manual value may be the wrong one, so by default the way back stays open.
-            Some(ValueFields { source, .. }) if is_on && !is_wanted => {
-                erase_old.push(form.add(field(true).only_with(source, &ValueSource::Random)));
-                erase_old.push(form.add(field(false).only_without(source, &ValueSource::Random)));
-            }
-            _ => erase_old.push(form.add(field(is_on))),
-        }
-    }
-    let typed = value.as_ref().map(|value| value.typed);
+    let erase_switches = add_erase_switches(&mut form, view, secrets, value.as_ref(), old_value);
+
+    let hidden_field = value.as_ref().map(|value| value.typed);
     let targets = secrets.iter().map(|secret| (secret.name.clone(), followed(secret).is_some())).collect();
-    let page = Page::for_each(form, targets, move |form, (name, has_source)| {
-        let mut line = words(["secret", "rotate", name]);
-        if let Some(value) = value.as_ref().filter(|_| !has_source) {
-            line.extend(value.words(form));
+    let page = Page::for_each(form, targets, move |form, (name, follows_source)| {
+        let mut line = args(["secret", "rotate", name]);
+        if !follows_source && let Some(value) = &value {
+            line.extend(value.to_args(form));
         }
-        if erase_old.iter().any(|field| field.is_visible(form) && field.is_on(form)) {
+        if erase_switches.iter().any(|switch| switch.is_visible(form) && switch.is_on(form)) {
             line.push("--erase-old".to_owned());
         }
         line
     });
-    page.with_value(typed)
+    page.with_value(hidden_field)
 }
 
-/// Names the versions, if they are the same for all secrets.
+/// Adds the switch for `--erase-old`, unless no secret has a current value. If its default depends on where the new
+/// value comes from, there are two switches, of which only one is visible at a time.
+fn add_erase_switches(
+    form: &mut Form,
+    view: &ClusterView,
+    secrets: &Targets<'_, Secret>,
+    value: Option<&ValueFields>,
+    old_value: OldValue,
+) -> Vec<FieldRef<Switch>> {
+    if secrets.iter().all(|secret| secret.current == 0) {
+        return Vec::new();
+    }
+    let text = erase_old_text(view, secrets);
+    let switched_on = switch("Old value", true, &text);
+    let switched_off = switch("Old value", false, &text);
+
+    if old_value == OldValue::Erased {
+        return vec![form.add(switched_on)];
+    }
+    let are_all_replaceable = secrets.iter().filter(|secret| secret.current > 0).all(is_replaceable);
+    if !are_all_replaceable {
+        return vec![form.add(switched_off)];
+    }
+    let Some(value) = value else { return vec![form.add(switched_on)] };
+    // A new value that is typed or read from a file may be wrong, so by default the old one is kept for a rollback.
+    vec![
+        form.add(switched_on.only_with(&value.source, &ValueSource::Random)),
+        form.add(switched_off.only_without(&value.source, &ValueSource::Random)),
+    ]
+}
+
+/// Returns the text beside the switch for `--erase-old`. It names the versions if they are the same for all secrets.
 fn erase_old_text(view: &ClusterView, secrets: &Targets<'_, Secret>) -> String {
-    let old = secrets.common(|secret| secret.current);
-    match old.and_then(|old| Some((old, secrets.common(|secret| next_version(view, secret))?))) {
-        Some((old, new)) => format!("erase v{old} everywhere once every task has v{new}; no rollback"),
-        None => "erase each old value once every task has the new one".to_owned(),
+    if let Some(old) = secrets.common(|secret| secret.current)
+        && let Some(new) = secrets.common(|secret| next_version(view, secret))
+    {
+        format!("erase v{old} everywhere once every task has v{new}; no rollback")
+    } else {
+        "erase each old value once every task has the new one".to_owned()
     }
 }
 

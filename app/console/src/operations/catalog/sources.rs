@@ -5,7 +5,7 @@ use wardroom_view::sources::Source;
 
 use crate::operations::Page;
 use crate::operations::form::{Form, choice, hidden, line, path, switch, word_list};
-use crate::operations::page::{option, words};
+use crate::operations::page::{args, option};
 
 const KINDS: [(&str, &str); 8] = [
     ("vault", "Vault or OpenBao"),
@@ -22,22 +22,29 @@ const AWS: [&str; 2] = ["aws-sm", "aws-ssm"];
 const WITH_PASSWORD: [&str; 3] = ["vault", "postgres", "mariadb"];
 const WITH_ADDRESS: [&str; 6] = ["vault", "aws-sm", "aws-ssm", "azure-kv", "postgres", "mariadb"];
 
-/// The name of a kind, as the field knows it.
+/// Returns the display name of a kind of source, such as "PostgreSQL" for `postgres`.
 pub fn kind_name(kind: &str) -> &str {
-    KINDS.iter().find(|(word, _)| *word == kind).map_or(kind, |(_, name)| name)
+    match KINDS.iter().find(|(id, _)| *id == kind) {
+        Some((_, display_name)) => display_name,
+        None => kind,
+    }
 }
 
-/// With the name of a source that exists, the page replaces its credentials.
+/// Builds the page that adds a source. If a source with that name exists, the page replaces its credentials.
 pub fn add_page(view: &ClusterView, name: &str) -> Page {
-    let known = Source::all(view).into_iter().find(|source| source.name() == name);
-    let (known_kind, known_address) = known.as_ref().map_or(("", ""), |source| (source.kind(), source.address()));
-    let known_kind = KINDS.iter().map(|(word, _)| *word).find(|word| *word == known_kind).unwrap_or_default();
+    let existing = Source::all(view).into_iter().find(|source| source.name() == name);
+    let (old_kind, old_address) = match &existing {
+        Some(source) => (source.kind(), source.address()),
+        None => ("", ""),
+    };
+    let preselected_kind = KINDS.iter().map(|(id, _)| *id).find(|id| *id == old_kind).unwrap_or_default();
+
     let mut form = Form::default();
     let name = form.add(line("Name", name).required().hint("such as vault"));
-    let kind = form.add(choice("Kind", KINDS).choose(&known_kind));
-    let address = line("Address", known_address).hint("https://HOST:PORT; for a database, HOST:PORT");
+    let kind = form.add(choice("Kind", KINDS).choose(&preselected_kind));
+    let address = line("Address", old_address).hint("https://HOST:PORT; for a database, HOST:PORT");
     let address = form.add(address.only_with_any(&kind, &WITH_ADDRESS));
-    let program = line("Program", known_address).required().hint("a file in the managers' hooks directory");
+    let program = line("Program", old_address).required().hint("a file in the managers' hooks directory");
     let program = form.add(program.only_with(&kind, &"exec"));
     let region = form.add(line("Region", "").hint("empty: this machine's AWS region").only_with_any(&kind, &AWS));
     let user = form.add(line("User", "").hint("a user who may create other users").only_with_any(&kind, &DATABASES));
@@ -46,28 +53,30 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let credentials = form.add(credentials.only_with_any(&kind, &WITH_PASSWORD));
     let ca = form.add(path("CA file", "").hint("empty: the managers' system CAs").only_with_any(&kind, &WITH_ADDRESS));
     let no_tls = form.add(switch("Without TLS", false, "for private networks only").only_with_any(&kind, &DATABASES));
-    let more =
-        form.add(word_list("More options", "").hint("as on the command line").only_with_any(&kind, &WITH_ADDRESS));
-    let replaces = known.is_some();
+    let more_options = word_list("More options", "").hint("as on the command line");
+    let more_options = form.add(more_options.only_with_any(&kind, &WITH_ADDRESS));
+
+    let replaces = existing.is_some();
     let page = Page::new(form, move |form| {
         let kind = *kind.chosen(form);
-        let mut line = words(["source", "add", name.text(form), kind, if replaces { "--replace" } else { "" }]);
-        let options = [
-            ("--endpoint", address),
-            ("--program", program),
-            ("--region", region),
-            ("--user", user),
-            ("--role-id", role),
-            ("--ca-file", ca),
-        ];
-        line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.text(form))));
+        let mut line = args(["source", "add", name.text(form), kind, if replaces { "--replace" } else { "" }]);
+        line.extend(option("--endpoint", address.text(form)));
+        line.extend(option("--program", program.text(form)));
+        line.extend(option("--region", region.text(form)));
+        line.extend(option("--user", user.text(form)));
+        line.extend(option("--role-id", role.text(form)));
+        line.extend(option("--ca-file", ca.text(form)));
         if !role.text(form).is_empty() {
-            line.extend(words(["--secret-id-file", "-"]));
+            line.extend(args(["--secret-id-file", "-"]));
         } else if !credentials.secret(form).is_empty() {
-            line.extend(words([if kind == "vault" { "--token-file" } else { "--password-file" }, "-"]));
+            line.extend(args([if kind == "vault" { "--token-file" } else { "--password-file" }, "-"]));
         }
-        line.extend((no_tls.is_visible(form) && no_tls.is_on(form)).then(|| "--no-tls".to_owned()));
-        line.extend(more.words(form).into_iter().filter(|_| more.is_visible(form)));
+        if no_tls.is_visible(form) && no_tls.is_on(form) {
+            line.push("--no-tls".to_owned());
+        }
+        if more_options.is_visible(form) {
+            line.extend(more_options.words(form));
+        }
         line
     });
     page.titled(if replaces { "New credentials for a source" } else { "New source" }).with_value(Some(credentials))
@@ -75,12 +84,12 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
 
 pub fn import_page(source: &str) -> Page {
     let mut form = Form::default();
-    let below = form.add(line("Path", "").required().hint("such as kv/shop; imports every value under it"));
+    let path = form.add(line("Path", "").required().hint("such as kv/shop; imports every value under it"));
     let prefix = form.add(line("Prefix", "").hint("added to the start of each secret name"));
     let title = format!("Import from {source}");
     let source = source.to_owned();
     let page = Page::new(form, move |form| {
-        let mut line = words(["source", "import", &format!("{source}:{}", below.text(form))]);
+        let mut line = args(["source", "import", &format!("{source}:{}", path.text(form))]);
         line.extend(option("--prefix", prefix.text(form)));
         line
     });

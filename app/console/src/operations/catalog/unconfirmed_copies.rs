@@ -3,27 +3,32 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{FileRecord, Secret, Service};
+use wardroom_api::v1::{FileRecord, Secret};
 use wardroom_view::copies::{self, Copies, swarm};
 
 use crate::operations::form::{Form, choice, line};
-use crate::operations::page::words;
+use crate::operations::page::args;
 use crate::operations::selected::Targets;
 use crate::operations::{Page, PageError};
 
-/// A name may be that of a removed secret.
+/// Builds the page for `secret write-off`. The names may include secrets that have been removed.
 pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Page, PageError> {
-    if let Some(name) = names.iter().find(|name| hostnames(view, name, view.secret_named(name), |_| true).is_empty()) {
+    if let Some(name) = names.iter().find(|name| hosts_to_write_off(view, name).is_empty()) {
         return Err(PageError::NoUnconfirmedCopy { secret: name.to_owned() });
     }
-    let known = hostnames(view, names.first(), view.secret_named(names.first()), |_| true);
-    let known = known.into_iter().filter(|hostname| !hostname.is_empty());
-    let machines = std::iter::once((None, "all")).chain(known.map(|hostname| (Some(hostname.to_owned()), hostname)));
+
+    let mut machines = vec![(None, "all")];
+    for hostname in hosts_to_write_off(view, names.first()) {
+        if !hostname.is_empty() {
+            machines.push((Some(hostname.to_owned()), hostname));
+        }
+    }
     let mut form = Form::default();
     let machine = form.add(choice("Machine", machines));
     let reason = form.add(line("Reason", "").hint("for the audit log"));
+
     Ok(Page::for_each(form, names.to_vec(), move |form, name| {
-        let mut line = words(["secret", "write-off"]);
+        let mut line = args(["secret", "write-off"]);
         if let Some(hostname) = machine.chosen(form) {
             line.push(format!("--node={hostname}"));
         }
@@ -37,31 +42,43 @@ pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Pa
 
 /// Whether a service puts the secret into a Docker Swarm.
 pub fn is_synced(view: &ClusterView, secret_id: &str) -> bool {
-    let has_secret = |service: &Service| service.spec.as_ref().is_some_and(|spec| spec.grants_secret(secret_id));
-    view.services.values().any(|service| swarm::syncs(service) && has_secret(service))
+    let mut syncing_services = view.services.values().filter(|service| swarm::syncs(service));
+    syncing_services.any(|service| service.spec.as_ref().is_some_and(|spec| spec.grants_secret(secret_id)))
 }
 
-/// Whether the secret has other open copies than those in a Docker Swarm that a service looks after.
+/// Whether the secret has unconfirmed copies, not counting those in a Docker Swarm that a service still watches.
 pub fn needs_write_off(view: &ClusterView, secret: &Secret) -> bool {
-    let is_looked_after = |copy: &FileRecord| swarm::copy_of(copy).is_some() && copies::is_watched(view, copy);
-    !hostnames(view, &secret.name, Some(secret), |copy| !is_looked_after(copy)).is_empty()
+    !hosts_with_copies(view, &secret.name, Some(secret), |copy| !is_watched_swarm_copy(view, copy)).is_empty()
 }
 
-/// The machines that have such open copies of the secret, which may have been removed.
-fn hostnames<'a>(
+fn is_watched_swarm_copy(view: &ClusterView, copy: &FileRecord) -> bool {
+    swarm::copy_of(copy).is_some() && copies::is_watched(view, copy)
+}
+
+fn hosts_to_write_off<'a>(view: &'a ClusterView, secret_name: &str) -> BTreeSet<&'a str> {
+    hosts_with_copies(view, secret_name, view.secret_named(secret_name), |_| true)
+}
+
+/// Returns the hosts that have an unconfirmed copy of the secret for which `include_copy` is true, and the removed
+/// machines that may have its value. `secret` is `None` if the secret itself has been removed.
+fn hosts_with_copies<'a>(
     view: &'a ClusterView,
     secret_name: &str,
     secret: Option<&Secret>,
-    is_meant: impl Fn(&FileRecord) -> bool,
+    include_copy: impl Fn(&FileRecord) -> bool,
 ) -> BTreeSet<&'a str> {
-    let open = view
-        .unconfirmed_copies
-        .values()
-        .filter(|copy| copy.secret_name.eq_ignore_ascii_case(secret_name) && is_meant(copy));
-    let mut hostnames: BTreeSet<&str> = open.map(|copy| copies::hostname(view, copy)).collect();
+    let mut hostnames = BTreeSet::new();
+    for copy in view.unconfirmed_copies.values() {
+        if copy.secret_name.eq_ignore_ascii_case(secret_name) && include_copy(copy) {
+            hostnames.insert(copies::hostname(view, copy));
+        }
+    }
     if let Some(secret) = secret {
-        let machines = Copies::of(view, &secret.id, 0).machines;
-        hostnames.extend(machines.into_iter().filter(|it| copies::is_removed(view, it)).map(|it| it.hostname.as_str()));
+        for machine in Copies::of(view, &secret.id, 0).machines {
+            if copies::is_removed(view, machine) {
+                hostnames.insert(machine.hostname.as_str());
+            }
+        }
     }
     hostnames
 }

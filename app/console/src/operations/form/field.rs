@@ -2,19 +2,20 @@
 
 use std::slice;
 
+use wardroom_commands::backup_file::has_private_key;
 use zeroize::Zeroizing;
 
 use super::search::Search;
 use super::{Form, FormError};
-use crate::input::{LineInput, SecretInput};
+use crate::input::{Code, Key, LineInput, SecretInput, SecretInputError};
 
 #[derive(Debug)]
 pub enum Input {
     Line(LineInput),
-    /// Accepts only digits, so that other keys keep their function. The first digit replaces the number that stands
-    /// there.
+    /// Accepts only digits, so that other keys still work as commands. The first typed digit replaces the current
+    /// number.
     Number(LineInput),
-    /// The texts of the options. Their values are in the field's [`FieldRef`].
+    /// `options` are the texts on the screen. The values that they stand for are stored in the field's [`FieldRef`].
     Choice {
         options: Vec<String>,
         chosen: usize,
@@ -26,31 +27,32 @@ pub enum Input {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Field {
-    /// Only for the screen and for messages. Nothing finds a field by it.
+    /// The name of the field on the screen and in messages. Code refers to a field by its [`FieldRef`] instead.
     pub label: &'static str,
     /// The text beside a switch, or the hint beside another field.
     pub hint: String,
     pub input: Input,
     pub(super) visibility: Visibility,
-    /// Whether the first character replaces the text that stands in the field, because that is only a proposal.
+    /// Whether the initial text is only a proposal, which the first typed character replaces.
     is_proposal: bool,
     /// Whether the text is split into words as in a shell.
     pub(super) has_words: bool,
-    /// If the text is a path on this machine, which `tab` completes: what has to be there.
+    /// Set if the text is a path on this machine, which `tab` completes.
     pub path: Option<PathUse>,
-    /// The letters that were typed into a choice.
+    /// The letters that the user has typed to find an option, if the field is a choice.
     pub search: Search,
     pub(super) is_required: bool,
-    /// Says what is wrong with a text that is not empty. That of a hidden field must not repeat the text.
+    /// Validates the text unless it is empty. The error for a hidden field must not quote the text.
     pub(super) rule: Option<Rule>,
-    /// Describes the part of a hidden text that is no secret.
+    /// Extracts the part of a hidden text that may be displayed, such as the host of a webhook address.
     public_part: Option<PublicPart>,
-    /// Whether the user has changed the text since the field got the focus.
+    /// Whether the field has received any input since it got the focus.
     pub(super) touched: bool,
-    /// Whether the user has ever typed or pasted into it.
+    /// Whether the user has ever typed or pasted into the field.
     pub is_edited: bool,
 }
 
+/// Whether a path names a file that must exist, or a file that the command will create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathUse {
     Existing,
@@ -61,23 +63,102 @@ pub type Rule = fn(&str) -> Result<(), String>;
 pub type PublicPart = fn(&str) -> Option<String>;
 
 impl Field {
-    /// What may be shown of a hidden text, once it is complete.
+    /// Returns the part of a hidden text that may be displayed. `None` if there is none, or the text is incomplete.
     pub fn public_part(&self) -> Option<String> {
         let (Input::Hidden(secret), Some(describe)) = (&self.input, self.public_part) else { return None };
         let bytes = Zeroizing::new(secret.copy(false));
         describe(std::str::from_utf8(&bytes).ok()?.trim())
     }
 
-    /// Removes a proposed text before the first input, unless another key has begun to edit it.
+    /// Records that the field receives input. If the first input is text (`is_text`), it replaces a proposed text. If
+    /// it is another key, such as an arrow, the user edits the proposed text instead.
     pub(super) fn begin_input(&mut self, is_text: bool) {
-        self.is_edited |= is_text && matches!(self.input, Input::Line(_) | Input::Hidden(_));
-        let is_first = !std::mem::replace(&mut self.touched, true);
-        if let Input::Line(line) | Input::Number(line) = &mut self.input
-            && is_first
-            && is_text
-            && self.is_proposal
-        {
+        if is_text && matches!(self.input, Input::Line(_) | Input::Hidden(_)) {
+            self.is_edited = true;
+        }
+
+        let replaces_proposal = self.is_proposal && is_text && !self.touched;
+        self.touched = true;
+        if replaces_proposal && let Input::Line(line) | Input::Number(line) = &mut self.input {
             line.clear();
+        }
+    }
+
+    /// Applies a key press: edits the text, chooses an option or toggles the switch.
+    pub(super) fn handle_key(&mut self, key: Key) -> Result<(), SecretInputError> {
+        self.begin_input(key.typed().is_some());
+        match &mut self.input {
+            Input::Line(line) | Input::Number(line) => line.input(key),
+            Input::Choice { options, chosen } => {
+                if let Some(option) = option_after_key(key, options, *chosen, &mut self.search) {
+                    *chosen = option;
+                }
+            }
+            Input::Switch(on) => {
+                if matches!(key.code, Code::Left | Code::Right | Code::Char(' ')) {
+                    *on = !*on;
+                }
+            }
+            Input::Hidden(secret) => {
+                if key.code == Code::Backspace {
+                    secret.erase();
+                } else if let Some(character) = key.typed() {
+                    secret.push(character)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Inserts pasted text, if this kind of field accepts it.
+    pub(super) fn paste(&mut self, text: &str) -> Result<(), FormError> {
+        match &mut self.input {
+            Input::Hidden(secret) => {
+                // A paste that is valid on its own replaces the old text. The user cannot see that text, and would
+                // never want two complete values in a row.
+                let is_complete = self.rule.is_some_and(|rule| rule(text.trim()).is_ok());
+                if is_complete {
+                    secret.clear();
+                }
+                Ok(secret.paste(text)?)
+            }
+            Input::Choice { .. } | Input::Switch(_) => Err(FormError::TakesNoPaste),
+            Input::Line(_) | Input::Number(_) => self.paste_visible_text(text),
+        }
+    }
+
+    /// Inserts pasted text into a field that displays it. Refuses private keys and text with several lines, because
+    /// they are probably secret values that were meant for a hidden field.
+    fn paste_visible_text(&mut self, text: &str) -> Result<(), FormError> {
+        if has_private_key(text) {
+            return Err(FormError::PrivateKey);
+        }
+        if text.trim_end().contains(['\r', '\n']) {
+            return Err(FormError::SeveralLines);
+        }
+        if matches!(self.input, Input::Number(_)) && !text.trim().bytes().all(|byte| byte.is_ascii_digit()) {
+            return Err(FormError::NotANumber);
+        }
+
+        self.begin_input(true);
+        let fits = match &mut self.input {
+            Input::Line(line) => line.paste(text),
+            Input::Number(line) => line.paste(text.trim()),
+            _ => true,
+        };
+        if fits { Ok(()) } else { Err(FormError::Truncated) }
+    }
+
+    pub(super) fn is_hidden(&self) -> bool {
+        matches!(self.input, Input::Hidden(_))
+    }
+
+    /// Whether the field is a hidden field or a required line, and is still empty.
+    pub(super) fn needs_input(&self) -> bool {
+        match &self.input {
+            Input::Hidden(secret) => secret.is_empty(),
+            Input::Line(line) => self.is_required && line.text().trim().is_empty(),
+            _ => false,
         }
     }
 
@@ -85,7 +166,7 @@ impl Field {
         matches!(self.input, Input::Line(_) | Input::Hidden(_)) || self.search.is_active()
     }
 
-    /// Refuses a text that is missing or wrong.
+    /// Returns an error if the field's input is missing or invalid.
     pub(super) fn check(&self) -> Result<(), FormError> {
         if self.search.has_failed() {
             return Err(FormError::NoSuchOption { label: self.label });
@@ -105,16 +186,42 @@ impl Field {
 
     fn check_text(&self, text: &str) -> Result<(), FormError> {
         let label = self.label;
-        match text.trim() {
-            "" if self.is_required => Err(FormError::Missing { label }),
-            "" => Ok(()),
-            text if self.has_words && shlex::split(text).is_none() => Err(FormError::OpenQuote { label }),
-            text => self.rule.map_or(Ok(()), |rule| rule(text)).map_err(|cause| FormError::Invalid { label, cause }),
+        let text = text.trim();
+        if text.is_empty() {
+            return if self.is_required { Err(FormError::Missing { label }) } else { Ok(()) };
+        }
+        if self.has_words && shlex::split(text).is_none() {
+            return Err(FormError::OpenQuote { label });
+        }
+        match self.rule {
+            Some(rule) => rule(text).map_err(|cause| FormError::Invalid { label, cause }),
+            None => Ok(()),
         }
     }
 }
 
-/// When a field is shown, by the option that is chosen in an earlier field. A choice that is not shown has none.
+/// Returns the option of a choice that a key selects, or `None` to keep the `chosen` one. Arrows and space cycle
+/// through the options, and letters search them.
+fn option_after_key(key: Key, options: &[String], chosen: usize, search: &mut Search) -> Option<usize> {
+    if options.is_empty() {
+        return None;
+    }
+    match key.code {
+        Code::Left => {
+            *search = Search::default();
+            Some((chosen + options.len() - 1) % options.len())
+        }
+        Code::Right | Code::Char(' ') => {
+            *search = Search::default();
+            Some((chosen + 1) % options.len())
+        }
+        Code::Backspace => search.pop(options),
+        _ => search.push(key.typed()?, options),
+    }
+}
+
+/// Makes a field's visibility depend on the option that is chosen in an earlier field. While that earlier field is
+/// itself invisible, none of its options counts as chosen.
 #[derive(Clone, Debug)]
 pub(super) enum Visibility {
     Always,
@@ -122,11 +229,12 @@ pub(super) enum Visibility {
     Without(OptionsRef),
 }
 
-/// Some options of a choice in a form.
+/// Refers to some of the options of one choice field.
 #[derive(Clone, Debug)]
 pub(super) struct OptionsRef {
+    /// The index of the choice in the form's fields.
     pub field: usize,
-    /// Without the values that the choice does not offer.
+    /// Indexes into the options of the choice.
     pub options: Vec<usize>,
 }
 
@@ -136,8 +244,7 @@ pub struct NewField<K> {
     pub(super) kind: K,
 }
 
-/// The only way to read a field. [`Form::add`] returns it, and it is valid for that form only. A field that only some
-/// forms of a page have is an `Option` of it.
+/// A handle with which a page reads a field. [`Form::add`] returns it, and it is valid only for that form.
 #[derive(Clone, Copy, Debug)]
 pub struct FieldRef<K> {
     pub(super) index: usize,
@@ -148,7 +255,7 @@ pub struct FieldRef<K> {
 #[derive(Clone, Copy, Debug)]
 pub struct Line;
 
-/// A line of words. A word with blanks stands in quotes.
+/// A line that is split into words as in a shell. A word that contains spaces must be quoted.
 #[derive(Clone, Copy, Debug)]
 pub struct Words;
 
@@ -159,7 +266,7 @@ pub struct Switch;
 #[derive(Clone, Copy, Debug)]
 pub struct Hidden;
 
-/// One of these values.
+/// A choice between several values, which are stored in the order of the options.
 #[derive(Debug)]
 pub struct Choice<T>(Vec<T>);
 
@@ -167,7 +274,7 @@ pub fn line(label: &'static str, text: &str) -> NewField<Line> {
     NewField::new(label, Input::Line(LineInput::with(text)), Line)
 }
 
-/// A line with a short text that typing replaces.
+/// A line with a proposed text, which the first typed character replaces.
 pub fn proposal(label: &'static str, text: &str) -> NewField<Line> {
     let mut new = line(label, text);
     new.field.is_proposal = true;
@@ -182,7 +289,7 @@ pub fn path(label: &'static str, proposed: &str) -> NewField<Line> {
     new
 }
 
-/// The same for a file that will be created.
+/// A path on this machine for a file that the command will create. Typing replaces the proposed path.
 pub fn new_path(label: &'static str, proposed: &str) -> NewField<Line> {
     let mut new = path(label, proposed);
     new.field.path = Some(PathUse::New);
@@ -209,7 +316,7 @@ pub fn hidden(label: &'static str) -> NewField<Hidden> {
     NewField::new(label, Input::Hidden(SecretInput::default()), Hidden)
 }
 
-/// Each option is a value with its text for the screen. The first is chosen.
+/// A choice between `options`, each given as a value and its text on the screen. The first one is preselected.
 pub fn choice<T>(
     label: &'static str,
     options: impl IntoIterator<Item = (T, impl Into<String>)>,
@@ -254,13 +361,13 @@ impl<K> NewField<K> {
         self
     }
 
-    /// Refuses the form while this line, or the text of the chosen option, is empty.
+    /// Makes the form invalid while the text of this field, or of its chosen option, is empty.
     pub fn required(mut self) -> Self {
         self.field.is_required = true;
         self
     }
 
-    /// Refuses the form while the text of this line breaks the rule.
+    /// Makes the form invalid while `rule` rejects the text of this field.
     pub fn checked(mut self, rule: Rule) -> Self {
         self.field.rule = Some(rule);
         self
@@ -274,7 +381,8 @@ impl<K> NewField<K> {
 }
 
 impl NewField<Hidden> {
-    pub fn showing(mut self, public_part: PublicPart) -> Self {
+    /// Sets the function that extracts the displayable part of the hidden text.
+    pub fn with_public_part(mut self, public_part: PublicPart) -> Self {
         self.field.public_part = Some(public_part);
         self
     }
@@ -301,9 +409,9 @@ impl<K> FieldRef<K> {
         self.place(form).is_some()
     }
 
-    /// Its position among the visible fields.
+    /// Returns the field's position among the visible fields, or `None` if it is invisible.
     pub fn place(&self, form: &Form) -> Option<usize> {
-        form.visible().iter().position(|at| *at == self.index)
+        form.visible().iter().position(|index| *index == self.index)
     }
 
     fn input<'a>(&self, form: &'a Form) -> &'a Input {
@@ -313,20 +421,20 @@ impl<K> FieldRef<K> {
     fn trimmed_text<'a>(&self, form: &'a Form) -> &'a str {
         match self.input(form) {
             Input::Line(line) | Input::Number(line) => line.text().trim(),
-            _ => of_another_form(),
+            _ => panic_wrong_form(),
         }
     }
 }
 
 impl FieldRef<Line> {
-    /// The text without the blanks around it. Empty while the field is not shown.
+    /// Returns the trimmed text, or an empty string while the field is invisible.
     pub fn text(self, form: &Form) -> &str {
         if self.is_visible(form) { self.trimmed_text(form) } else { "" }
     }
 }
 
 impl FieldRef<Words> {
-    /// A text that [`Form::check`] refuses is one word.
+    /// Splits the text into words as a shell does. If it has an unclosed quote, the whole text is returned as one word.
     pub fn words(self, form: &Form) -> Vec<String> {
         let text = self.trimmed_text(form);
         shlex::split(text).unwrap_or_else(|| vec![text.to_owned()])
@@ -335,35 +443,36 @@ impl FieldRef<Words> {
 
 impl FieldRef<Switch> {
     pub fn is_on(self, form: &Form) -> bool {
-        let Input::Switch(on) = self.input(form) else { of_another_form() };
+        let Input::Switch(on) = self.input(form) else { panic_wrong_form() };
         *on
     }
 }
 
 impl FieldRef<Hidden> {
     pub fn secret(self, form: &Form) -> &SecretInput {
-        let Input::Hidden(secret) = self.input(form) else { of_another_form() };
+        let Input::Hidden(secret) = self.input(form) else { panic_wrong_form() };
         secret
     }
 }
 
 impl<T: PartialEq> FieldRef<Choice<T>> {
-    /// The choice must have an option.
+    /// Returns the chosen value. Panics if the choice has no options.
     pub fn chosen(&self, form: &Form) -> &T {
         self.chosen_if_any(form).expect("the choice has an option")
     }
 
-    /// For a choice among the objects of a cluster, which may have none.
+    /// Returns the chosen value, or `None` if the choice has no options, such as a list of nodes that is empty.
     pub fn chosen_if_any(&self, form: &Form) -> Option<&T> {
-        let Input::Choice { chosen, .. } = self.input(form) else { of_another_form() };
+        let Input::Choice { chosen, .. } = self.input(form) else { panic_wrong_form() };
         self.kind.0.get(*chosen)
     }
 
+    /// Returns a reference to the options with these values. Values that the choice does not offer are skipped.
     fn options(&self, values: &[T]) -> OptionsRef {
         OptionsRef { field: self.index, options: values.iter().filter_map(|value| self.kind.position(value)).collect() }
     }
 }
 
-fn of_another_form() -> ! {
+fn panic_wrong_form() -> ! {
     unreachable!("a page reads a field from the form to which it has added it")
 }

@@ -1,15 +1,12 @@
-//! Defines the form of an operation: its fields, and the keys that they take.
+//! Defines the form of an operation: its fields, the focus, and how it handles keys and pasted text.
 
 mod field;
 mod search;
 
-use wardroom_commands::backup_file::has_private_key;
-
-use crate::input::LineInput;
-use crate::input::{Code, Key, SecretInputError};
+use crate::input::{Key, LineInput, SecretInputError};
 pub use field::{
-    Choice, Field, FieldRef, Hidden, Input, Line, NewField, PathUse, Switch, choice, hidden, line, new_path, number,
-    path, proposal, switch, word_list,
+    Choice, Field, FieldRef, Hidden, Input, Line, NewField, PathUse, Switch, Words, choice, hidden, line, new_path,
+    number, path, proposal, switch, word_list,
 };
 use field::{OptionsRef, Visibility};
 use search::Search;
@@ -48,7 +45,7 @@ pub enum FormError {
 #[derive(Debug, Default)]
 pub struct Form {
     pub fields: Vec<Field>,
-    /// The position among the visible fields. After the last one, no field has the focus.
+    /// The position of the focused field among the visible fields. One past the last field means that none is focused.
     pub focus: usize,
 }
 
@@ -59,135 +56,153 @@ impl Form {
         FieldRef { index: self.fields.len() - 1, kind: new.kind }
     }
 
-    /// Refuses the first field whose text is missing or wrong.
+    /// Returns the error of the first visible field whose input is missing or invalid.
     pub fn check(&self) -> Result<(), FormError> {
-        self.visible().into_iter().try_for_each(|at| self.fields[at].check())
+        self.visible().into_iter().try_for_each(|index| self.fields[index].check())
     }
 
-    /// Whether a letter on the choice with the focus searches it, although it may also be a key of the page.
+    /// Whether the focus is on a choice with an option that starts with `letter`. The letter then searches the options,
+    /// even if it is also bound to an action of the page.
     pub fn claims(&self, letter: char) -> bool {
-        let Some(at) = self.focused() else { return false };
-        let Input::Choice { options, .. } = &self.fields[at].input else { return false };
-        let begins = |option: &String| option.starts_with(letter);
-        !self.decides_on_value(at) && options.iter().any(begins)
+        let Some(index) = self.focused_index() else { return false };
+        let Input::Choice { options, .. } = &self.fields[index].input else { return false };
+        !self.controls_hidden_field(index) && options.iter().any(|option| option.starts_with(letter))
     }
 
-    /// Whether the focus is on a choice such as "type or paste", whose hidden field below it is still empty.
+    /// Whether the focus is on a choice such as "type or paste", and the hidden field below it is still empty.
     pub fn awaits_value_below(&self) -> bool {
         let visible = self.visible();
-        let below = visible.get(self.focus + 1).map(|at| &self.fields[*at].input);
-        let is_empty_value = matches!(below, Some(Input::Hidden(secret)) if secret.is_empty());
-        is_empty_value && self.decides_on_value(visible[self.focus])
+        let Some(index_below) = visible.get(self.focus + 1) else { return false };
+        let Input::Hidden(secret) = &self.fields[*index_below].input else { return false };
+        secret.is_empty() && self.controls_hidden_field(visible[self.focus])
     }
 
-    /// Whether the focus is on a choice of where a value comes from.
+    /// Whether the focus is on the choice that selects where a secret value comes from.
     pub fn chooses_value(&self) -> bool {
-        self.focused().is_some_and(|at| self.decides_on_value(at))
+        self.focused_index().is_some_and(|index| self.controls_hidden_field(index))
     }
 
+    /// Whether the focus is on a number field.
     pub fn takes_digits(&self) -> bool {
-        self.focused().is_some_and(|at| matches!(self.fields[at].input, Input::Number(_)))
+        self.focused_field().is_some_and(|field| matches!(field.input, Input::Number(_)))
     }
 
-    /// Whether the field with the focus does something with this character.
+    /// Whether the focused field accepts this character as input.
     pub fn takes(&self, character: char) -> bool {
-        match self.focused().map(|at| &self.fields[at].input) {
-            Some(Input::Line(_) | Input::Hidden(_) | Input::Choice { .. }) => true,
-            Some(Input::Number(_)) => character.is_ascii_digit(),
-            Some(Input::Switch(_)) => character == ' ',
-            None => false,
+        let Some(field) = self.focused_field() else { return false };
+        match field.input {
+            Input::Line(_) | Input::Hidden(_) | Input::Choice { .. } => true,
+            Input::Number(_) => character.is_ascii_digit(),
+            Input::Switch(_) => character == ' ',
         }
     }
 
-    /// The files that the change would create, each with the place of its field.
+    /// Returns the paths of the files that the command would create, each with its position among the visible fields.
     pub fn new_paths(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.visible().into_iter().enumerate().filter_map(|(place, at)| match &self.fields[at] {
-            Field { input: Input::Line(line), path: Some(PathUse::New), .. } => Some((place, line.text().trim())),
+        self.visible().into_iter().enumerate().filter_map(|(position, index)| match &self.fields[index] {
+            Field { input: Input::Line(line), path: Some(PathUse::New), .. } => Some((position, line.text().trim())),
             _ => None,
         })
     }
 
-    /// Whether this choice shows or hides a hidden field. Letters that are typed on it may be meant as the value.
-    fn decides_on_value(&self, choice: usize) -> bool {
-        let depends = |field: &Field| match &field.visibility {
-            Visibility::With(options) => options.field == choice && options.options.len() == 1,
-            _ => false,
-        };
-        let values = || self.fields.iter().filter(|field| matches!(field.input, Input::Hidden(_)));
-        values().any(depends)
+    /// Whether one option of the choice at `choice_index` makes a hidden field visible. Letters that are typed on such
+    /// a choice may be meant as the secret value.
+    fn controls_hidden_field(&self, choice_index: usize) -> bool {
+        self.option_with_hidden_field(choice_index).is_some()
     }
 
-    /// What has to be at the path that has the focus.
+    /// Finds a hidden field that is visible with exactly one option of the choice at `choice_index`, and returns that
+    /// option.
+    fn option_with_hidden_field(&self, choice_index: usize) -> Option<usize> {
+        for field in &self.fields {
+            if field.is_hidden()
+                && let Visibility::With(condition) = &field.visibility
+                && condition.field == choice_index
+                && let [option] = condition.options.as_slice()
+            {
+                return Some(*option);
+            }
+        }
+        None
+    }
+
+    /// If the focused field is a path, returns whether it names an existing file or a new one.
     pub fn focused_path_use(&self) -> Option<PathUse> {
-        self.fields[self.focused()?].path
+        self.focused_field()?.path
     }
 
-    /// The text of the field with the focus, if that is a path.
+    /// Returns the text of the focused field, if that field is a path.
     pub fn focused_path(&self) -> Option<&str> {
-        match &self.fields[self.focused()?] {
+        match self.focused_field()? {
             Field { input: Input::Line(line), path: Some(_), .. } => Some(line.text().trim()),
             _ => None,
         }
     }
 
-    /// Replaces the text of the field with the focus.
+    /// Replaces the text of the focused field.
     pub fn set_focused(&mut self, text: &str) {
-        if let Some(at) = self.focused() {
-            self.fields[at].input = Input::Line(LineInput::with(text));
-            self.fields[at].touched = true;
+        if let Some(index) = self.focused_index() {
+            self.fields[index].input = Input::Line(LineInput::with(text));
+            self.fields[index].touched = true;
         }
     }
 
-    /// Proposes another text in the field with the focus, unless the user has typed there. Returns whether it did.
+    /// Replaces the text of the focused field, unless the user has typed into it. Returns whether it was replaced.
     pub fn propose(&mut self, text: &str) -> bool {
-        let Some(at) = self.focused().filter(|at| !self.fields[*at].is_edited) else { return false };
-        self.fields[at].input = Input::Line(LineInput::with(text));
+        let Some(index) = self.focused_index() else { return false };
+        if self.fields[index].is_edited {
+            return false;
+        }
+        self.fields[index].input = Input::Line(LineInput::with(text));
         true
     }
 
-    /// Whether the field with the focus hides what it gets.
+    /// Whether the focus is on a hidden field.
     pub fn hides_input(&self) -> bool {
-        self.focused().is_some_and(|at| matches!(self.fields[at].input, Input::Hidden(_)))
+        self.focused_field().is_some_and(Field::is_hidden)
     }
 
-    /// Whether it would be work to fill in the form again: it has a hidden value, or text in several fields.
+    /// Whether closing the form would lose real work: a hidden value, or text that was typed into several fields.
     pub fn has_typed_input(&self) -> bool {
-        let has_value = |field: &Field| matches!(&field.input, Input::Hidden(secret) if !secret.is_empty());
-        self.fields.iter().any(has_value) || self.fields.iter().filter(|field| field.is_edited).count() > 1
+        let has_hidden_value =
+            self.fields.iter().any(|field| matches!(&field.input, Input::Hidden(secret) if !secret.is_empty()));
+        has_hidden_value || self.fields.iter().filter(|field| field.is_edited).count() > 1
     }
 
-    /// The label of the visible field that has this text.
+    /// Returns the label of the first visible field whose text is `text`.
     pub fn label_of(&self, text: &str) -> Option<&'static str> {
-        let mut fields = self.visible().into_iter().map(|at| &self.fields[at]);
-        let has_text = |field: &&Field| matches!(&field.input, Input::Line(line) if line.text().trim() == text);
-        fields.find(has_text).map(|field| field.label)
+        for index in self.visible() {
+            let field = &self.fields[index];
+            if let Input::Line(line) = &field.input
+                && line.text().trim() == text
+            {
+                return Some(field.label);
+            }
+        }
+        None
     }
 
-    /// If exactly one option of this choice shows a hidden field, chooses that option.
-    fn choose_hidden_input(&mut self, choice: usize) {
-        let shown_by = |field: &Field| match (&field.input, &field.visibility) {
-            (Input::Hidden(_), Visibility::With(OptionsRef { field, options })) if *field == choice => {
-                options.first().copied().filter(|_| options.len() == 1)
-            }
-            _ => None,
-        };
-        let option = self.fields.iter().find_map(shown_by);
-        if let (Some(option), Input::Choice { chosen, .. }) = (option, &mut self.fields[choice].input) {
+    /// In the choice at `choice_index`, chooses the option that makes a hidden field visible, if there is one.
+    fn choose_hidden_input(&mut self, choice_index: usize) {
+        if let Some(option) = self.option_with_hidden_field(choice_index)
+            && let Input::Choice { chosen, .. } = &mut self.fields[choice_index].input
+        {
             *chosen = option;
         }
     }
 
-    /// Moves the focus to a hidden field, and chooses the option that shows it. Returns whether it has the focus.
+    /// Chooses the option that makes this hidden field visible, and moves the focus to the field. Returns false if the
+    /// field is still invisible.
     pub fn focus_hidden(&mut self, field: FieldRef<Hidden>) -> bool {
-        if let Visibility::With(OptionsRef { field: choice, .. }) = self.fields[field.index].visibility {
-            self.choose_hidden_input(choice);
+        if let Visibility::With(OptionsRef { field: choice_index, .. }) = self.fields[field.index].visibility {
+            self.choose_hidden_input(choice_index);
         }
-        let place = self.visible().iter().position(|at| *at == field.index);
-        self.focus = place.unwrap_or(self.focus);
-        place.is_some()
+        let Some(position) = field.place(self) else { return false };
+        self.focus = position;
+        true
     }
 
-    /// Wipes every typed or loaded value.
+    /// Wipes the values in all hidden fields.
     pub fn wipe(&mut self) {
         for field in &mut self.fields {
             if let Input::Hidden(secret) = &mut field.input {
@@ -196,169 +211,133 @@ impl Form {
         }
     }
 
-    /// Wipes the hidden fields and selects the first, so that what is typed next is not taken for commands.
+    /// Wipes the hidden fields and focuses the first one, so that a retyped value is not interpreted as commands.
     pub fn ask_again(&mut self) {
         self.wipe();
-        let is_hidden = |at: &usize| matches!(self.fields[*at].input, Input::Hidden(_));
-        self.focus = self.visible().iter().position(is_hidden).unwrap_or(self.focus);
+        if let Some(position) = self.visible().iter().position(|index| self.fields[*index].is_hidden()) {
+            self.focus = position;
+        }
     }
 
-    /// The indexes of the fields that are shown.
+    /// Returns the indexes of the visible fields.
     pub fn visible(&self) -> Vec<usize> {
         let mut visible = Vec::new();
-        for (at, field) in self.fields.iter().enumerate() {
-            let is_chosen = |OptionsRef { field, options }: &OptionsRef| match &self.fields[*field].input {
-                Input::Choice { chosen, .. } => visible.contains(field) && options.contains(chosen),
-                _ => false,
-            };
-            let is_shown = match &field.visibility {
+        for (index, field) in self.fields.iter().enumerate() {
+            let is_visible = match &field.visibility {
                 Visibility::Always => true,
-                Visibility::With(options) => is_chosen(options),
-                Visibility::Without(options) => !is_chosen(options),
+                Visibility::With(options) => self.is_any_chosen(options, &visible),
+                Visibility::Without(options) => !self.is_any_chosen(options, &visible),
             };
-            visible.extend(is_shown.then_some(at));
+            if is_visible {
+                visible.push(index);
+            }
         }
         visible
     }
 
-    fn focused(&self) -> Option<usize> {
+    /// Whether one of the options is chosen, and their field is among the `visible` ones.
+    fn is_any_chosen(&self, OptionsRef { field, options }: &OptionsRef, visible: &[usize]) -> bool {
+        let Input::Choice { chosen, .. } = &self.fields[*field].input else { return false };
+        visible.contains(field) && options.contains(chosen)
+    }
+
+    fn focused_index(&self) -> Option<usize> {
         self.visible().get(self.focus).copied()
+    }
+
+    fn focused_field(&self) -> Option<&Field> {
+        Some(&self.fields[self.focused_index()?])
     }
 
     /// Whether letters go into a field instead of being commands.
     pub fn takes_text(&self) -> bool {
-        self.focused().is_some_and(|at| self.fields[at].takes_text())
+        self.focused_field().is_some_and(Field::takes_text)
     }
 
-    /// Moves the focus. After the last field, no field has it.
+    /// Moves the focus to the next or previous field. The cycle includes one position past the last field, where no
+    /// field is focused.
     pub fn step(&mut self, forward: bool) {
-        let last = self.visible().len();
+        let past_last = self.visible().len();
         for field in &mut self.fields {
             field.touched = false;
-            // A failed search stays, so that the option from before it is not taken by mistake.
+            // A failed search keeps the form invalid, so that the previously chosen option is not used by mistake.
             if !field.search.has_failed() {
                 field.search = Search::default();
             }
         }
-        self.focus = match (forward, self.focus) {
-            (true, at) if at >= last => 0,
-            (true, at) => at + 1,
-            (false, 0) => last,
-            (false, at) => at - 1,
-        };
+
+        if forward {
+            self.focus = if self.focus >= past_last { 0 } else { self.focus + 1 };
+        } else {
+            self.focus = if self.focus == 0 { past_last } else { self.focus - 1 };
+        }
     }
 
-    /// Moves the focus to the next field that has to be filled in. Without one it goes past the last field if it
-    /// `may_leave` them, and otherwise to the first mistake. It stays on a field that is empty or wrong.
+    /// Moves the focus to the next field that must be filled in, unless the focused field is invalid. If there is no
+    /// such field, the focus goes past the last field if `may_leave` is set, and otherwise to the first invalid field.
     pub fn go_on(&mut self, may_leave: bool) {
-        let before = self.focus;
-        if self.focused().is_some_and(|at| self.fields[at].check().is_err()) {
+        if self.focused_field().is_some_and(|field| field.check().is_err()) {
             return;
         }
-        let is_missing = |field: &Field| match &field.input {
-            Input::Hidden(secret) => secret.is_empty(),
-            Input::Line(line) => field.is_required && line.text().trim().is_empty(),
-            _ => false,
-        };
-        while self.focused().is_some() {
+
+        let original_focus = self.focus;
+        while self.focused_field().is_some() {
             self.step(true);
-            if self.focused().is_some_and(|at| is_missing(&self.fields[at])) {
+            if self.focused_field().is_some_and(Field::needs_input) {
                 return;
             }
         }
+
         if !may_leave {
-            self.focus = self.visible().iter().position(|at| self.fields[*at].check().is_err()).unwrap_or(before);
+            let first_invalid = self.visible().iter().position(|index| self.fields[*index].check().is_err());
+            self.focus = first_invalid.unwrap_or(original_focus);
         }
     }
 
     /// Applies a key to the focused field. An error says why the key was refused.
     pub fn key(&mut self, key: Key) -> Result<(), FormError> {
-        if key.typed().is_some_and(|typed| typed != ' ') && self.awaits_value_below() && !self.takes_text() {
+        // A character that is typed on the choice "type or paste" is the start of the value in the field below.
+        if key.typed().is_some_and(|character| character != ' ') && self.awaits_value_below() && !self.takes_text() {
             self.step(true);
         }
-        let Some(at) = self.focused() else { return Ok(()) };
+        let Some(index) = self.focused_index() else { return Ok(()) };
         if key.typed().is_some_and(|character| !self.takes(character)) {
             return Ok(());
         }
-        let before = self.visible();
 
-        let mut result = Ok(());
-        let field = &mut self.fields[at];
-
-        field.begin_input(key.typed().is_some());
-        match &mut field.input {
-            Input::Line(line) | Input::Number(line) => line.input(key),
-            Input::Choice { options, chosen } if !options.is_empty() => {
-                let option = match key.code {
-                    Code::Left | Code::Right | Code::Char(' ') => {
-                        field.search = Search::default();
-                        let step = if key.code == Code::Left { options.len() - 1 } else { 1 };
-                        Some((*chosen + step) % options.len())
-                    }
-                    Code::Backspace => field.search.pop(options),
-                    _ => key.typed().and_then(|letter| field.search.push(letter, options)),
-                };
-                *chosen = option.unwrap_or(*chosen);
-            }
-            Input::Switch(on) => *on ^= matches!(key.code, Code::Left | Code::Right | Code::Char(' ')),
-            Input::Hidden(secret) if key.code == Code::Backspace => secret.erase(),
-            Input::Hidden(secret) => result = key.typed().map_or(Ok(()), |character| secret.push(character)),
-            Input::Choice { .. } => {}
-        }
-        // Wipes values that were typed for another choice, so that they cannot be sent for this one.
-        if self.visible() != before {
+        let visible_before = self.visible();
+        let result = self.fields[index].handle_key(key);
+        // If the key has chosen another option, a value that was typed for the previous one must not be sent.
+        if self.visible() != visible_before {
             self.wipe();
         }
         Ok(result?)
     }
 
+    /// Clears the text of the focused field, or its search if it is a choice.
     pub fn clear(&mut self) {
-        if let Some(at) = self.focused() {
-            match &mut self.fields[at].input {
-                Input::Line(line) | Input::Number(line) => line.clear(),
-                Input::Hidden(secret) => secret.clear(),
-                Input::Choice { .. } | Input::Switch(_) => self.fields[at].search = Search::default(),
-            }
+        let Some(index) = self.focused_index() else { return };
+        let field = &mut self.fields[index];
+        match &mut field.input {
+            Input::Line(line) | Input::Number(line) => line.clear(),
+            Input::Hidden(secret) => secret.clear(),
+            Input::Choice { .. } | Input::Switch(_) => field.search = Search::default(),
         }
     }
 
-    /// Inserts pasted text, which the caller wipes. A visible field only accepts one line of plain text, because
-    /// several lines may be a value in the wrong field.
+    /// Inserts pasted text into the focused field. The caller wipes the text.
     pub fn paste(&mut self, text: &str) -> Result<(), FormError> {
-        let Some(at) = self.focused() else { return Err(FormError::NoFocus) };
-        self.choose_hidden_input(at);
-        let next = self.visible().get(self.focus + 1).map(|next| &self.fields[*next].input);
-        // The choice "type or paste" has its field below it.
-        if matches!((&self.fields[at].input, next), (Input::Choice { .. }, Some(Input::Hidden(_)))) {
+        let Some(index) = self.focused_index() else { return Err(FormError::NoFocus) };
+        self.choose_hidden_input(index);
+
+        // Text that is pasted on a choice such as "type or paste" belongs in the hidden field below it.
+        let is_choice = matches!(self.fields[index].input, Input::Choice { .. });
+        let is_hidden_below = self.visible().get(self.focus + 1).is_some_and(|below| self.fields[*below].is_hidden());
+        if is_choice && is_hidden_below {
             self.step(true);
             return self.paste(text);
         }
-        let field = &mut self.fields[at];
-        match &mut field.input {
-            Input::Hidden(secret) => {
-                // The user cannot see the old text, and two complete ones in a row are never meant.
-                let is_complete = field.rule.is_some_and(|rule| rule(text.trim()).is_ok());
-                if is_complete {
-                    secret.clear();
-                }
-                return Ok(secret.paste(text)?);
-            }
-            Input::Choice { .. } | Input::Switch(_) => return Err(FormError::TakesNoPaste),
-            _ if has_private_key(text) => return Err(FormError::PrivateKey),
-            _ if text.trim_end().contains(['\r', '\n']) => {
-                return Err(FormError::SeveralLines);
-            }
-            Input::Number(_) if !text.trim().bytes().all(|byte| byte.is_ascii_digit()) => {
-                return Err(FormError::NotANumber);
-            }
-            Input::Line(_) | Input::Number(_) => field.begin_input(true),
-        }
-        let fits = match &mut field.input {
-            Input::Line(line) => line.paste(text),
-            Input::Number(line) => line.paste(text.trim()),
-            _ => true,
-        };
-        fits.then_some(()).ok_or(FormError::Truncated)
+        self.fields[index].paste(text)
     }
 }
 

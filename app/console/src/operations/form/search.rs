@@ -1,16 +1,18 @@
 //! Finds an option of a choice by the letters that are typed.
 
-/// Letters that no option has are only counted, because they may be a value that was typed into the wrong field.
+/// The letters that the user has typed to find an option. Letters that match no option are counted but not stored,
+/// because they may be a secret value that was typed into the wrong field.
 #[derive(Debug, Default)]
 pub struct Search {
-    /// In lower case. Some option has them.
-    found: String,
+    /// The typed text, in lower case, as far as some option contains it.
+    matched: String,
+    /// The number of letters that were typed after `matched`.
     unmatched: usize,
 }
 
 impl Search {
     pub fn is_active(&self) -> bool {
-        !self.found.is_empty() || self.has_failed()
+        !self.matched.is_empty() || self.has_failed()
     }
 
     pub fn has_failed(&self) -> bool {
@@ -18,36 +20,49 @@ impl Search {
     }
 
     pub fn text(&self) -> &str {
-        &self.found
+        &self.matched
     }
 
-    /// Returns the option that the letters mean now.
+    /// Adds a letter to the search, and returns the index of the option that matches best.
     pub fn push(&mut self, letter: char, options: &[String]) -> Option<usize> {
-        let longer = format!("{}{}", self.found, letter.to_lowercase());
-        let option = best(&longer, options).filter(|_| !self.has_failed());
-        match option {
-            Some(_) => self.found = longer,
-            None => self.unmatched += 1,
+        let extended = format!("{}{}", self.matched, letter.to_lowercase());
+        if !self.has_failed()
+            && let Some(option) = best_match(&extended, options)
+        {
+            self.matched = extended;
+            return Some(option);
         }
-        option
+        self.unmatched += 1;
+        None
     }
 
+    /// Removes the last letter from the search, and returns the index of the option that matches the rest best.
     pub fn pop(&mut self, options: &[String]) -> Option<usize> {
-        match self.unmatched {
-            0 => _ = self.found.pop(),
-            _ => self.unmatched -= 1,
+        if self.unmatched > 0 {
+            self.unmatched -= 1;
+        } else {
+            self.matched.pop();
         }
-        best(&self.found, options).filter(|_| !self.found.is_empty())
+        if self.matched.is_empty() { None } else { best_match(&self.matched, options) }
     }
 }
 
-/// The first option that is the text, else that begins with it, else that contains it.
-fn best(text: &str, options: &[String]) -> Option<usize> {
-    let ranked = options.iter().enumerate().filter_map(|(at, option)| {
+/// Returns the index of the first option that equals `text`, or else starts with it, or else contains it.
+fn best_match(text: &str, options: &[String]) -> Option<usize> {
+    let mut first_with_prefix = None;
+    let mut first_containing = None;
+    for (index, option) in options.iter().enumerate() {
         let option = option.to_lowercase();
-        option.contains(text).then(|| (option != text, !option.starts_with(text), at))
-    });
-    ranked.min().map(|(.., at)| at)
+        if option == text {
+            return Some(index);
+        }
+        if option.starts_with(text) {
+            first_with_prefix.get_or_insert(index);
+        } else if option.contains(text) {
+            first_containing.get_or_insert(index);
+        }
+    }
+    first_with_prefix.or(first_containing)
 }
 
 #[cfg(test)]

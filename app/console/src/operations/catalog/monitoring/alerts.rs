@@ -8,7 +8,7 @@ use wardroom_view::alerts::{self, or_any};
 use wardroom_view::attention::Attention;
 
 use crate::operations::form::{Form, Hidden, Line, NewField, choice, hidden, line, path, proposal};
-use crate::operations::page::{option, words};
+use crate::operations::page::{args, option};
 use crate::operations::{Page, PageError, Selected};
 
 const KINDS: [(ReceiverKind, &str); 4] = [
@@ -18,14 +18,21 @@ const KINDS: [(ReceiverKind, &str); 4] = [
     (ReceiverKind::Hook, "hook"),
 ];
 
-/// The command removes the quotes around an address.
+/// Returns the host of a receiver's address. Quotes around the address are ignored, as the command ignores them too.
 fn host(address: &str) -> Result<String, receiver::AddressError> {
     receiver::host(address.trim_matches(['"', '\'']))
 }
 
+fn check_address(address: &str) -> Result<(), String> {
+    match host(address) {
+        Ok(_) => Ok(()),
+        Err(cause) => Err(format!("{cause}; ctrl-u clears the field")),
+    }
+}
+
+/// A hidden field for a receiver's address, which may contain a token. Only the host is displayed.
 fn address_field() -> NewField<Hidden> {
-    let is_address = |text: &str| host(text).map(drop).map_err(|cause| format!("{cause}; ctrl-u clears the field"));
-    hidden("Address").checked(is_address).showing(|address| Some(format!("to {}", host(address).ok()?)))
+    hidden("Address").checked(check_address).with_public_part(|address| Some(format!("to {}", host(address).ok()?)))
 }
 
 fn program_field(program: &str) -> NewField<Line> {
@@ -44,63 +51,74 @@ pub fn add_page() -> Page {
     let ca = path("CA file", "").hint("PEM; empty: the managers' system CAs");
     let ca = form.add(ca.only_without(&kind, &ReceiverKind::Hook));
     let heartbeat = form.add(line("Heartbeat", "").hint("such as 5m, or 0 for none; empty: the default"));
+
     let page = Page::new(form, move |form| {
-        let mut line = words(["alert", "add", name.text(form), kind.chosen(form).word()]);
-        line.extend(option("--url-file", if address.is_visible(form) { "-" } else { "" }));
-        let options = [("--program", program), ("--key-file", key), ("--ca-file", ca), ("--heartbeat", heartbeat)];
-        line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.text(form))));
+        let mut line = args(["alert", "add", name.text(form), kind.chosen(form).word()]);
+        if address.is_visible(form) {
+            line.extend(option("--url-file", "-"));
+        }
+        line.extend(option("--program", program.text(form)));
+        line.extend(option("--key-file", key.text(form)));
+        line.extend(option("--ca-file", ca.text(form)));
+        line.extend(option("--heartbeat", heartbeat.text(form)));
         line
     });
     page.titled("New alert receiver").with_value(Some(address))
 }
 
-/// The kind is not offered, because a receiver of another kind keeps no setting.
-pub fn edit_page(known: &Receiver) -> Page {
-    let kind = known.kind();
+/// Builds the page that edits a receiver. The kind cannot be changed here, because that would discard all settings.
+pub fn edit_page(receiver: &Receiver) -> Page {
+    let kind = receiver.kind();
     let is_hook = kind == ReceiverKind::Hook;
+
     let mut form = Form::default();
-    let address = (!is_hook).then(|| form.add(address_field().hint(format!("empty: unchanged ({})", known.target))));
-    let program = is_hook.then(|| form.add(program_field(&known.target)));
-    let heartbeat = format!("such as 5m, or 0 for none; empty: unchanged ({})", alerts::heartbeat(known));
-    let heartbeat = form.add(line("Heartbeat", "").hint(heartbeat));
+    let address_hint = format!("empty: unchanged ({})", receiver.target);
+    let address = if is_hook { None } else { Some(form.add(address_field().hint(address_hint))) };
+    let program = if is_hook { Some(form.add(program_field(&receiver.target))) } else { None };
+    let heartbeat_hint = format!("such as 5m, or 0 for none; empty: unchanged ({})", alerts::heartbeat(receiver));
+    let heartbeat = form.add(line("Heartbeat", "").hint(heartbeat_hint));
     let key = path("Key file", "").hint("signs the messages; empty: unchanged");
-    let key = (kind == ReceiverKind::Webhook).then(|| form.add(key));
-    let ca = (!is_hook).then(|| form.add(path("CA file", "").hint("PEM; empty: unchanged")));
-    let name = known.name.clone();
+    let key = if kind == ReceiverKind::Webhook { Some(form.add(key)) } else { None };
+    let ca = if is_hook { None } else { Some(form.add(path("CA file", "").hint("PEM; empty: unchanged"))) };
+
+    let name = receiver.name.clone();
     let page = Page::new(form, move |form| {
-        let mut line = words(["alert", "add", &name, kind.word(), "--replace"]);
-        let has_address = address.is_some_and(|address| !address.secret(form).is_empty());
-        line.extend(option("--url-file", if has_address { "-" } else { "" }));
-        let options =
-            [("--program", program), ("--key-file", key), ("--ca-file", ca), ("--heartbeat", Some(heartbeat))];
-        line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.map_or("", |it| it.text(form)))));
+        let mut line = args(["alert", "add", &name, kind.word(), "--replace"]);
+        if address.is_some_and(|address| !address.secret(form).is_empty()) {
+            line.extend(option("--url-file", "-"));
+        }
+        for (option_name, field) in [("--program", program), ("--key-file", key), ("--ca-file", ca)] {
+            if let Some(field) = field {
+                line.extend(option(option_name, field.text(form)));
+            }
+        }
+        line.extend(option("--heartbeat", heartbeat.text(form)));
         line
     });
-    page.titled(format!("Edit receiver {}", known.name)).with_value(address).editing()
+    page.titled(format!("Edit receiver {}", receiver.name)).with_value(address).editing()
 }
 
+/// Builds the page that removes the selected receiver or forwarder.
 pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
-    match (selected.receiver, selected.forwarder) {
-        (Some(Receiver { name, .. }), _) => {
-            Ok(Page::of_line(words(["alert", "rm", name])).titled(format!("Remove receiver {name}")))
-        }
-        (None, Some(forwarder)) => Ok(Page::of_line(words(["alert", "update", "--forwarder-gone", &forwarder.name]))),
-        (None, None) => Err(PageError::NoReceiverSelected),
+    if let Some(Receiver { name, .. }) = selected.receiver {
+        return Ok(Page::of_line(args(["alert", "rm", name])).titled(format!("Remove receiver {name}")));
     }
+    let forwarder = selected.forwarder.ok_or(PageError::NoReceiverSelected)?;
+    Ok(Page::of_line(args(["alert", "update", "--forwarder-gone", &forwarder.name])))
 }
 
-/// For a finding that is muted already, the page ends that.
+/// Builds the page that mutes the finding, or unmutes it if it is already muted.
 pub fn mute_or_unmute_page(finding: &Attention) -> Page {
     match &finding.mute {
-        Some(mute) => Page::of_line(words(["alert", "unmute", &mute.name])),
+        Some(mute) => Page::of_line(args(["alert", "unmute", &mute.name])),
         None => mute_page(if finding.is_sum() { finding.check.name() } else { &finding.name }),
     }
 }
 
-fn is_end_of_mute(text: &str) -> Result<(), String> {
+fn check_mute_expiry(text: &str) -> Result<(), String> {
     match End::parse(text) {
         Ok(end) if end.at_ms() <= now_ms() => Err("a mute needs an expiry date in the future".to_owned()),
-        // The parser of the command line explains the other mistakes.
+        // Text that cannot be parsed is reported later by the command-line parser.
         _ => Ok(()),
     }
 }
@@ -108,34 +126,28 @@ fn is_end_of_mute(text: &str) -> Result<(), String> {
 pub fn mute_page(name: &str) -> Page {
     let mut form = Form::default();
     let reason = form.add(line("Reason", "").required().hint("shown to others and kept in the audit log"));
-    let until =
-        form.add(proposal("Until", "7d").required().checked(is_end_of_mute).hint("a duration such as 7d, or a date"));
+    let until = proposal("Until", "7d").required().checked(check_mute_expiry);
+    let until = form.add(until.hint("a duration such as 7d, or a date"));
     let title = format!("Mute {name}");
     let name = name.to_owned();
-    let line =
-        move |form: &Form| words(["alert", "mute", &name, "--until", until.text(form), "--reason", reason.text(form)]);
-    Page::new(form, line).titled(title)
+    let page = Page::new(form, move |form| {
+        args(["alert", "mute", &name, "--until", until.text(form), "--reason", reason.text(form)])
+    });
+    page.titled(title)
 }
 
 pub fn settings_page(view: &ClusterView) -> Page {
-    let known = view.monitoring.clone().unwrap_or_default();
+    let settings = view.monitoring.clone().unwrap_or_default();
     let mut form = Form::default();
-    let delay = proposal("Delay", &duration::short(known.delay_ms)).required();
+    let delay = proposal("Delay", &duration::short(settings.delay_ms)).required();
     let delay = form.add(delay.hint("how long a finding must last before an alert"));
-    let hours = form.add(line("Hours", &known.hours).hint("mon-fri 07:00-19:00 Europe/Berlin; empty: any"));
-    let networks = form.add(line("Networks", &known.networks.join(",")).hint("such as 10.0.0.0/8; empty: any"));
+    let hours = form.add(line("Hours", &settings.hours).hint("mon-fri 07:00-19:00 Europe/Berlin; empty: any"));
+    let networks = form.add(line("Networks", &settings.networks.join(",")).hint("such as 10.0.0.0/8; empty: any"));
+
     let page = Page::new(form, move |form| {
         let hours = or_any(hours.text(form));
-        words([
-            "alert",
-            "update",
-            "--delay",
-            delay.text(form),
-            "--hours",
-            hours,
-            "--networks",
-            or_any(networks.text(form)),
-        ])
+        let networks = or_any(networks.text(form));
+        args(["alert", "update", "--delay", delay.text(form), "--hours", hours, "--networks", networks])
     });
     page.titled("Alert settings").editing()
 }

@@ -10,14 +10,13 @@ use crate::operations::Page;
 use crate::operations::form::{
     Choice, FieldRef, Form, Hidden, Line, choice, hidden, line, number, path, proposal, word_list,
 };
-use crate::operations::page::{option, words};
+use crate::operations::page::{args, option};
 
 const RECIPIENT_LENGTH: usize = 62;
 
-/// The managers check each key in full.
-pub fn are_recipients(text: &str) -> Result<(), String> {
-    let is_recipient = |word: &str| word.starts_with("age1") && word.len() == RECIPIENT_LENGTH;
-    if text.split_whitespace().all(is_recipient) {
+/// Checks that each word looks like an age public key. The managers validate the keys fully.
+pub fn check_recipients(text: &str) -> Result<(), String> {
+    if text.split_whitespace().all(|key| key.starts_with("age1") && key.len() == RECIPIENT_LENGTH) {
         return Ok(());
     }
     Err(format!(
@@ -27,17 +26,27 @@ pub fn are_recipients(text: &str) -> Result<(), String> {
 }
 
 pub fn schedule_page(view: &ClusterView) -> Page {
-    let known = view.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
+    let schedule = view.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
+    let mut recipients = String::new();
+    let mut every = "24h".to_owned();
+    let mut dir = BACKUP_FOLDER;
+    let mut keep = 7;
+    if let Some(schedule) = schedule {
+        recipients = schedule.recipients.join(" ");
+        every = duration::short(schedule.every_ms);
+        dir = &schedule.folder;
+        keep = schedule.keep;
+    }
+
     let mut form = Form::default();
-    let recipients = word_list("Recipients", &known.map(|it| it.recipients.join(" ")).unwrap_or_default());
-    let recipients = form.add(recipients.required().checked(are_recipients).hint("age1..., from age-keygen"));
-    let every = proposal("Every", &known.map_or_else(|| "24h".to_owned(), |it| duration::short(it.every_ms)));
-    let every = form.add(every.required().hint("the first backup is written immediately"));
-    let folder = form
-        .add(proposal("Directory", known.map_or(BACKUP_FOLDER, |it| &it.folder)).required().hint("on every manager"));
-    let keep = form.add(number("Keep", known.map_or(7, |it| it.keep)).hint("number of backups to keep"));
+    let recipients = word_list("Recipients", &recipients).required().checked(check_recipients);
+    let recipients = form.add(recipients.hint("age1..., from age-keygen"));
+    let every = form.add(proposal("Every", &every).required().hint("the first backup is written immediately"));
+    let dir = form.add(proposal("Directory", dir).required().hint("on every manager"));
+    let keep = form.add(number("Keep", keep).hint("number of backups to keep"));
+
     let page = Page::new(form, move |form| {
-        let mut line = words(["backup", "schedule", "--every", every.text(form), "--folder", folder.text(form)]);
+        let mut line = args(["backup", "schedule", "--every", every.text(form), "--folder", dir.text(form)]);
         line.extend(option("--keep", keep.text(form)));
         line.extend(recipients.words(form).iter().flat_map(|recipient| option("--recipient", recipient)));
         line
@@ -45,55 +54,60 @@ pub fn schedule_page(view: &ClusterView) -> Page {
     page.titled("Backup schedule")
 }
 
-/// The fields that name a backup and what opens it.
-struct Opening {
+/// The fields for a backup file and for the passphrase or identity that decrypts it.
+struct BackupFields {
     file: FieldRef<Line>,
     has_identity: FieldRef<Choice<bool>>,
     passphrase: FieldRef<Hidden>,
     identity: FieldRef<Line>,
 }
 
-impl Opening {
+impl BackupFields {
     fn add(form: &mut Form, view: &ClusterView, backup: Option<&BackupRecord>) -> Self {
-        let default_file = format!("{}.age", members::cluster_name(view));
-        let file = form.add(path("File", backup.map_or(&default_file, |backup| &backup.file)).required());
+        let default_file = match backup {
+            Some(backup) => backup.file.clone(),
+            None => format!("{}.age", members::cluster_name(view)),
+        };
+        let file = form.add(path("File", &default_file).required());
         let keys = choice("Decrypt with", [(false, "a passphrase"), (true, "an age identity")]);
         let has_identity = form.add(keys.choose(&backup.is_some_and(|backup| backup.scheduled)));
         let passphrase = form.add(hidden("Passphrase").only_with(&has_identity, &false));
         let identity = form.add(path("Identity file", "").required().only_with(&has_identity, &true));
-        // The file of a selected backup is known, and a passphrase that is typed at once must not land in its field.
+        // If a backup is selected, the focus starts on the passphrase or identity. Otherwise a passphrase that is typed
+        // right away would appear in the file field.
         if backup.is_some() {
             form.focus = 2;
         }
         Self { file, has_identity, passphrase, identity }
     }
 
-    fn words(&self, form: &Form) -> Vec<String> {
+    fn to_args(&self, form: &Form) -> Vec<String> {
         let has_identity = *self.has_identity.chosen(form);
         let (name, value) =
             if has_identity { ("--identity-file", self.identity.text(form)) } else { ("--passphrase-file", "-") };
-        // Without a placeholder, the backup would read as the value of the option.
-        words([name, if value.is_empty() { "FILE" } else { value }, self.file.text(form)])
+        // Without a placeholder for an empty value, the backup's path would be parsed as the value of the option.
+        args([name, if value.is_empty() { "FILE" } else { value }, self.file.text(form)])
     }
 }
 
-/// Marks the backup as verified, unless the session may change nothing.
+/// Builds the page that verifies a backup. For a selected backup, the result is recorded in the cluster unless the
+/// session is read-only.
 pub fn verify_page(view: &ClusterView, backup: Option<&BackupRecord>, is_read_only: bool) -> Page {
     let mut form = Form::default();
-    let opening = Opening::add(&mut form, view, backup);
-    let passphrase = opening.passphrase;
+    let fields = BackupFields::add(&mut form, view, backup);
+    let passphrase = fields.passphrase;
     let record = if backup.is_some() && !is_read_only { "--record" } else { "" };
-    let page = Page::new(form, move |form| [words(["backup", "verify", record]), opening.words(form)].concat());
+    let page = Page::new(form, move |form| [args(["backup", "verify", record]), fields.to_args(form)].concat());
     page.titled("Verify a backup").with_verb("verify it").with_unchecked_value(passphrase)
 }
 
 pub fn export_page(view: &ClusterView, backup: Option<&BackupRecord>) -> Page {
     let mut form = Form::default();
-    let opening = Opening::add(&mut form, view, backup);
-    let passphrase = opening.passphrase;
-    let folder = form.add(line("Directory", "").required().hint("a new directory, preferably in /dev/shm"));
+    let fields = BackupFields::add(&mut form, view, backup);
+    let passphrase = fields.passphrase;
+    let dir = form.add(line("Directory", "").required().hint("a new directory, preferably in /dev/shm"));
     let page = Page::new(form, move |form| {
-        [words(["backup", "export"]), opening.words(form), words([folder.text(form)])].concat()
+        [args(["backup", "export"]), fields.to_args(form), args([dir.text(form)])].concat()
     });
     page.titled("Export the values of a backup").with_unchecked_value(passphrase)
 }

@@ -1,4 +1,4 @@
-//! Has the pages for alerts, mutes and the schedule of backups.
+//! Builds the pages for alerts, mutes and backups.
 
 pub mod alerts;
 pub mod backups;
