@@ -1,5 +1,5 @@
-//! Collects keys that arrive together. A terminal that does not mark a paste sends it as keys, faster than anybody
-//! types.
+//! Groups keys that arrive in quick succession. A terminal without bracketed paste sends pasted text as key presses,
+//! which can be recognized only by their speed.
 
 use std::time::Duration;
 
@@ -7,21 +7,21 @@ use tokio::time::Instant;
 
 use super::Key;
 
-/// The longest time between two keys of a burst. Fast typists need twice as long.
+/// The longest time between two keys of a burst. Even fast typists need twice as long.
 const GAP: Duration = Duration::from_millis(12);
-/// The same once the burst is a paste, because a slow connection delivers it in parts.
+/// Replaces `GAP` once a burst is long enough to be a paste, because a slow connection delivers a paste in parts.
 const PASTE_GAP: Duration = Duration::from_millis(150);
-/// The most keys that are typed while a connection or the console is briefly held up.
+/// The most keys that a person types while the connection or the console stalls briefly. A longer burst is a paste.
 const TYPED_AHEAD_MAX: usize = 5;
-/// More than the longest value has characters, even with CR and LF at each line end.
+/// The most keys that a burst stores. This is enough for the longest secret value, even with CR LF line ends.
 const KEYS_MAX: usize = 1_100_000;
 
-/// Whether somebody may have typed these keys. A key that is held down counts once.
+/// Whether a burst is short enough to have been typed rather than pasted. A key that is held down counts once.
 pub fn may_be_typed(keys: &[Key]) -> bool {
     keys.chunk_by(Key::eq).nth(TYPED_AHEAD_MAX).is_none()
 }
 
-/// Keys that are complete, because no other one has followed in time.
+/// A group of keys that is complete, because no further key has arrived in time.
 #[derive(Debug)]
 pub enum Keys {
     Single(Key),
@@ -29,54 +29,67 @@ pub enum Keys {
     Burst(Vec<Key>),
 }
 
+/// Collects keys until the caller takes them at their deadline.
 #[derive(Default)]
 pub struct Bursts {
     keys: Vec<Key>,
-    /// How often a key of the burst differed from the one before it.
-    changes: usize,
-    /// Whether the first key came right after one that was handed on already.
-    continues: bool,
-    latest: Option<(Instant, Key)>,
-    due: Option<Instant>,
+    /// How many keys of the burst differ from the key before them.
+    key_changes: usize,
+    /// Whether the first key arrived right after the previous group was taken, and so belongs to the same burst.
+    is_continuation: bool,
+    last_key: Option<(Instant, Key)>,
+    deadline: Option<Instant>,
 }
 
 impl Bursts {
-    /// With `may_confirm`, even a single key waits for others, because it could be the beginning of a paste.
+    /// Adds a key and updates the deadline. `may_confirm` says that a key could confirm a change. Even a single key is
+    /// then held back briefly, because it could be the start of a paste.
     pub fn push(&mut self, key: Key, now: Instant, may_confirm: bool) {
-        let before = self.latest.replace((now, key));
-        let before = before.filter(|(at, _)| !self.keys.is_empty() || now.duration_since(*at) < GAP);
+        let previous_in_burst = match self.last_key {
+            Some((time, previous)) if !self.keys.is_empty() || now.duration_since(time) < GAP => Some(previous),
+            _ => None,
+        };
+        self.last_key = Some((now, key));
+
         if self.keys.is_empty() {
-            self.continues = before.is_some();
+            self.is_continuation = previous_in_burst.is_some();
         }
-        self.changes += usize::from(before.is_some_and(|(_, other)| other != key));
+        if previous_in_burst.is_some_and(|previous| previous != key) {
+            self.key_changes += 1;
+        }
         if self.keys.len() < KEYS_MAX {
             self.keys.push(key);
         }
-        self.due = match self.changes {
-            // A key that is held down must not put the deadline off.
-            0 => self.due.or(Some(if may_confirm && key.text().is_some() { now + GAP } else { now })),
-            1..TYPED_AHEAD_MAX => Some(now + GAP),
-            _ => Some(now + PASTE_GAP),
-        };
+
+        // A key that is held down counts as no change, and so does not postpone the deadline.
+        if self.key_changes >= TYPED_AHEAD_MAX {
+            self.deadline = Some(now + PASTE_GAP);
+        } else if self.key_changes > 0 {
+            self.deadline = Some(now + GAP);
+        } else if self.deadline.is_none() {
+            let must_wait = may_confirm && key.text().is_some();
+            self.deadline = Some(if must_wait { now + GAP } else { now });
+        }
     }
 
-    /// Puts the deadline off, because more input is about to be read.
+    /// Postpones the deadline, because more input is about to be read.
     pub fn await_more(&mut self, now: Instant) {
-        self.due = self.due.map(|due| due.max(now + GAP));
+        self.deadline = self.deadline.map(|deadline| deadline.max(now + GAP));
     }
 
-    /// When the collected keys are complete, unless another one arrives.
+    /// Returns the time at which the collected keys are complete, unless another one arrives first.
     pub fn due(&self) -> Option<Instant> {
-        self.due
+        self.deadline
     }
 
+    /// Removes and returns the collected keys.
     pub fn take(&mut self) -> Option<Keys> {
         let keys = std::mem::take(&mut self.keys);
-        self.changes = 0;
-        self.due = None;
+        self.key_changes = 0;
+        self.deadline = None;
         match keys.as_slice() {
             [] => None,
-            [key] if !self.continues => Some(Keys::Single(*key)),
+            [key] if !self.is_continuation => Some(Keys::Single(*key)),
             _ => Some(Keys::Burst(keys)),
         }
     }

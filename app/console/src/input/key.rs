@@ -6,7 +6,7 @@ use std::fmt;
 pub use crossterm::event::KeyCode as Code;
 
 /// A key press. Shift is part of the character (`N`). With an arrow or backspace, `ctrl` also stands for alt, because
-/// terminals differ in which of them moves by a word.
+/// terminals differ in which of the two modifiers moves by a word.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Key {
     pub code: Code,
@@ -55,7 +55,7 @@ impl Key {
         }
     }
 
-    /// The character of a text for which a terminal sends this key.
+    /// The character that this key stands for if it is part of pasted text. This includes line ends and tabs.
     pub fn text(self) -> Option<char> {
         match self.code {
             Code::Enter => Some('\r'),
@@ -65,69 +65,99 @@ impl Key {
         }
     }
 
-    /// Without the angle brackets: `enter`, `ctrl-d`, `N`, `j`.
+    /// Returns the key's name, such as `enter`, `ctrl-d`, `N` or `j`.
     pub fn name(self) -> String {
-        let name = match (NAMES.iter().find(|(code, _)| *code == self.code), self.code) {
-            (Some((_, name)), _) => (*name).to_owned(),
-            (None, code) => code.to_string(),
+        let name = match NAMES.iter().find(|(code, _)| *code == self.code) {
+            Some((_, name)) => (*name).to_owned(),
+            None => self.code.to_string(),
         };
         if self.ctrl { format!("ctrl-{name}") } else { name }
     }
 
-    /// The key with that name: `r`, `R`, `shift-r`, `ctrl-r`, `enter`.
+    /// Parses the name of a key, such as `r`, `R`, `shift-r`, `ctrl-r` or `enter`.
     pub fn named(name: &str) -> Option<Self> {
-        let special = |name: &str| NAMES.iter().find(|(_, known)| *known == name).map(|(code, _)| *code);
-        if let Some(code) = special(name) {
+        if let Some(code) = special_key_code(name) {
             return Some(key(code));
         }
-        let one = |text: &str| {
-            let mut characters = text.chars();
-            characters.next().filter(|_| characters.next().is_none())
-        };
+        if let Some(("ctrl" | "alt", base)) = name.split_once('-')
+            && let Some(code) = special_key_code(base)
+        {
+            return Some(Key { code, ctrl: true });
+        }
         match name.split_once('-') {
-            Some(("ctrl" | "alt", rest)) if special(rest).is_some() => Some(Key { code: special(rest)?, ctrl: true }),
-            Some(("ctrl", rest)) => one(rest).map(ctrl),
-            Some(("shift", rest)) => one(rest).map(|character| char_key(character.to_ascii_uppercase())),
-            _ => one(name).map(char_key),
+            Some(("ctrl", base)) => Some(ctrl(single_character(base)?)),
+            Some(("shift", base)) => Some(char_key(single_character(base)?.to_ascii_uppercase())),
+            _ => Some(char_key(single_character(name)?)),
         }
     }
 
-    /// The keys in what a terminal has sent, without its answers. A paste is no key, so it is left out with all others.
-    pub fn read(sent: &str) -> Vec<Self> {
+    /// Parses raw terminal input into keys, skipping the terminal's replies to queries. If the input contains a paste,
+    /// no keys are returned at all.
+    pub fn parse_terminal_input(input: &str) -> Vec<Self> {
         let mut keys = Vec::new();
-        let mut rest = sent;
-        while let Some(first) = rest.chars().next() {
-            rest = &rest[first.len_utf8()..];
-            let sequence = if first == '\x1b' { rest.chars().next() } else { None };
-            let end = match sequence {
-                Some('[') => rest[1..].find(|end: char| matches!(end, '@'..='~')).map(|at| at + 2),
-                Some('O') => Some(2),
-                Some(']') => Some(rest.find(['\x07', '\\']).map_or(rest.len(), |at| at + 1)),
-                _ => None,
-            };
-            if let Some((sequence, after)) = end.and_then(|end| rest.split_at_checked(end)) {
-                rest = after;
-                keys.extend(match sequence {
+        let mut unparsed = input;
+        while let Some(character) = unparsed.chars().next() {
+            unparsed = &unparsed[character.len_utf8()..];
+            if character == '\x1b'
+                && let Some((sequence, after_sequence)) = split_escape_sequence(unparsed)
+            {
+                unparsed = after_sequence;
+                match sequence {
+                    // This sequence starts a bracketed paste.
                     "[200~" => return Vec::new(),
-                    "[A" | "OA" => Some(key(Code::Up)),
-                    "[B" | "OB" => Some(key(Code::Down)),
-                    "[C" | "OC" => Some(key(Code::Right)),
-                    "[D" | "OD" => Some(key(Code::Left)),
-                    _ => None,
-                });
-                continue;
+                    "[A" | "OA" => keys.push(key(Code::Up)),
+                    "[B" | "OB" => keys.push(key(Code::Down)),
+                    "[C" | "OC" => keys.push(key(Code::Right)),
+                    "[D" | "OD" => keys.push(key(Code::Left)),
+                    _ => {}
+                }
+            } else {
+                keys.push(key_for_character(character));
             }
-            keys.push(match first {
-                '\x1b' => key(Code::Esc),
-                // Before raw mode begins, the kernel turns the first into the second.
-                '\r' | '\n' => key(Code::Enter),
-                '\t' => key(Code::Tab),
-                '\x08' | '\x7f' => key(Code::Backspace),
-                '\x01'..='\x1a' => ctrl(char::from_u32(u32::from(first) | 0x60).unwrap_or(first)),
-                _ => char_key(first),
-            });
         }
         keys
+    }
+}
+
+/// Returns the code of a key that is named by a word, such as `enter`.
+fn special_key_code(name: &str) -> Option<Code> {
+    let (code, _) = NAMES.iter().find(|(_, special_name)| *special_name == name)?;
+    Some(*code)
+}
+
+/// Returns the character if the text consists of exactly one.
+fn single_character(text: &str) -> Option<char> {
+    text.parse().ok()
+}
+
+/// Splits the text that follows an escape character into the escape sequence and the remainder. `None` if the text
+/// does not start with a sequence.
+fn split_escape_sequence(text: &str) -> Option<(&str, &str)> {
+    let length = match text.chars().next()? {
+        // A control sequence (CSI) ends with a character from `@` to `~`.
+        '[' => text[1..].find(|character: char| matches!(character, '@'..='~'))? + 2,
+        'O' => 2,
+        // An operating system command (OSC) ends with BEL or ESC `\`. Its end may not have arrived yet.
+        ']' => match text.find(['\x07', '\\']) {
+            Some(terminator) => terminator + 1,
+            None => text.len(),
+        },
+        _ => return None,
+    };
+    text.split_at_checked(length)
+}
+
+/// Returns the key for which a terminal sends this character.
+fn key_for_character(character: char) -> Key {
+    match character {
+        '\x1b' => key(Code::Esc),
+        // Until the terminal is in raw mode, the kernel converts CR to LF.
+        '\r' | '\n' => key(Code::Enter),
+        '\t' => key(Code::Tab),
+        '\x08' | '\x7f' => key(Code::Backspace),
+        // The control characters 1 to 26 are ctrl-a to ctrl-z.
+        '\x01'..='\x1a' => ctrl(char::from_u32(u32::from(character) | 0x60).unwrap_or(character)),
+        _ => char_key(character),
     }
 }
 
@@ -174,7 +204,8 @@ mod tests {
 
     #[test]
     fn keys_are_found_between_the_answers_of_a_terminal() {
-        let read = |sent: &str| Key::read(sent).iter().map(|key| key.name()).collect::<Vec<_>>().join(" ");
+        let read =
+            |sent: &str| Key::parse_terminal_input(sent).iter().map(|key| key.name()).collect::<Vec<_>>().join(" ");
         let answers = ["\x1b]11;rgb:0000/0000/0000\x1b\\", "\x1b[?62;4c"];
         assert_eq!(read(&format!("4{}/ä\r{}\x1b[B\x03", answers[0], answers[1])), "4 / ä enter down ctrl-c");
         assert_eq!(read("\x1b]11;rgb:ffff/ffff/ffff\x07\x1b"), "esc");

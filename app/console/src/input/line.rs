@@ -28,15 +28,17 @@ impl LineInput {
     }
 
     pub fn text(&self) -> &str {
-        self.area.lines().first().map_or("", String::as_str)
+        self.area.lines().first().map(String::as_str).unwrap_or_default()
     }
 
     /// The text, split at the cursor.
     pub fn parts(&self) -> (&str, &str) {
         let text = self.text();
         let column = self.area.cursor().1;
-        let at = text.char_indices().nth(column).map_or(text.len(), |(at, _)| at);
-        text.split_at(at)
+        match text.char_indices().nth(column) {
+            Some((offset, _)) => text.split_at(offset),
+            None => (text, ""),
+        }
     }
 
     /// Handles a key: types, erases, moves or undoes. Other keys, and keys that would insert a line end, do
@@ -45,9 +47,10 @@ impl LineInput {
         // As in a shell, ctrl-y brings back what was erased.
         if key == ctrl('y') {
             self.area.undo();
-        } else if let Some(input) = meaning(key)
-            && (key.typed().is_none() || self.room() > 0)
-        {
+            return;
+        }
+        let would_overflow = key.typed().is_some() && self.remaining_capacity() == 0;
+        if !would_overflow && let Some(input) = to_widget_input(key) {
             self.area.input(input);
         }
     }
@@ -55,10 +58,10 @@ impl LineInput {
     /// Inserts pasted text without its last line end. Other line ends become spaces, so that a paste never submits the
     /// line. Returns false if the end of the text did not fit.
     pub fn paste(&mut self, text: &str) -> bool {
-        let mut pasted = one_line(text.trim_end());
-        let taken: String = pasted.by_ref().take(self.room()).collect();
-        self.area.insert_str(taken);
-        pasted.next().is_none()
+        let mut characters = one_line(text.trim_end());
+        let fitting_text: String = characters.by_ref().take(self.remaining_capacity()).collect();
+        self.area.insert_str(fitting_text);
+        characters.next().is_none()
     }
 
     /// Empties the line. Undo restores the text.
@@ -67,11 +70,12 @@ impl LineInput {
         self.area.cut();
     }
 
-    fn room(&self) -> usize {
+    fn remaining_capacity(&self) -> usize {
         LENGTH_MAX.saturating_sub(self.text().chars().count())
     }
 }
 
+/// Replaces line ends and tabs with spaces, and drops all other control characters.
 fn one_line(text: &str) -> impl Iterator<Item = char> {
     text.chars()
         .map(|character| match character {
@@ -81,8 +85,10 @@ fn one_line(text: &str) -> impl Iterator<Item = char> {
         .filter(|character| !character.is_control())
 }
 
-fn meaning(key: Key) -> Option<Input> {
+/// Converts a key to input for the text widget. `None` for keys that the widget must not handle.
+fn to_widget_input(key: Key) -> Option<Input> {
     let code = match key.code {
+        // Of the widget's shortcuts, only ctrl-a, ctrl-d, ctrl-e and ctrl-k are allowed.
         Code::Char(letter) if key.ctrl && !"adek".contains(letter) => return None,
         Code::Char(character) if character.is_control() => return None,
         Code::Char(character) => Pressed::Char(character),

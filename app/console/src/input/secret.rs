@@ -39,7 +39,7 @@ impl Default for SecretInput {
 }
 
 impl SecretInput {
-    /// A field for text that is shorter than a value.
+    /// Creates an input that accepts at most `capacity` bytes.
     pub fn up_to(capacity: usize) -> Self {
         Self { bytes: Vec::new(), capacity }
     }
@@ -59,12 +59,13 @@ impl SecretInput {
         result
     }
 
+    /// Removes and wipes the last character, which may consist of several bytes.
     pub fn erase(&mut self) {
         while let Some(last) = self.bytes.last_mut() {
-            let continues = *last & 0b1100_0000 == 0b1000_0000;
+            let is_continuation_byte = *last & 0b1100_0000 == 0b1000_0000;
             *last = 0;
             self.bytes.pop();
-            if !continues {
+            if !is_continuation_byte {
                 break;
             }
         }
@@ -79,14 +80,19 @@ impl SecretInput {
         if text.contains('\u{fffd}') {
             return Err(SecretInputError::NotText);
         }
-        let before = self.bytes.len();
-        let mut after_cr = false;
+
+        let original_length = self.bytes.len();
+        let mut follows_cr = false;
         for byte in text.bytes() {
-            let skip = after_cr && byte == b'\n';
-            after_cr = byte == b'\r';
-            if !skip && let Err(refused) = self.extend(&[if after_cr { b'\n' } else { byte }]) {
-                self.cut(before);
-                return Err(refused);
+            let is_lf_of_crlf = follows_cr && byte == b'\n';
+            follows_cr = byte == b'\r';
+            if is_lf_of_crlf {
+                continue;
+            }
+            let byte = if byte == b'\r' { b'\n' } else { byte };
+            if let Err(error) = self.extend(&[byte]) {
+                self.wipe_from(original_length);
+                return Err(error);
             }
         }
         Ok(())
@@ -116,9 +122,9 @@ impl SecretInput {
         result
     }
 
-    /// Compares the beginning, which is the public part of a key.
-    pub fn begins_with(&self, beginning: &[u8]) -> bool {
-        self.bytes.starts_with(beginning)
+    /// Whether the content starts with `prefix`. This is meant for the public prefix of a key.
+    pub fn begins_with(&self, prefix: &[u8]) -> bool {
+        self.bytes.starts_with(prefix)
     }
 
     fn extend(&mut self, bytes: &[u8]) -> Result<(), SecretInputError> {
@@ -137,7 +143,8 @@ impl SecretInput {
         self.bytes == other.bytes
     }
 
-    fn cut(&mut self, length: usize) {
+    /// Wipes and removes everything after the first `length` bytes.
+    fn wipe_from(&mut self, length: usize) {
         self.bytes[length..].zeroize();
         self.bytes.truncate(length);
     }
@@ -147,8 +154,8 @@ impl SecretInput {
         self.bytes.last() == Some(&b'\n')
     }
 
-    /// A copy for one request, on demand without its final line end. The request wipes the copy. This buffer keeps its
-    /// content until the change is complete, because an outdated plan needs the value again.
+    /// Copies the value, without its final line end if `strip_newline` is set. The caller must wipe the copy.
+    /// This buffer keeps its content, because the value is needed again if the plan turns out to be outdated.
     pub fn copy(&self, strip_newline: bool) -> Vec<u8> {
         let mut end = self.bytes.len();
         if strip_newline && self.ends_with_newline() {
@@ -160,7 +167,7 @@ impl SecretInput {
         self.bytes[..end].to_vec()
     }
 
-    /// The text on the screen: what kind of value it is, with its length or its lines.
+    /// Returns the text that the screen shows instead of the value: its kind, and its length or number of lines.
     pub fn shown(&self, now_ms: i64) -> String {
         if self.is_empty() {
             String::new()

@@ -1,4 +1,4 @@
-//! Runs the commands of a job with the code of the command line, on the cluster of the console.
+//! Runs the commands of a job on the console's cluster, using the same code as the command-line front end.
 
 use std::rc::Rc;
 
@@ -17,11 +17,11 @@ use wardroom_commands::output::{Basis, Output, Recorder, Stage, Transcript};
 use wardroom_commands::session::Session;
 use wardroom_report::{Exit, Report};
 
-use super::files::with_home;
+use super::files::expand_home;
 use crate::operations::{self, Job, Request};
 use crate::settings;
 
-/// As much as the main thread has, on which the command line runs the same commands.
+/// The same stack size as the main thread, on which the command-line front end runs the same commands.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 
 /// Runs the job in a thread of its own, because commands read files and derive keys without yielding.
@@ -32,14 +32,13 @@ pub async fn run(
     on_progress: impl Fn(&str) + Clone + Send + 'static,
 ) -> Vec<Transcript> {
     let (sender, receiver) = oneshot::channel();
-    let work = move || {
+    // If the thread or its runtime cannot be created, the sender is dropped. That is reported below.
+    let _ = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            // The console may have been closed meanwhile.
+            // Sending fails only if the console has been closed in the meantime.
             let _ = sender.send(runtime.block_on(run_confirmed(job, &client, target, on_progress)));
         }
-    };
-    // Without a thread the sender is dropped, which is reported below.
-    let _ = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(work);
+    });
     receiver.await.unwrap_or_else(|_dropped| {
         let error = Report::new(Exit::Timeout, "the command exited without a result")
             .hint("check the thread and open file limits, and check whether the change was applied");
@@ -47,7 +46,8 @@ pub async fn run(
     })
 }
 
-/// Runs the job, unless it has several confirmed plans and one of them would now be different.
+/// Runs the job. If the user has confirmed several plans at once, they are all computed again first, and nothing runs
+/// if any of them has changed.
 async fn run_confirmed(
     job: Job,
     client: &Client,
@@ -56,10 +56,10 @@ async fn run_confirmed(
 ) -> Vec<Transcript> {
     files_read::record();
     if let Stage::RunAll(confirmed) = &job.stage {
-        let again = Job { requests: job.requests.clone(), input: job.input.clone(), stage: Stage::Plan };
+        let planning_job = Job { requests: job.requests.clone(), input: job.input.clone(), stage: Stage::Plan };
         let mut plans = Vec::new();
-        for transcript in Box::pin(run_all(again, client, target.clone(), |_: &str| {})).await {
-            if transcript.error.as_ref().is_some_and(concerns_all) {
+        for transcript in Box::pin(run_all(planning_job, client, target.clone(), |_: &str| {})).await {
+            if transcript.error.as_ref().is_some_and(is_cluster_unavailable) {
                 return vec![transcript];
             }
             plans.extend(transcript.plans);
@@ -71,11 +71,12 @@ async fn run_confirmed(
     Box::pin(run_all(job, client, target, on_progress)).await
 }
 
-/// Whether the other objects would wait for the cluster in vain.
-fn concerns_all(error: &Report) -> bool {
+/// Whether the error concerns the whole cluster, so that the job's other requests would fail too.
+fn is_cluster_unavailable(error: &Report) -> bool {
     matches!(error.exit, Exit::NoQuorum | Exit::Locked | Exit::Timeout)
 }
 
+/// Runs the job's requests in order, and returns a transcript for each request that was attempted.
 async fn run_all(
     job: Job,
     client: &Client,
@@ -85,22 +86,23 @@ async fn run_all(
     let is_plan = job.stage == Stage::Plan;
     let recorder = Rc::new(Recorder::new(job.stage, on_progress.clone()));
     let output = Output { format: Format::Table, advice: Advice::default(), frontend: recorder.clone() };
-    // The console's own connection, and the buffers at both ends of it, stay open for hours. Values and passphrases
-    // pass through one that is closed with the job.
+    // The console's own connection stays open for hours, and so do the buffers at both of its ends. Values and
+    // passphrases therefore use a separate connection, which is closed when the job ends.
     let mut session = Session::new(client.once(), target, Input::Form(job.input), output);
     let mut parser = grammar::parser();
-    let all = job.requests.len();
+
+    let total = job.requests.len();
     let mut transcripts = Vec::new();
     for request in job.requests {
         let error = Box::pin(run_one(request, &mut parser, &mut session)).await.err();
-        // One object that cannot be planned is left out.
-        let stops = error.as_ref().is_some_and(|error| !is_plan || concerns_all(error));
+        // A real run stops at the first error. Planning skips an object that fails, and continues with the others.
+        let must_stop = error.as_ref().is_some_and(|error| !is_plan || is_cluster_unavailable(error));
         transcripts.push(Transcript { error, has_changed: session.take_has_changed(), ..recorder.take() });
-        if stops {
+        if must_stop {
             break;
         }
-        if all > 1 {
-            on_progress(&format!("{} of {all} accepted", transcripts.len()));
+        if total > 1 {
+            on_progress(&format!("{} of {total} accepted", transcripts.len()));
         }
     }
     transcripts
@@ -110,9 +112,10 @@ async fn run_one(request: Request, parser: &mut clap::Command, session: &mut Ses
     match request {
         Request::Grants(changes) => service::edit::update_grants(changes, session).await,
         Request::Spec { id, spec, expected } => service::edit::replace_spec(id, *spec, expected, session).await,
-        Request::Line(words) => {
-            let parsed = operations::parse(parser, words.iter().map(|word| with_home(word).into()));
-            run_line(parsed.map_err(|error| Report::usage(error.to_string()))?.arguments, session).await
+        Request::Line(args) => {
+            let parsed = operations::parse(parser, args.iter().map(|arg| expand_home(arg).into()))
+                .map_err(|error| Report::usage(error.to_string()))?;
+            run_line(parsed.arguments, session).await
         }
     }
 }
@@ -127,7 +130,7 @@ async fn run_line(mut arguments: Arguments, session: &mut Session) -> Result<(),
         None => Ok(()),
         Some(Noun::Settings) => settings::show(&settings::load(&endpoint::environment)?, &session.output),
         Some(command) => match nouns::without_cluster(command, &arguments, &session.input, &session.output).await {
-            Some(ended) => ended,
+            Some(result) => result,
             None => nouns::on_cluster(command, session).await,
         },
     }

@@ -27,7 +27,7 @@ pub struct EffectExecutor {
     /// The task that reads logs. It is aborted when the user leaves the logs, which also ends the stream.
     logs: Option<AbortHandle>,
     target: ClusterEndpoint,
-    /// The working directory from before a lesson, whose commands name its files by relative paths.
+    /// The working directory to restore after a lesson. A lesson changes it, because its commands use relative paths.
     directory_before_lesson: Option<PathBuf>,
 }
 
@@ -52,13 +52,13 @@ impl EffectExecutor {
     pub fn run(&self, request_id: RequestId, job: Job) {
         let target = self.target.clone();
         self.spawn(|client, sender| async move {
-            // If the console is busy, this report is skipped. The next step sends another.
+            // If the console is busy, this progress message is dropped. The next step sends a newer one.
             let on_progress = move |text: &str| _ = sender.try_send(Msg::Progress(request_id, text.to_owned()));
             Msg::Ran(request_id, command::run(job, client, target, on_progress).await)
         });
     }
 
-    /// Runs a task that ends with a message. Nobody receives it once the console has been closed.
+    /// Spawns a task, and sends its result to the event loop. The result is dropped if the console has been closed.
     fn spawn<F>(&self, task: impl FnOnce(Client, mpsc::Sender<Msg>) -> F) -> AbortHandle
     where
         F: Future<Output = Msg> + Send + 'static,
@@ -70,24 +70,26 @@ impl EffectExecutor {
 
     pub fn read_logs(&mut self, request_id: RequestId, request: LogsRequest) {
         self.stop_logs();
-        let reading = self.spawn(|client, sender| async move {
+        let task = self.spawn(|client, sender| async move {
             Msg::LogsEnded(request_id, send_logs(&client, &sender, request_id, request).await)
         });
-        self.logs = Some(reading);
+        self.logs = Some(task);
     }
 
-    /// Ends the log stream. Dropping it also ends it at the manager.
+    /// Aborts the task that reads logs. That drops the stream, which also ends it at the manager.
     pub fn stop_logs(&mut self) {
-        if let Some(reading) = self.logs.take() {
-            reading.abort();
+        if let Some(task) = self.logs.take() {
+            task.abort();
         }
     }
 
+    /// Executes a lesson's request in the background. Preparing a lesson also changes the working directory to the
+    /// lesson's files, and restoring the samples changes it back.
     pub fn lesson(&mut self, request_id: RequestId, request: lesson::Request) {
         let directory = match request {
             lesson::Request::Prepare { .. } => lesson::folder(self.client.address()),
             lesson::Request::Samples { .. } => {
-                self.leave_lesson();
+                self.restore_working_directory();
                 None
             }
             lesson::Request::Finish(_) => None,
@@ -95,34 +97,40 @@ impl EffectExecutor {
         if directory.is_some() && self.directory_before_lesson.is_none() {
             self.directory_before_lesson = std::env::current_dir().ok();
         }
+
         self.spawn(|client, _| async move {
-            let executed = lesson::execute(&client, request).await;
-            // Without it, the lesson's commands say which file they do not find.
-            let _ = directory.map(std::env::set_current_dir);
-            Msg::Lesson(request_id, executed)
+            let result = lesson::execute(&client, request).await;
+            if let Some(directory) = directory {
+                // If this fails, the lesson's commands report which file they cannot find.
+                let _ = std::env::set_current_dir(directory);
+            }
+            Msg::Lesson(request_id, result)
         });
     }
 
-    fn leave_lesson(&mut self) {
-        // That directory may be gone.
-        let _ = self.directory_before_lesson.take().map(std::env::set_current_dir);
+    fn restore_working_directory(&mut self) {
+        if let Some(directory) = self.directory_before_lesson.take() {
+            // This fails if the directory has been removed in the meantime.
+            let _ = std::env::set_current_dir(directory);
+        }
     }
 
+    /// Describes the file at a path that the user has typed, and finds its completions, in the background.
     pub fn look_at_path(&self, request_id: RequestId, typed: String, now_ms: i64) {
-        self.spawn(|_, _| async move { Msg::PathSeen(request_id, files::look_at(&typed, now_ms).await) });
+        self.spawn(|_, _| async move { Msg::PathSeen(request_id, files::inspect_path(&typed, now_ms).await) });
     }
 }
 
 impl Drop for EffectExecutor {
     fn drop(&mut self) {
         self.stop_logs();
-        self.leave_lesson();
+        self.restore_working_directory();
     }
 }
 
 async fn make_call(client: &Client, call: Call) -> Result<Response, CallError> {
-    // The console's own connection, and the buffers at both ends of it, stay open for hours. A key or a token passes
-    // through one that is closed afterwards.
+    // The console's own connection stays open for hours, and so do the buffers at both of its ends. Keys and tokens
+    // therefore use a separate connection (`once`), which is closed after the call.
     match call {
         Call::Status => client.call(StatusRequest {}).await.map(|status| Response::Status(Box::new(status))),
         Call::List(message) => client.call(message).await.map(Response::Listed),
@@ -143,7 +151,7 @@ async fn make_call(client: &Client, call: Call) -> Result<Response, CallError> {
 }
 
 /// The most lines in one message.
-const BATCH: usize = 256;
+const LINES_PER_MESSAGE_MAX: usize = 256;
 
 /// Sends the lines of a log stream in batches, until it ends.
 async fn send_logs(
@@ -160,13 +168,13 @@ async fn send_logs(
     forward_lines(sender, request_id, Box::pin(lines)).await
 }
 
-/// Waits while the console is busy, so that no lines pile up here.
+/// Sends the lines to the event loop in batches. It waits while the console is busy, so that lines do not pile up.
 async fn forward_lines(
     sender: &mpsc::Sender<Msg>,
     request_id: RequestId,
     lines: impl futures_util::Stream<Item = Result<LogLine, CallError>> + Unpin,
 ) -> Result<(), CallError> {
-    let mut batches = lines.ready_chunks(BATCH);
+    let mut batches = lines.ready_chunks(LINES_PER_MESSAGE_MAX);
     while let Some(batch) = batches.next().await {
         let mut received = Vec::with_capacity(batch.len());
         let mut failure = None;

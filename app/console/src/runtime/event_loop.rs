@@ -24,18 +24,19 @@ use crate::operations::one_line;
 use crate::update::{rebuild_rows, store_geometry, update};
 use crate::widgets::SafeText;
 
-const INTERRUPT: i32 = 2;
-const QUIT: i32 = 3;
-/// Shortest time between two frames that no key has caused.
+const SIGINT: i32 = 2;
+const SIGQUIT: i32 = 3;
+/// The shortest time between two background frames, which are frames that no key has caused.
 const BACKGROUND_PAUSE: Duration = Duration::from_millis(100);
-/// Messages that are applied before the loop checks again whether a frame is due.
-const AT_ONCE: usize = 512;
-/// A frame that took less time than this is drawn with new rows after every key.
-const QUICK: Duration = Duration::from_millis(10);
-/// Frames that no key has caused take at most this fraction of the time (1/8), however large the cluster is.
-const BACKGROUND_SHARE: u32 = 8;
+/// The most messages that are applied before the loop checks again whether a frame is due.
+const MESSAGES_PER_FRAME_MAX: usize = 512;
+/// If the last frame took less time than this, the rows are rebuilt even for a frame that a key has caused.
+const QUICK_FRAME: Duration = Duration::from_millis(10);
+/// The pause before a background frame is at least this many times as long as the last frame took. This limits the CPU
+/// time for drawing, however large the cluster is.
+const BACKGROUND_PAUSE_FACTOR: u32 = 8;
 
-/// Unix milliseconds by this machine's clock. Only for ages and guards, never for decisions of the cluster.
+/// Returns this machine's Unix time in milliseconds. Only the console uses it; the cluster never decides by this clock.
 pub fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
@@ -46,11 +47,10 @@ pub struct EventLoop<'a, S> {
     inbox: mpsc::Receiver<Msg>,
     executor: EffectExecutor,
     signals: Signals,
-    drawn: Instant,
-    /// How long the last frame took.
-    took: Duration,
-    /// The text that is to be opened in the editor, with the name of its file.
-    text: Option<(&'static str, Vec<u8>)>,
+    last_frame_at: Instant,
+    last_frame_duration: Duration,
+    /// The file name and the text that the editor is about to open.
+    pending_edit: Option<(&'static str, Vec<u8>)>,
     bursts: Bursts,
 }
 
@@ -62,35 +62,42 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         executor: EffectExecutor,
         signals: Signals,
     ) -> Self {
-        let drawn = Instant::now();
-        let took = Duration::ZERO;
-        let bursts = Bursts::default();
-        Self { screen, model, inbox, executor, signals, drawn, took, text: None, bursts }
+        Self {
+            screen,
+            model,
+            inbox,
+            executor,
+            signals,
+            last_frame_at: Instant::now(),
+            last_frame_duration: Duration::ZERO,
+            pending_edit: None,
+            bursts: Bursts::default(),
+        }
     }
 
-    /// Runs until the user or a signal ends the console, or the terminal is gone. After an editor has used the
-    /// terminal, the input is opened again.
-    pub async fn run<I: Stream<Item = Option<Msg>> + Unpin>(mut self, open: impl Fn() -> I) -> io::Result<Exit> {
-        let ended = self.serve(open).await;
+    /// Runs until the user or a signal ends the console, or the terminal is closed. `open_input` opens the terminal's
+    /// input. It is called again each time an editor has used the terminal.
+    pub async fn run<I: Stream<Item = Option<Msg>> + Unpin>(mut self, open_input: impl Fn() -> I) -> io::Result<Exit> {
+        let exit = self.serve(open_input).await;
         self.finish_changes().await;
-        ended
+        exit
     }
 
-    /// Waits for the changes of several steps that are under way. The console makes those one after the other, so
-    /// they would stop halfway when an SSH session breaks off. Only ctrl-c and ctrl-\ end the wait.
+    /// Waits for running changes that have several steps. The console itself performs those steps, so exiting, such as
+    /// when an SSH session drops, would leave a change half done. Only ctrl-c and ctrl-\ end the wait.
     async fn finish_changes(&mut self) {
         let mut changes = self.model.changes_under_way();
         if changes.is_empty() {
             return;
         }
         self.screen.release();
-        // The terminal may be gone.
+        // Write errors are ignored, because the terminal may have been closed.
         let _ = writeln!(io::stderr(), "finishing the change in progress; press ctrl-c to stop waiting");
         while !changes.is_empty() {
             let msg = tokio::select! {
                 msg = self.inbox.recv() => msg,
                 signal = self.signals.next() => match signal {
-                    Signal::End(INTERRUPT | QUIT) => return,
+                    Signal::End(SIGINT | SIGQUIT) => return,
                     _ => continue,
                 },
             };
@@ -105,21 +112,24 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         }
     }
 
-    async fn serve<I: Stream<Item = Option<Msg>> + Unpin>(&mut self, open: impl Fn() -> I) -> io::Result<Exit> {
-        let mut input = open();
+    /// The main loop: draws a frame if one is due, waits for the next event, and applies it.
+    async fn serve<I: Stream<Item = Option<Msg>> + Unpin>(&mut self, open_input: impl Fn() -> I) -> io::Result<Exit> {
+        let mut input = open_input();
         loop {
-            if let Some((file, text)) = self.text.take() {
+            if let Some((file_name, text)) = self.pending_edit.take() {
                 drop(input);
-                if let Some(exit) = self.edit(file, &text).await? {
+                if let Some(exit) = self.edit(file_name, &text).await? {
                     return Ok(exit);
                 }
-                input = open();
+                input = open_input();
             }
+
             self.draw_if_due()?;
-            let frame = self.next_frame();
-            let tick = self.next_tick();
-            let keys = self.bursts.due();
-            let first = tokio::select! {
+
+            let frame_at = self.next_frame();
+            let tick_at = self.next_tick();
+            let keys_at = self.bursts.due();
+            let msg = tokio::select! {
                 biased;
                 signal = self.signals.next() => match signal {
                     Signal::Continue => {
@@ -135,55 +145,73 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                     None => return Ok(Exit::Signal(1)),
                 },
                 msg = self.inbox.recv() => msg,
-                () = sleep_until(keys.unwrap_or_else(Instant::now)), if keys.is_some() => None,
-                () = sleep_until(frame.unwrap_or_else(Instant::now)), if frame.is_some() => None,
-                () = sleep_until(tick.unwrap_or_else(Instant::now)), if tick.is_some() => Some(Msg::Tick),
+                () = sleep_until(keys_at.unwrap_or_else(Instant::now)), if keys_at.is_some() => None,
+                () = sleep_until(frame_at.unwrap_or_else(Instant::now)), if frame_at.is_some() => None,
+                () = sleep_until(tick_at.unwrap_or_else(Instant::now)), if tick_at.is_some() => Some(Msg::Tick),
             };
-            if let Some(exit) = first.map_or(Ok(None), |msg| self.receive(msg))? {
+
+            if let Some(msg) = msg
+                && let Some(exit) = self.receive(msg)?
+            {
                 return Ok(exit);
             }
-            // Apply all waiting messages before the next frame, keys first. The limit keeps a task that floods its log
-            // from blocking the screen.
-            for _ in 0..AT_ONCE {
-                let exit = if let Some(Some(event)) = input.next().now_or_never() {
-                    event.map_or(Ok(None), |msg| self.receive(msg))?
-                } else {
-                    // Keys are complete only when no other one is waiting.
-                    let Some(msg) = self.complete_keys().or_else(|| self.inbox.try_recv().ok()) else { break };
-                    self.apply(msg)?
-                };
-                if let Some(exit) = exit {
-                    return Ok(exit);
-                }
+            if let Some(exit) = self.apply_waiting_messages(&mut input)? {
+                return Ok(exit);
             }
         }
     }
 
-    /// Collects a key, because more may come with it. Applies every other message.
+    /// Applies the messages that are already waiting, terminal input first. Their number is limited, so that a task
+    /// that floods its log cannot keep the screen from being drawn.
+    fn apply_waiting_messages<I: Stream<Item = Option<Msg>> + Unpin>(
+        &mut self,
+        input: &mut I,
+    ) -> io::Result<Option<Exit>> {
+        for _ in 0..MESSAGES_PER_FRAME_MAX {
+            let exit = if let Some(Some(event)) = input.next().now_or_never() {
+                let Some(msg) = event else { continue };
+                self.receive(msg)?
+            } else if let Some(keys) = self.take_complete_keys() {
+                self.apply(keys)?
+            } else if let Ok(msg) = self.inbox.try_recv() {
+                self.apply(msg)?
+            } else {
+                break;
+            };
+            if exit.is_some() {
+                return Ok(exit);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Applies a message, unless it is a key. Keys are collected first, because they may be part of a paste.
     fn receive(&mut self, msg: Msg) -> io::Result<Option<Exit>> {
-        let earlier_keys = match msg {
-            Msg::Key(key) => {
-                let may_confirm = matches!(keymap::context(&self.model), Context::Change | Context::Shown);
-                self.bursts.push(key, Instant::now(), may_confirm);
-                return Ok(None);
-            }
-            Msg::Paste(_) | Msg::Mouse(_) => self.bursts.take().map(Msg::from),
-            _ => None,
-        };
-        match earlier_keys.map_or(Ok(None), |keys| self.apply(keys))? {
-            Some(exit) => Ok(Some(exit)),
-            None => self.apply(msg),
+        if let Msg::Key(key) = msg {
+            let may_confirm = matches!(keymap::context(&self.model), Context::Change | Context::Shown);
+            self.bursts.push(key, Instant::now(), may_confirm);
+            return Ok(None);
         }
+
+        // Collected keys are applied before a paste or a mouse event, so that the user's input keeps its order.
+        if matches!(msg, Msg::Paste(_) | Msg::Mouse(_))
+            && let Some(earlier_keys) = self.bursts.take()
+            && let Some(exit) = self.apply(Msg::from(earlier_keys))?
+        {
+            return Ok(Some(exit));
+        }
+        self.apply(msg)
     }
 
-    fn complete_keys(&mut self) -> Option<Msg> {
-        let due = self.bursts.due()?;
+    /// Returns the collected keys once their deadline has passed and the terminal has no more input waiting.
+    fn take_complete_keys(&mut self) -> Option<Msg> {
+        let deadline = self.bursts.due()?;
         let now = Instant::now();
         if self.screen.has_unread_input() {
             self.bursts.await_more(now);
             return None;
         }
-        if due <= now { self.bursts.take().map(Msg::from) } else { None }
+        if deadline <= now { self.bursts.take().map(Msg::from) } else { None }
     }
 
     /// Gives the terminal to the editor until the editor exits. The inbox is read meanwhile, so that no event has to
@@ -196,8 +224,8 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 response = &mut editing => break response,
                 msg = self.inbox.recv() => msg,
                 signal = self.signals.next() => match signal {
-                    Signal::End(number) if number != INTERRUPT => return Ok(Some(Exit::Signal(number))),
-                    // ctrl-c was meant for the editor. The size of the terminal is read afterwards.
+                    Signal::End(number) if number != SIGINT => return Ok(Some(Exit::Signal(number))),
+                    // SIGINT comes from a ctrl-c that was meant for the editor. A new size is read after the editor.
                     _ => None,
                 },
             };
@@ -211,47 +239,51 @@ impl<'a, S: Screen> EventLoop<'a, S> {
     }
 
     fn draw_if_due(&mut self) -> io::Result<()> {
-        // Do not delay a key's frame for the rows of a large cluster that changes. The next background frame builds
-        // them.
-        if self.model.cluster_moved && (self.model.dirty == Dirty::Background || self.took < QUICK) {
+        // Rebuilding the rows of a large cluster is slow, and would delay the response to a key. In that case, the next
+        // background frame rebuilds them instead.
+        let may_rebuild_rows = self.model.dirty == Dirty::Background || self.last_frame_duration < QUICK_FRAME;
+        if self.model.cluster_moved && may_rebuild_rows {
             self.model.needs(Rebuild::Rows);
         }
-        let due = match self.model.dirty {
+
+        let is_due = match self.model.dirty {
             Dirty::No => false,
-            Dirty::Background => self.drawn.elapsed() >= self.pause(),
+            Dirty::Background => self.last_frame_at.elapsed() >= self.background_pause(),
             Dirty::Now => true,
         };
-        if due {
-            let begun = Instant::now();
-            rebuild_rows(&mut self.model);
-            self.model.dirty = if self.model.cluster_moved { Dirty::Background } else { Dirty::No };
-            let geometry = self.screen.draw(&self.model)?;
-            store_geometry(&mut self.model, geometry);
-            self.drawn = Instant::now();
-            self.took = self.drawn - begun;
+        if !is_due {
+            return Ok(());
         }
+
+        let started_at = Instant::now();
+        rebuild_rows(&mut self.model);
+        self.model.dirty = if self.model.cluster_moved { Dirty::Background } else { Dirty::No };
+        let geometry = self.screen.draw(&self.model)?;
+        store_geometry(&mut self.model, geometry);
+        self.last_frame_at = Instant::now();
+        self.last_frame_duration = self.last_frame_at - started_at;
         Ok(())
     }
 
     /// The pause before the next frame that no key has caused.
-    fn pause(&self) -> Duration {
-        BACKGROUND_PAUSE.max(self.took * BACKGROUND_SHARE)
+    fn background_pause(&self) -> Duration {
+        BACKGROUND_PAUSE.max(self.last_frame_duration * BACKGROUND_PAUSE_FACTOR)
     }
 
-    /// When a waiting frame may be drawn.
+    /// Returns the time at which to draw the pending background frame, if there is one.
     fn next_frame(&self) -> Option<Instant> {
-        (self.model.dirty == Dirty::Background).then(|| self.drawn + self.pause())
+        if self.model.dirty == Dirty::Background { Some(self.last_frame_at + self.background_pause()) } else { None }
     }
 
-    /// When an age or a countdown on the screen changes.
+    /// Returns the next time at which an age or a countdown on the screen changes.
     fn next_tick(&self) -> Option<Instant> {
         let now = now_ms();
-        self.model.next_change_ms(now).map(|at| {
-            let until = u64::try_from(at.saturating_sub(now)).unwrap_or(0);
-            Instant::now() + Duration::from_millis(until)
-        })
+        let change_at_ms = self.model.next_change_ms(now)?;
+        let wait_ms = u64::try_from(change_at_ms.saturating_sub(now)).unwrap_or(0);
+        Some(Instant::now() + Duration::from_millis(wait_ms))
     }
 
+    /// Updates the model with a message, and executes the resulting effects. Returns `Some` if the console must exit.
     fn apply(&mut self, msg: Msg) -> io::Result<Option<Exit>> {
         for effect in update(&mut self.model, now_ms(), msg) {
             match effect {
@@ -267,7 +299,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 }
                 Effect::Switch(context) => return Ok(Some(Exit::Switch(context))),
                 Effect::Start(command) => return Ok(Some(Exit::Start(command))),
-                Effect::Edit(file, text) => self.text = Some((file, text)),
+                Effect::Edit(file_name, text) => self.pending_edit = Some((file_name, text)),
                 Effect::Lesson(request_id, request) => self.executor.lesson(request_id, request),
                 Effect::Reconnect => self.executor.reconnect_signal().notify_one(),
                 Effect::Redraw => {
@@ -285,7 +317,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
     }
 }
 
-/// How a job has ended, for a user who has closed the console meanwhile.
+/// Summarizes the result of a job in one line, for a user who has closed the console while the job was running.
 fn summary(transcripts: &[Transcript]) -> String {
     let done = format::count(transcripts.iter().filter(|transcript| transcript.error.is_none()).count(), "change");
     match transcripts.last().and_then(|last| last.error.as_ref()) {

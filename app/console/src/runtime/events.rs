@@ -17,29 +17,33 @@ use crate::msg::{Mouse, Msg};
 /// Returns the message for a terminal event, or `None` if the console ignores the event.
 pub fn message(event: Event) -> Option<Msg> {
     match event {
-        Event::Key(event) => key(event).map(Msg::Key),
+        Event::Key(event) => convert_key(event).map(Msg::Key),
         Event::Paste(text) => Some(Msg::Paste(Confidential::new(text.into_bytes()))),
         // The event loop gets new sizes from the signal, because the library loses a resize that comes together with a
         // key.
         Event::Resize(..) | Event::FocusGained | Event::FocusLost => None,
-        Event::Mouse(event) => mouse(event).map(Msg::Mouse),
+        Event::Mouse(event) => convert_mouse(event).map(Msg::Mouse),
     }
 }
 
-/// Drops the terminal's answer about its background (OSC 11) if it comes after the console has stopped waiting. The
-/// library reports it as keys: alt-`]`, the characters of `11;rgb:1e1e/1e1e/1e1e`, and alt-`\` or ctrl-g.
+/// Recognizes the terminal's reply about its background color (OSC 11) if it arrives after the console has stopped
+/// waiting for it. crossterm reports such a reply as keys, which must be dropped: alt-`]`, the characters of
+/// `11;rgb:1e1e/1e1e/1e1e`, and alt-`\` or ctrl-g.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LateReply {
+    /// No reply is expected any more.
     #[default]
     Over,
+    /// The reply has not started yet.
     Awaited,
-    /// The last key was esc. A slow line can separate it from the `]`.
+    /// The last key was esc, which may start the reply. A slow connection can deliver it separately from the `]`.
     AfterEsc,
+    /// The reply has started, but not ended.
     Arriving,
 }
 
 impl LateReply {
-    /// The state after this input, which lacks the answer to the console's last question.
+    /// Returns the initial state, given the input that had arrived when the console stopped waiting.
     pub fn after(input: &str) -> Self {
         match input.split_once("\x1b]") {
             Some((_, reply)) if reply.contains(['\x07', '\\']) => Self::Over,
@@ -49,15 +53,14 @@ impl LateReply {
         }
     }
 
-    /// Whether the event is a part of the answer.
+    /// Advances the state, and returns whether the event is part of the reply and must be dropped.
     pub fn takes(&mut self, event: &Event) -> bool {
         let Event::Key(KeyEvent { code, modifiers, .. }) = *event else { return false };
-        let is_of_colour = |character: char| character.is_ascii_hexdigit() || "rg;:/".contains(character);
         let (next, is_part) = match (*self, code) {
             (Self::Arriving, Code::Char('g')) if modifiers.contains(KeyModifiers::CONTROL) => (Self::Over, true),
             (Self::Arriving, Code::Char('\\')) => (Self::Over, true),
             (Self::Arriving, Code::Char(character))
-                if is_of_colour(character) && modifiers != KeyModifiers::CONTROL =>
+                if is_color_character(character) && modifiers != KeyModifiers::CONTROL =>
             {
                 (Self::Arriving, true)
             }
@@ -72,7 +75,12 @@ impl LateReply {
     }
 }
 
-fn mouse(event: MouseEvent) -> Option<Mouse> {
+/// Whether the character can occur in a reply such as `11;rgb:1e1e/1e1e/1e1e`.
+fn is_color_character(character: char) -> bool {
+    character.is_ascii_hexdigit() || "rg;:/".contains(character)
+}
+
+fn convert_mouse(event: MouseEvent) -> Option<Mouse> {
     match event.kind {
         MouseEventKind::Down(MouseButton::Left) => Some(Mouse::Click(Position::new(event.column, event.row))),
         MouseEventKind::ScrollUp => Some(Mouse::Up),
@@ -81,13 +89,18 @@ fn mouse(event: MouseEvent) -> Option<Mouse> {
     }
 }
 
-fn key(event: KeyEvent) -> Option<Key> {
+/// Converts a key event to the console's own representation. `None` for key releases and unsupported alt combinations.
+fn convert_key(event: KeyEvent) -> Option<Key> {
+    if event.kind == KeyEventKind::Release {
+        return None;
+    }
+
     let alt = event.modifiers.contains(KeyModifiers::ALT);
     let ctrl = event.modifiers.contains(KeyModifiers::CONTROL);
     let (code, ctrl) = match event.code {
-        _ if event.kind == KeyEventKind::Release => return None,
         // Some terminals send ctrl-h for backspace; nothing else is bound to it.
         Code::Char('h') if ctrl => (Code::Backspace, false),
+        // Some terminals send alt-b and alt-f to move by a word.
         Code::Char('b') if alt && !ctrl => (Code::Left, true),
         Code::Char('f') if alt && !ctrl => (Code::Right, true),
         code @ (Code::Left | Code::Right) => (code, ctrl || alt),
@@ -106,7 +119,7 @@ pub enum Signal {
     Continue,
     /// The terminal may have another size.
     Resized,
-    /// End with this signal's number.
+    /// The console must exit because of the signal with this number.
     End(i32),
 }
 
@@ -115,24 +128,26 @@ pub struct Signals([(unix::Signal, Signal); 6]);
 
 impl Signals {
     pub fn listen() -> io::Result<Self> {
-        let on = |kind, meaning| unix::signal(kind).map(|stream| (stream, meaning));
         Ok(Self([
-            on(SignalKind::terminate(), Signal::End(15))?,
-            on(SignalKind::hangup(), Signal::End(1))?,
-            on(SignalKind::interrupt(), Signal::End(2))?,
-            on(SignalKind::quit(), Signal::End(3))?,
+            (unix::signal(SignalKind::terminate())?, Signal::End(15)),
+            (unix::signal(SignalKind::hangup())?, Signal::End(1)),
+            (unix::signal(SignalKind::interrupt())?, Signal::End(2)),
+            (unix::signal(SignalKind::quit())?, Signal::End(3)),
             // tokio has no name for SIGCONT.
-            on(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()), Signal::Continue)?,
-            on(SignalKind::window_change(), Signal::Resized)?,
+            (unix::signal(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()))?, Signal::Continue),
+            (unix::signal(SignalKind::window_change())?, Signal::Resized),
         ]))
     }
 
-    /// Returns the next signal. Safe to drop and call again.
+    /// Waits for the next signal. The future is cancel-safe: dropping it loses no signal.
     pub async fn next(&mut self) -> Signal {
         poll_fn(|context| {
-            let mut streams = self.0.iter_mut();
-            let came = streams.find_map(|(stream, meaning)| stream.poll_recv(context).is_ready().then_some(*meaning));
-            came.map_or(Poll::Pending, Poll::Ready)
+            for (stream, meaning) in &mut self.0 {
+                if stream.poll_recv(context).is_ready() {
+                    return Poll::Ready(*meaning);
+                }
+            }
+            Poll::Pending
         })
         .await
     }
@@ -144,7 +159,7 @@ mod tests {
     use crate::input::key::{char_key, ctrl as with_ctrl, key as bare};
 
     fn press(code: Code, modifiers: KeyModifiers) -> Option<Key> {
-        key(KeyEvent::new(code, modifiers))
+        convert_key(KeyEvent::new(code, modifiers))
     }
 
     #[test]
@@ -159,7 +174,7 @@ mod tests {
         assert_eq!(press(Code::Backspace, KeyModifiers::ALT), Some(Key { code: Code::Backspace, ctrl: true }));
         let mut release = KeyEvent::new(Code::Enter, KeyModifiers::NONE);
         release.kind = KeyEventKind::Release;
-        assert_eq!(key(release), None);
+        assert_eq!(convert_key(release), None);
     }
 
     #[test]

@@ -13,59 +13,87 @@ use crate::effect::{PathInfo, ReadFileError};
 /// One byte more than the longest value, so that a longer file is detected.
 const FILE_MAX: usize = 512_000;
 const FILE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most entries of a folder that are compared with a typed name.
+/// The most entries of a directory that are compared with a typed name.
 const ENTRIES_MAX: usize = 20_000;
 
-/// Replaces a leading `~` by the user's home folder, as a shell does.
-pub fn with_home(path: &str) -> PathBuf {
-    let below_home = path.strip_prefix("~/").or((path == "~").then_some(""));
-    below_home.and_then(|rest| Some(std::env::home_dir()?.join(rest))).unwrap_or_else(|| path.into())
+/// Replaces a leading `~` with the user's home directory, as a shell does.
+pub fn expand_home(path: &str) -> PathBuf {
+    let below_home = if path == "~" { Some("") } else { path.strip_prefix("~/") };
+    if let Some(below_home) = below_home
+        && let Some(home) = std::env::home_dir()
+    {
+        return home.join(below_home);
+    }
+    path.into()
 }
 
+/// Reads a regular file, and gives up after `FILE_TIMEOUT`.
 async fn read(path: &str) -> Result<Confidential, ReadFileError> {
-    let read = tokio::time::timeout(FILE_TIMEOUT, read_now(path)).await;
-    read.unwrap_or_else(|_elapsed| Err(ReadFileError::Timeout { path: path.to_owned() }))
+    match tokio::time::timeout(FILE_TIMEOUT, read_regular_file(path)).await {
+        Ok(result) => result,
+        Err(_elapsed) => Err(ReadFileError::Timeout { path: path.to_owned() }),
+    }
 }
 
-/// Reads the bytes of a regular file. Refuses devices and pipes, which might never end.
-async fn read_now(path: &str) -> Result<Confidential, ReadFileError> {
-    let failed = |source| ReadFileError::Io { path: path.to_owned(), source };
-    let about = tokio::fs::metadata(path).await.map_err(failed)?;
-    if !about.is_file() {
+/// Reads at most `FILE_MAX` bytes of a regular file. Refuses devices and pipes, which might never end.
+async fn read_regular_file(path: &str) -> Result<Confidential, ReadFileError> {
+    let io_error = |source| ReadFileError::Io { path: path.to_owned(), source };
+    let metadata = tokio::fs::metadata(path).await.map_err(io_error)?;
+    if !metadata.is_file() {
         return Err(ReadFileError::NotRegular { path: path.to_owned() });
     }
-    let file = tokio::fs::File::open(path).await.map_err(failed)?;
+
+    let file = tokio::fs::File::open(path).await.map_err(io_error)?;
     // Allocate the full capacity at once, because growing would leave copies of the value behind.
     let mut bytes = Vec::with_capacity(FILE_MAX + 1);
     let limit = u64::try_from(FILE_MAX).unwrap_or(u64::MAX);
     let result = file.take(limit).read_to_end(&mut bytes).await;
-    let bytes = Confidential::new(bytes);
-    result.map(|_length| bytes).map_err(failed)
+    // The bytes are wrapped before the result is checked, so that they are also wiped after a partial read.
+    let content = Confidential::new(bytes);
+    result.map_err(io_error)?;
+    Ok(content)
 }
 
-pub async fn look_at(typed: &str, now_ms: i64) -> PathInfo {
-    let (folder, start) = typed.rsplit_once('/').map_or((".", typed), |(folder, name)| (&typed[..=folder.len()], name));
-    let names = tokio::time::timeout(FILE_TIMEOUT, names_in(&with_home(folder), start)).await;
-    let file = read(&with_home(typed).display().to_string()).await.map(|content| match content.bytes.len() {
-        FILE_MAX => format!("{} or more", format::size(FILE_MAX as u64)),
-        _ => secret_value::describe(&content.bytes, now_ms),
-    });
-    PathInfo { file, names: names.ok().flatten().unwrap_or_default() }
+/// Describes the file at a path that the user has typed, and lists the names that would complete the path.
+pub async fn inspect_path(typed_path: &str, now_ms: i64) -> PathInfo {
+    let (dir, prefix) = match typed_path.rfind('/') {
+        Some(last_slash) => typed_path.split_at(last_slash + 1),
+        None => (".", typed_path),
+    };
+    let names = match tokio::time::timeout(FILE_TIMEOUT, list_completions(&expand_home(dir), prefix)).await {
+        Ok(Some(names)) => names,
+        Ok(None) | Err(_) => Vec::new(),
+    };
+
+    let content = read(&expand_home(typed_path).display().to_string()).await;
+    PathInfo { file: content.map(|content| describe_content(&content, now_ms)), names }
 }
 
-/// `None` if the folder cannot be read, or has too many entries to tell.
-async fn names_in(folder: &Path, start: &str) -> Option<Vec<String>> {
-    let mut entries = tokio::fs::read_dir(folder).await.ok()?;
+fn describe_content(content: &Confidential, now_ms: i64) -> String {
+    if content.bytes.len() == FILE_MAX {
+        format!("{} or more", format::size(FILE_MAX as u64))
+    } else {
+        secret_value::describe(&content.bytes, now_ms)
+    }
+}
+
+/// Returns the sorted names in `dir` that start with `prefix`, with a `/` after each directory. `None` if `dir` cannot
+/// be read or has too many entries.
+async fn list_completions(dir: &Path, prefix: &str) -> Option<Vec<String>> {
+    let mut entries = tokio::fs::read_dir(dir).await.ok()?;
     let mut names = Vec::new();
     for _ in 0..ENTRIES_MAX {
         let Some(entry) = entries.next_entry().await.ok()? else {
             names.sort();
             return Some(names);
         };
-        let is_wanted = |name: &String| name.starts_with(start) && (!start.is_empty() || !name.starts_with('.'));
-        let Some(name) = entry.file_name().into_string().ok().filter(is_wanted) else { continue };
-        let is_folder = tokio::fs::metadata(entry.path()).await.is_ok_and(|about| about.is_dir());
-        names.push(if is_folder { name + "/" } else { name });
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        // As in a shell, hidden files are offered only once the user has typed the dot.
+        let is_hidden = prefix.is_empty() && name.starts_with('.');
+        if name.starts_with(prefix) && !is_hidden {
+            let is_dir = tokio::fs::metadata(entry.path()).await.is_ok_and(|metadata| metadata.is_dir());
+            names.push(if is_dir { name + "/" } else { name });
+        }
     }
     None
 }
@@ -85,10 +113,10 @@ mod tests {
         }
         let below = |typed: &str| format!("{}/{typed}", base.path().display());
         for (typed, names) in [("k", &["keys/"][..]), ("keys/", &["old/", "one.txt"]), ("keys/.", &[".hidden"])] {
-            let found = look_at(&below(typed), 0).await;
+            let found = inspect_path(&below(typed), 0).await;
             assert!(found.file.is_err() && found.names == names, "{typed}: {found:?}");
         }
-        assert_eq!(look_at(&below("keys/one.txt"), 0).await.file.unwrap(), "5 bytes with a trailing newline");
+        assert_eq!(inspect_path(&below("keys/one.txt"), 0).await.file.unwrap(), "5 bytes with a trailing newline");
     }
 
     #[tokio::test]
@@ -104,7 +132,7 @@ mod tests {
 
     #[test]
     fn only_a_leading_tilde_is_the_home_folder() {
-        assert_eq!(with_home("~/key.pem"), std::env::home_dir().unwrap().join("key.pem"));
-        assert_eq!(with_home("a/~/~b"), PathBuf::from("a/~/~b"));
+        assert_eq!(expand_home("~/key.pem"), std::env::home_dir().unwrap().join("key.pem"));
+        assert_eq!(expand_home("a/~/~b"), PathBuf::from("a/~/~b"));
     }
 }

@@ -29,18 +29,18 @@ use crate::model::geometry::Geometry;
 use crate::screens;
 use crate::theme::{self, Theme};
 
-/// Whether the console uses the terminal now. Keeps the panic hook and the guard from both restoring it.
-static TAKEN: AtomicBool = AtomicBool::new(false);
+/// Whether the terminal is in full-screen mode. This keeps the panic hook and `Drop` from both restoring it.
+static IS_FULL_SCREEN: AtomicBool = AtomicBool::new(false);
 /// Whether the terminal should report mouse events.
-static MOUSE: AtomicBool = AtomicBool::new(false);
+static WANTS_MOUSE: AtomicBool = AtomicBool::new(false);
 /// Reports clicks and the wheel, with numeric positions. Mouse moves are not reported, because they would slow down a
 /// slow connection.
 const MOUSE_ON: &[u8] = b"\x1b[?1000h\x1b[?1006h";
 const MOUSE_OFF: &[u8] = b"\x1b[?1006l\x1b[?1000l";
-/// Longest wait for the terminal's answers about itself.
+/// The longest wait for the terminal to reply to the query about its background color.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the event loop needs of a screen. Tests implement it without a terminal.
+/// The terminal operations that the event loop uses. Tests implement this trait without a terminal.
 pub trait Screen {
     fn size(&self) -> Size;
     fn draw(&mut self, model: &Model) -> io::Result<Geometry>;
@@ -54,7 +54,7 @@ pub trait Screen {
     fn release(&mut self);
     /// Takes the terminal again after another process has stopped and continued this one.
     fn resume(&mut self) -> io::Result<()>;
-    /// Returns whether the terminal has sent input that is no event yet, and makes sure that it will be read.
+    /// Returns whether the terminal has sent input that has not been parsed into events yet, and wakes its reader.
     fn has_unread_input(&mut self) -> bool {
         false
     }
@@ -63,8 +63,8 @@ pub trait Screen {
 /// The terminal in full-screen mode. Dropping it restores the terminal.
 pub struct TerminalScreen<W: Write = Stdout> {
     terminal: Terminal<CrosstermBackend<FrameWriter<W>>>,
-    /// Set while a frame is being built: a flush then waits for the end of the frame.
-    hold: Arc<AtomicBool>,
+    /// Set while a frame is being built, to delay all flushes until the frame is complete.
+    delay_flush: Arc<AtomicBool>,
     theme: Theme,
 }
 
@@ -75,17 +75,17 @@ pub fn is_usable() -> bool {
 }
 
 impl TerminalScreen {
-    /// Calls `theme` once the terminal can be asked for its background.
+    /// Switches the terminal to full-screen mode. `theme` is called after that, so it can query the background color.
     pub fn take(theme: impl FnOnce() -> Theme, mouse: bool) -> io::Result<Self> {
         restore_on_panic();
-        MOUSE.store(mouse, Ordering::SeqCst);
-        enter()?;
+        WANTS_MOUSE.store(mouse, Ordering::SeqCst);
+        enter_full_screen()?;
         let theme = theme();
-        let (writer, hold) = FrameWriter::over(io::stdout());
+        let (writer, delay_flush) = FrameWriter::new(io::stdout());
         match Terminal::new(CrosstermBackend::new(writer)) {
-            Ok(terminal) => Ok(Self { terminal, hold, theme }),
+            Ok(terminal) => Ok(Self { terminal, delay_flush, theme }),
             Err(error) => {
-                leave();
+                leave_full_screen();
                 Err(error)
             }
         }
@@ -93,7 +93,7 @@ impl TerminalScreen {
 }
 
 impl<W: Write> TerminalScreen<W> {
-    fn frame(&mut self, model: &Model) -> io::Result<Geometry> {
+    fn render_frame(&mut self, model: &Model) -> io::Result<Geometry> {
         let theme = self.theme;
         queue!(self.terminal.backend_mut(), BeginSynchronizedUpdate)?;
         let mut geometry = Geometry::default();
@@ -115,10 +115,10 @@ impl<W: Write> Screen for TerminalScreen<W> {
     }
 
     fn draw(&mut self, model: &Model) -> io::Result<Geometry> {
-        self.hold.store(true, Ordering::Relaxed);
-        let drawn = self.frame(model);
-        self.hold.store(false, Ordering::Relaxed);
-        let geometry = drawn?;
+        self.delay_flush.store(true, Ordering::Relaxed);
+        let result = self.render_frame(model);
+        self.delay_flush.store(false, Ordering::Relaxed);
+        let geometry = result?;
         Write::flush(self.terminal.backend_mut())?;
         Ok(geometry)
     }
@@ -138,7 +138,7 @@ impl<W: Write> Screen for TerminalScreen<W> {
     }
 
     fn suspend(&mut self) -> io::Result<()> {
-        leave();
+        leave_full_screen();
         // Stop the whole process group, as a shell does with a job. Under some parents, a stop that is sent to this
         // process alone is lost. Without a shell that could continue it, as after `ssh -t`, the kernel discards
         // SIGTSTP.
@@ -147,13 +147,13 @@ impl<W: Write> Screen for TerminalScreen<W> {
     }
 
     fn release(&mut self) {
-        leave();
+        leave_full_screen();
     }
 
-    /// A stop from outside left the terminal in full-screen mode, so restore it before taking it again.
+    /// Leaves full-screen mode before entering it, because a stop from outside did not restore the terminal.
     fn resume(&mut self) -> io::Result<()> {
-        leave();
-        enter()?;
+        leave_full_screen();
+        enter_full_screen()?;
         self.forget()
     }
 
@@ -161,68 +161,87 @@ impl<W: Write> Screen for TerminalScreen<W> {
     /// next key. Setting the terminal's attributes, even unchanged, wakes its readers again.
     fn has_unread_input(&mut self) -> bool {
         let terminal = rustix::stdio::stdin();
-        let is_unread = rustix::io::ioctl_fionread(terminal).is_ok_and(|bytes| bytes > 0);
-        is_unread && tcgetattr(terminal).and_then(|now| tcsetattr(terminal, OptionalActions::Now, &now)).is_ok()
+        let has_unread_bytes = rustix::io::ioctl_fionread(terminal).is_ok_and(|bytes| bytes > 0);
+        if !has_unread_bytes {
+            return false;
+        }
+        let Ok(attributes) = tcgetattr(terminal) else { return false };
+        tcsetattr(terminal, OptionalActions::Now, &attributes).is_ok()
     }
 }
 
 impl<W: Write> Drop for TerminalScreen<W> {
     fn drop(&mut self) {
-        leave();
+        leave_full_screen();
     }
 }
 
-fn enter() -> io::Result<()> {
+fn enter_full_screen() -> io::Result<()> {
     enable_raw_mode()?;
-    TAKEN.store(true, Ordering::SeqCst);
+    IS_FULL_SCREEN.store(true, Ordering::SeqCst);
     execute!(io::stdout(), EnterAlternateScreen, EnableBracketedPaste, cursor::Hide)?;
-    if MOUSE.load(Ordering::SeqCst) {
+    if WANTS_MOUSE.load(Ordering::SeqCst) {
         io::stdout().write_all(MOUSE_ON)?;
         io::stdout().flush()?;
     }
     Ok(())
 }
 
-/// What has arrived, and what has not, while the console waited for the terminal's answers.
+/// The input that arrived while the console waited for the terminal to report its background color.
 #[derive(Default)]
 pub struct EarlyInput {
     pub keys: Vec<Key>,
+    /// How much of the terminal's reply is still to come.
     pub reply: LateReply,
 }
 
-/// Returns whether the terminal's background is light, if the terminal reports it. A second question follows that every
-/// terminal answers, so a terminal that does not report colours causes no wait. Must be called before anything else
-/// reads from the terminal. The keys that are pressed meanwhile are noted in `early`.
+/// Returns whether the terminal's background is light, or `None` if the terminal does not report it. Must be called
+/// before anything else reads from the terminal. Keys that are pressed in the meantime are stored in `early`.
 pub fn is_light(early: &mut EarlyInput) -> Option<bool> {
-    let until = Instant::now() + REPLY_TIMEOUT;
-    io::stdout().write_all(b"\x1b]11;?\x1b\\\x1b[c").and_then(|()| io::stdout().flush()).ok()?;
+    let deadline = Instant::now() + REPLY_TIMEOUT;
+    // The query for the color is followed by one for the device attributes, which every terminal answers. That second
+    // reply ends the wait even if the terminal does not report colors.
+    io::stdout().write_all(b"\x1b]11;?\x1b\\\x1b[c").ok()?;
+    io::stdout().flush().ok()?;
+
     let mut input = Vec::new();
     let mut text = String::new();
-    let has_replied = |text: &str| text.split_once("\x1b[?").is_some_and(|(_, reply)| reply.contains('c'));
-    while !has_replied(&text) {
-        let left = until.saturating_duration_since(Instant::now());
-        let mut ready = [PollFd::from_borrowed_fd(rustix::stdio::stdin(), PollFlags::IN)];
-        if left.is_zero() || !poll(&mut ready, Timespec::try_from(left).ok().as_ref()).is_ok_and(|ready| ready > 0) {
-            break;
-        }
-        let mut part = [0; 64];
-        match rustix::io::read(rustix::stdio::stdin(), &mut part) {
-            Ok(length @ 1..) => input.extend_from_slice(&part[..length]),
+    while !has_device_attributes(&text) && wait_for_input(deadline) {
+        let mut buffer = [0; 64];
+        match rustix::io::read(rustix::stdio::stdin(), &mut buffer) {
+            Ok(length @ 1..) => input.extend_from_slice(&buffer[..length]),
             _ => break,
         }
         text = String::from_utf8_lossy(&input).into_owned();
     }
-    early.keys = Key::read(&text);
-    if !has_replied(&text) {
+
+    early.keys = Key::parse_terminal_input(&text);
+    if !has_device_attributes(&text) {
         early.reply = LateReply::after(&text);
     }
     theme::is_light_reply(&text)
 }
 
-/// Best effort: errors cannot be reported on the way out, and a terminal that is gone needs no restoring.
-fn leave() {
-    if TAKEN.swap(false, Ordering::SeqCst) {
-        if MOUSE.load(Ordering::SeqCst) {
+/// Whether the input contains the terminal's complete reply to the query for its device attributes.
+fn has_device_attributes(input: &str) -> bool {
+    input.split_once("\x1b[?").is_some_and(|(_, reply)| reply.contains('c'))
+}
+
+/// Waits until standard input is readable. Returns false if the deadline passes first, or polling fails.
+fn wait_for_input(deadline: Instant) -> bool {
+    let time_left = deadline.saturating_duration_since(Instant::now());
+    if time_left.is_zero() {
+        return false;
+    }
+    let mut stdin = [PollFd::from_borrowed_fd(rustix::stdio::stdin(), PollFlags::IN)];
+    let timeout = Timespec::try_from(time_left).ok();
+    poll(&mut stdin, timeout.as_ref()).is_ok_and(|ready_count| ready_count > 0)
+}
+
+/// Restores the terminal. Errors are ignored: they could not be displayed, and a closed terminal needs no restoring.
+fn leave_full_screen() {
+    if IS_FULL_SCREEN.swap(false, Ordering::SeqCst) {
+        if WANTS_MOUSE.load(Ordering::SeqCst) {
             let _ = io::stdout().write_all(MOUSE_OFF);
         }
         let _ =
@@ -235,10 +254,10 @@ fn leave() {
 fn restore_on_panic() {
     static ONCE: std::sync::Once = std::sync::Once::new();
     ONCE.call_once(|| {
-        let before = std::panic::take_hook();
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
-            leave();
-            before(info);
+            leave_full_screen();
+            previous_hook(info);
         }));
     });
 }
@@ -247,15 +266,15 @@ fn restore_on_panic() {
 struct FrameWriter<W> {
     buffer: Vec<u8>,
     out: W,
-    hold: Arc<AtomicBool>,
+    delay_flush: Arc<AtomicBool>,
 }
 
 impl<W: Write> FrameWriter<W> {
     /// Returns the writer, and the flag that delays its flushes while a frame is being built.
-    fn over(out: W) -> (Self, Arc<AtomicBool>) {
-        let hold = Arc::new(AtomicBool::new(false));
-        let writer = Self { buffer: Vec::with_capacity(16 * 1024), out, hold: hold.clone() };
-        (writer, hold)
+    fn new(out: W) -> (Self, Arc<AtomicBool>) {
+        let delay_flush = Arc::new(AtomicBool::new(false));
+        let writer = Self { buffer: Vec::with_capacity(16 * 1024), out, delay_flush: delay_flush.clone() };
+        (writer, delay_flush)
     }
 }
 
@@ -266,7 +285,7 @@ impl<W: Write> Write for FrameWriter<W> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if !self.hold.load(Ordering::Relaxed) {
+        if !self.delay_flush.load(Ordering::Relaxed) {
             let written = self.out.write_all(&self.buffer);
             // The frame may have contained a join token, so wipe the buffer.
             self.buffer.zeroize();
@@ -284,10 +303,10 @@ mod tests {
     impl<W: Write> TerminalScreen<W> {
         /// A screen of that size that writes to `out`. Uses no terminal.
         pub fn elsewhere(out: W, Size { width, height }: Size, theme: Theme) -> io::Result<Self> {
-            let (writer, hold) = FrameWriter::over(out);
+            let (writer, delay_flush) = FrameWriter::new(out);
             let viewport = ratatui::Viewport::Fixed(Rect::new(0, 0, width, height));
             let options = ratatui::TerminalOptions { viewport };
-            Ok(Self { terminal: Terminal::with_options(CrosstermBackend::new(writer), options)?, hold, theme })
+            Ok(Self { terminal: Terminal::with_options(CrosstermBackend::new(writer), options)?, delay_flush, theme })
         }
     }
 }
