@@ -4,7 +4,8 @@ use super::{Action, Binding, Offer, list_context, offers};
 use crate::input::{Key, char_key};
 use crate::model::Model;
 
-/// By the name of the binding. A letter works only while the menu is open, and has the same meaning in every menu.
+/// The menu letters of actions, by the name of their binding. A letter works only while the menu is open, and has the
+/// same meaning in every menu.
 pub(super) const LETTERS: [(&str, char); 17] = [
     ("autolock", 'A'),
     ("backup", 'B'),
@@ -25,7 +26,7 @@ pub(super) const LETTERS: [(&str, char); 17] = [
     ("who-can-read", 'W'),
 ];
 
-/// The letter in the menu of an action that has no key outside it.
+/// Returns the letter that chooses the action in the menu. Only actions without a key of their own have one.
 pub fn menu_key(binding: &Binding) -> Option<Key> {
     let (_, letter) = LETTERS.iter().find(|(name, _)| *name == binding.name)?;
     Some(char_key(*letter))
@@ -36,23 +37,29 @@ fn is_common(binding: &Binding) -> bool {
     matches!(binding.action, Action::Why | Action::AuditOf | Action::Details | Action::Copy)
 }
 
-/// Whether the action only moves or marks, which the help explains.
+/// Whether the action only navigates, filters or marks. Such actions are listed in the help, but not in the menu.
 fn is_navigation(binding: &Binding) -> bool {
     use Action::{Filter, Help, Mark, Menu, Next, NextTab, SortByColumn};
     binding.word == "open" || matches!(binding.action, Filter | Help | Mark | Menu | Next | NextTab | SortByColumn)
 }
 
-/// What can be done with the selected row: first what changes something.
+/// Returns the menu entries for the selected row. Actions that change something come first.
 pub fn menu(model: &Model) -> Vec<Offer> {
-    let mut listed = offers(model, list_context(model));
-    listed.retain(|Offer { binding, .. }| !binding.word.is_empty() && !is_navigation(binding) && !is_common(binding));
-    listed.sort_by_key(|offer| !offer.binding.writes);
-    // The settings may have given the letter to another action.
-    let taken: Vec<Key> = listed.iter().flat_map(|offer| offer.keys.clone()).collect();
-    for offer in listed.iter_mut().filter(|offer| offer.keys.is_empty()) {
-        offer.keys.extend(menu_key(offer.binding).filter(|key| !taken.contains(key)));
+    let mut entries = offers(model, list_context(model));
+    entries.retain(|Offer { binding, .. }| !binding.word.is_empty() && !is_navigation(binding) && !is_common(binding));
+    entries.sort_by_key(|entry| !entry.binding.writes);
+
+    // An entry without a key gets its menu letter, unless the user's settings have given that letter to another entry.
+    let used_keys: Vec<Key> = entries.iter().flat_map(|entry| entry.keys.clone()).collect();
+    for entry in &mut entries {
+        if entry.keys.is_empty()
+            && let Some(key) = menu_key(entry.binding)
+            && !used_keys.contains(&key)
+        {
+            entry.keys.push(key);
+        }
     }
-    listed
+    entries
 }
 
 /// The actions on the line below the menu.

@@ -1,5 +1,5 @@
 //! Maps keys to actions. The last line of the screen, the menu, the help, the manual and the settings all use the same
-//! table. A letter has one meaning: it never looks in one list and changes something in another.
+//! table. A letter that only shows something in one list never changes something in another.
 
 pub mod former;
 mod menu;
@@ -20,12 +20,17 @@ pub use offers::{Offer, bar, offers};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     List(ListId),
+    /// The page of an operation.
     Change,
+    /// A page of text, such as the help.
     Text,
     Columns,
     Menu,
+    /// The page that reveals a join token or an unlock key.
     Shown,
+    /// A prompt for a command, a filter or a search.
     Line,
+    /// The prompt for the unlock key of a locked manager.
     Lock,
 }
 
@@ -60,8 +65,12 @@ pub fn movement_list(model: &Model) -> ListId {
     }
 }
 
-fn keys<'a>(overrides: &'a KeyOverrides, binding: &'a Binding) -> &'a [Key] {
-    overrides.get(binding.name).map_or(binding.keys, Vec::as_slice)
+/// Returns the keys that the user's settings assign to the binding, or else its default keys.
+fn effective_keys<'a>(overrides: &'a KeyOverrides, binding: &'a Binding) -> &'a [Key] {
+    match overrides.get(binding.name) {
+        Some(keys) => keys,
+        None => binding.keys,
+    }
 }
 
 /// Whether typed characters go into a field. No character is a command then.
@@ -76,58 +85,65 @@ fn always_takes_text(context: Context) -> bool {
     matches!(context, Context::Line | Context::Lock)
 }
 
+/// Finds the binding that a key triggers in a context.
 pub fn binding(overrides: &KeyOverrides, context: Context, key: Key) -> Option<&'static Binding> {
-    // The settings may give a letter to an action that also exists in a line, such as `back = "q"`.
+    // In a prompt, a letter is always text, even if the settings bind it to an action, as in `back = "q"`.
     if always_takes_text(context) && key.typed().is_some() {
         return None;
     }
-    let found = table::of(context).filter(|binding| keys(overrides, binding).contains(&key));
-    // A key from the settings keeps its meaning, also where a later release has given it one.
-    found.min_by_key(|binding| !overrides.contains_key(binding.name))
+    let candidates = table::for_context(context).filter(|binding| effective_keys(overrides, binding).contains(&key));
+    // A binding from the settings wins, so that a new default in a later release cannot take over the user's key.
+    candidates.min_by_key(|binding| !overrides.contains_key(binding.name))
 }
 
-/// Whether the key opens the page of a change in any list.
+/// Whether the key changes something in at least one context.
 pub fn changes_somewhere(overrides: &KeyOverrides, key: Key) -> bool {
-    table::all().any(|binding| binding.writes && keys(overrides, binding).contains(&key))
+    table::all().any(|binding| binding.writes && effective_keys(overrides, binding).contains(&key))
 }
 
+/// Returns the action of a key that works in every context, such as ctrl-c.
 pub fn always(key: Key) -> Option<Action> {
-    FIXED_KEYS.iter().find(|(known, _)| *known == key).map(|(_, action)| *action)
+    let (_, action) = FIXED_KEYS.iter().find(|(fixed_key, _)| *fixed_key == key)?;
+    Some(*action)
 }
 
-/// Returns the bindings of a context, the most specific first, with the keys that have no other meaning there. One that
-/// only the menu offers has no keys.
+/// Returns the bindings of a context, the most specific first, each with the keys that trigger it there. A binding
+/// that only the menu offers has no keys.
 pub fn bindings(overrides: &KeyOverrides, context: Context, read_only: bool) -> Vec<(Vec<Key>, &'static Binding)> {
-    let found = table::of(context).filter(|binding| !(read_only && binding.writes));
-    let with_keys = found.map(|binding| {
-        let means = |key: &Key| self::binding(overrides, context, *key).is_some_and(|it| std::ptr::eq(it, binding));
-        let keys: Vec<Key> = keys(overrides, binding).iter().copied().filter(means).collect();
-        (keys, binding)
-    });
-    let mut found: Vec<(Vec<Key>, &'static Binding)> = Vec::new();
-    for (keys, binding) in with_keys {
-        // A list may have its own binding in place of one that every list has.
-        let replaces = |(_, own): &(Vec<Key>, &Binding)| {
-            own.name == binding.name && (keys.is_empty() || own.action == binding.action)
-        };
-        if !found.iter().any(replaces) && (!keys.is_empty() || !binding.word.is_empty()) {
-            found.push((keys, binding));
+    let mut result: Vec<(Vec<Key>, &'static Binding)> = Vec::new();
+    for binding in table::for_context(context) {
+        if read_only && binding.writes {
+            continue;
+        }
+        let keys = triggering_keys(overrides, context, binding);
+        // A list may define its own binding in place of the general one with the same name.
+        let is_replaced = result
+            .iter()
+            .any(|(_, earlier)| earlier.name == binding.name && (keys.is_empty() || earlier.action == binding.action));
+        let has_key_or_label = !keys.is_empty() || !binding.word.is_empty();
+        if !is_replaced && has_key_or_label {
+            result.push((keys, binding));
         }
     }
-    found
+    result
+}
+
+/// Returns the keys of `target`, except those that trigger another binding in this context.
+fn triggering_keys(overrides: &KeyOverrides, context: Context, target: &Binding) -> Vec<Key> {
+    let keys = effective_keys(overrides, target).iter().copied();
+    keys.filter(|key| binding(overrides, context, *key).is_some_and(|winner| std::ptr::eq(winner, target))).collect()
 }
 
 /// Returns the names of the actions with their default keys, for the settings. A name may have different keys on
 /// different screens.
 pub fn default_keys() -> BTreeMap<&'static str, Vec<Key>> {
-    let mut found: BTreeMap<&str, Vec<Key>> = BTreeMap::new();
+    let mut keys_by_name: BTreeMap<&str, Vec<Key>> = BTreeMap::new();
     for binding in table::all() {
-        let known = found.entry(binding.name).or_default();
-        let new = binding.keys.iter().filter(|key| !known.contains(key));
-        let new: Vec<Key> = new.copied().collect();
-        known.extend(new);
+        let keys = keys_by_name.entry(binding.name).or_default();
+        let new_keys: Vec<Key> = binding.keys.iter().copied().filter(|key| !keys.contains(key)).collect();
+        keys.extend(new_keys);
     }
-    found
+    keys_by_name
 }
 
 #[cfg(test)]

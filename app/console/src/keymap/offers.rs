@@ -5,26 +5,33 @@ use wardroom_view::{Capabilities, keys};
 
 use super::{Action, Binding, Context, bindings, context, rights, takes_text};
 use crate::input::Key;
-use crate::model::{ListId, Model, Overlay, RevealKind, RevealStage, ScreenId};
+use crate::model::{ListId, Model, OperationPage, Overlay, RevealKind, RevealStage, ScreenId};
 use crate::operations::OperationId;
 use crate::operations::catalog::{edit_config, rollback, unconfirmed_copies};
 use crate::rows::{Selection, lists, selection};
 
-/// An action that does something here, with its keys.
+/// An action that is available at the moment, with its keys.
 pub struct Offer {
     pub keys: Vec<Key>,
     pub binding: &'static Binding,
 }
 
+/// Returns the actions that are available in a context, given the selected row and the user's rights.
 pub fn offers(model: &Model, context: Context) -> Vec<Offer> {
-    let all = bindings(&model.options.keys, context, model.read_only()).into_iter();
+    let bindings = bindings(&model.options.keys, context, model.read_only());
     let row = selection::of(model);
-    let useful = all.filter(|(_, binding)| is_offered(model, context, &row, binding));
-    useful.map(|(keys, binding)| Offer { keys, binding }).collect()
+    bindings
+        .into_iter()
+        .filter(|(_, binding)| is_offered(model, context, &row, binding))
+        .map(|(keys, binding)| Offer { keys, binding })
+        .collect()
 }
 
 fn is_offered(model: &Model, context: Context, row: &Selection<'_>, binding: &'static Binding) -> bool {
-    !matches!(context, Context::List(_)) || (applies(model, row, binding) && rights::may(model, binding))
+    match context {
+        Context::List(_) => applies(model, row, binding) && rights::is_allowed(model, binding),
+        _ => true,
+    }
 }
 
 /// Whether the action does something with the selected row.
@@ -38,14 +45,15 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
     if let Some(condition) = binding.condition {
         return condition(model, row);
     }
-    // The row of a fold is no object, but the rows that are marked are.
+
+    // A fold is a row that groups other rows. It is not an object itself, so it counts only if some rows are marked.
     let list = model.list(model.focused());
     let is_fold = list.is_some_and(|list| list.prefixes.contains_key(row.key));
-    let has_row = || list.is_some_and(|list| list.selected.is_some() && !(is_fold && list.marked.is_empty()));
+    let has_row = list.is_some_and(|list| list.selected.is_some() && !(is_fold && list.marked.is_empty()));
     match binding.action {
         Action::Open | Action::Mark if is_fold => true,
         Action::Next | Action::Previous => lists::shown(model).filter(|list| list.is_part).count() > 1,
-        Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_row(),
+        Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_row,
         Action::Logs => row.service.is_some() && model.focused() != ListId::Logs,
         Action::Why => selection::can_explain(model),
         Action::AuditOf => selection::history_filter(model).is_some(),
@@ -66,15 +74,17 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
             selection::rotates(model) || row.secret.is_some_and(|secret| rollback::candidates(view, secret).is_ok())
         }
         Action::Change(OperationId::WriteOffCopies) => {
-            row.secret.is_some_and(|it| unconfirmed_copies::needs_write_off(view, it))
+            row.secret.is_some_and(|secret| unconfirmed_copies::needs_write_off(view, secret))
         }
         Action::Change(OperationId::MuteOrUnmute) => selection::finding_to_mute(model).is_some(),
         Action::Change(OperationId::EndBackupSchedule) => {
-            view.monitoring.as_ref().is_some_and(|it| it.backup_schedule.is_some())
+            view.monitoring.as_ref().is_some_and(|monitoring| monitoring.backup_schedule.is_some())
         }
         Action::Change(OperationId::RemoveOperator | OperationId::EditOperator) => row.operator.is_some(),
-        Action::Change(OperationId::RenewOperator) => row.operator.is_some_and(|it| it.unix_user.is_empty()),
-        Action::Change(id) => has_row() || id.needs_no_row(),
+        Action::Change(OperationId::RenewOperator) => {
+            row.operator.is_some_and(|operator| operator.unix_user.is_empty())
+        }
+        Action::Change(id) => has_row || id.needs_no_row(),
         _ => true,
     }
 }
@@ -83,86 +93,140 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
 /// only keys that type no character are offered.
 pub fn bar(model: &Model) -> Vec<(Key, Action, &'static str)> {
     let context = context(model);
-    let typing = takes_text(model);
+    let is_typing = takes_text(model);
     let row = selection::of(model);
-    let mut shown = Vec::new();
+    let mut entries = Vec::new();
     for (keys, binding) in bindings(&model.options.keys, context, model.read_only()) {
-        let Some(key) = keys.iter().find(|key| !typing || key.typed().is_none()) else { continue };
-        let label = label(model, context, typing, binding);
-        // This runs for each frame, so the conditions of what only the menu offers are not tested.
+        let Some(key) = keys.iter().find(|key| !is_typing || key.typed().is_none()) else { continue };
+        let label = bar_label(model, context, is_typing, binding);
+        // The label is checked first. This runs for every frame, and `is_offered` can be slow for menu-only actions.
         if !label.is_empty() && is_offered(model, context, &row, binding) {
-            shown.push((*key, binding.action, label));
+            entries.push((*key, binding.action, label));
         }
     }
-    shown
+    entries
 }
 
-/// The label of a key on the last line. Empty if the key does nothing now, or is not shown there.
-fn label(model: &Model, context: Context, typing: bool, binding: &'static Binding) -> &'static str {
-    let page = model.operation.as_ref();
-    let verb = page.and_then(|page| Some(page.plan.as_ref().filter(|_| page.operation.is_ok())?.plan.verb));
-    let is_refused = page.is_some_and(|page| page.is_refused());
-    let named = page.is_some_and(|page| page.name_to_confirm().is_some());
-    let shown = match &model.overlay {
-        Some(Overlay::Shown(shown)) => Some((shown.what, matches!(shown.stage, RevealStage::Open { .. }))),
+/// The label of a key that is left off the last line.
+const NO_LABEL: &str = "";
+
+/// Returns the label of a key on the last line. It is empty if the key does nothing at the moment, or is not shown.
+fn bar_label(model: &Model, context: Context, is_typing: bool, binding: &'static Binding) -> &'static str {
+    let action = binding.action;
+    let special_label = match context {
+        Context::List(list) => list_label(model, list, binding),
+        Context::Change => model.operation.as_ref().and_then(|page| operation_label(page, action, is_typing)),
+        Context::Line => prompt_label(model, binding),
+        Context::Shown => reveal_label(model, action),
+        Context::Text => text_page_label(model, action),
+        Context::Columns | Context::Menu | Context::Lock => None,
+    };
+    match special_label {
+        Some(label) => label,
+        None if binding.is_on_bar => binding.word,
+        None => NO_LABEL,
+    }
+}
+
+/// Returns the label of a key in a list, if the state of the model changes it. `None` means the usual label.
+fn list_label(model: &Model, list: ListId, binding: &Binding) -> Option<&'static str> {
+    match binding.action {
+        // The label names autolock and lock, because users would not look for them in the menu.
+        Action::Menu if list == ListId::Keys && !model.read_only() => Some("autolock, lock, more"),
+        Action::Change(OperationId::MuteOrUnmute) if is_selected_finding_muted(model) => Some("unmute"),
+        Action::SlowMotion if model.is_in_slow_motion() => Some("full speed"),
+        Action::Fix if list == ListId::Variables => Some("set it"),
+        Action::Change(OperationId::PauseOrResumeRotation) if binding.is_on_bar && is_rotation_paused(model) => {
+            Some("resume")
+        }
+        Action::Change(OperationId::EditOperator) => match selection::of(model).operator {
+            Some(operator) if operator.role() == OperatorRole::Runner => Some("team"),
+            _ => Some("role and team"),
+        },
+        _ => None,
+    }
+}
+
+fn is_selected_finding_muted(model: &Model) -> bool {
+    selection::finding_to_mute(model).is_some_and(|finding| finding.mute.is_some())
+}
+
+/// Whether the selected secret has a rotation that is paused.
+fn is_rotation_paused(model: &Model) -> bool {
+    let Some(secret) = selection::secret(model) else { return false };
+    model.cluster.rotation_of_secret(&secret.id).is_some_and(|rotation| rotation.paused)
+}
+
+/// Returns the label of a key on an operation's page, if the page's state changes it. `None` means the usual label.
+fn operation_label(page: &OperationPage, action: Action, is_typing: bool) -> Option<&'static str> {
+    let form = &page.page.form;
+    let asks_for_name = page.name_to_confirm().is_some();
+    let plan_verb = match &page.plan {
+        Some(shown_plan) if page.operation.is_ok() => Some(shown_plan.plan.verb),
         _ => None,
     };
-    let searches = match &model.overlay {
+    match action {
+        Action::Run | Action::Next if page.sent.is_some() => Some(NO_LABEL),
+
+        Action::Next if form.fields.is_empty() => Some(NO_LABEL),
+        Action::Next if form.focused_path().is_some() => Some("complete"),
+
+        Action::Accept if asks_for_name && page.is_refused() => Some("check again"),
+        Action::Accept if asks_for_name => Some(plan_verb.unwrap_or("run it")),
+        Action::Accept if is_typing => Some("continue"),
+
+        Action::Run if page.is_refused() => Some("check again"),
+        Action::Run if needs_more_input(page) => Some(NO_LABEL),
+        Action::Run => Some(plan_verb.unwrap_or(NO_LABEL)),
+
+        Action::Copy if !page.has_command_line() || form.claims('c') => Some(NO_LABEL),
+        _ => None,
+    }
+}
+
+/// Whether the user must still correct a passphrase or a path, or enter a value, before the operation can run.
+fn needs_more_input(page: &OperationPage) -> bool {
+    page.page.passphrase_problem().is_some() || page.taken_path().is_some() || page.lacks_value()
+}
+
+/// Returns the label of a key in a prompt, if the kind of prompt changes it. `None` means the usual label.
+fn prompt_label(model: &Model, binding: &Binding) -> Option<&'static str> {
+    let search_label = match &model.overlay {
         Some(Overlay::Filter(ListId::Logs, _) | Overlay::Page(_)) => Some("find"),
         Some(Overlay::Filter(..)) => Some("keep the filter"),
         _ => None,
     };
-    let text = if let Some(Overlay::Page(text)) = &model.overlay { Some(text) } else { None };
-    let is_wide = || text.is_some_and(|text| text.lines.iter().any(|line| line.width() + 2 > model.size.width.into()));
-    let rotation = || model.cluster.rotation_of_secret(&selection::secret(model)?.id);
-    let is_paused = || binding.is_on_bar && rotation().is_some_and(|rotation| rotation.paused);
-    match (context, binding.action) {
-        (Context::Change, Action::Run | Action::Next) if page.is_some_and(|page| page.sent.is_some()) => "",
-        (Context::Change, Action::Next) if page.is_some_and(|page| page.page.form.fields.is_empty()) => "",
-        // Nobody would guess that these two are in the menu.
-        (Context::List(ListId::Keys), Action::Menu) if !model.read_only() => "autolock, lock, more",
-        (Context::Change, Action::Accept) if named && is_refused => "check again",
-        (Context::Change, Action::Accept) if named => verb.unwrap_or("run it"),
-        (Context::Change, Action::Accept) if typing => "continue",
-        (Context::Change, Action::Next) if page.is_some_and(|page| page.page.form.focused_path().is_some()) => {
-            "complete"
-        }
-        // Without a complete form, or with a plan that says no, there is nothing to run.
-        (Context::Change, Action::Run) if is_refused => "check again",
+    match binding.action {
+        Action::Accept => Some(search_label.unwrap_or(binding.word)),
+        // A search or a filter has no completion.
+        Action::Next if search_label.is_some() => Some(NO_LABEL),
+        _ => None,
+    }
+}
 
-        (Context::Change, Action::Run) if page.is_some_and(|page| page.page.passphrase_problem().is_some()) => "",
-        (Context::Change, Action::Run) if page.is_some_and(|page| page.taken_path().is_some()) => "",
-        (Context::Change, Action::Run) if page.is_some_and(|page| page.lacks_value()) => "",
-        (Context::Change, Action::Copy)
-            if page.is_some_and(|page| !page.has_command_line() || page.page.form.claims('c')) =>
-        {
-            ""
-        }
-        (Context::Change, Action::Run) => verb.unwrap_or_default(),
-        (Context::Line, Action::Accept) => searches.unwrap_or(binding.word),
-        (Context::Line, Action::Next) if searches.is_some() => "",
-        (Context::Shown, Action::Copy) if shown.is_some_and(|(_, open)| !open) => "",
-        // Only join tokens come in pairs.
-        (Context::Shown, Action::Next) if !matches!(shown, Some((RevealKind::Token(_), false))) => "",
-        (Context::Shown, Action::Run) if shown == Some((RevealKind::UnlockKey, true)) => "confirm that you saved it",
-        (Context::Shown, Action::Run) if shown.is_some_and(|(what, open)| open || what == RevealKind::RunnerToken) => {
-            ""
-        }
-        (Context::Text, Action::Next | Action::Open) if text.is_none_or(|text| text.links.is_empty()) => "",
-        (_, Action::Change(OperationId::MuteOrUnmute))
-            if selection::finding_to_mute(model).is_some_and(|finding| finding.mute.is_some()) =>
-        {
-            "unmute"
-        }
-        (_, Action::SlowMotion) if model.is_in_slow_motion() => "full speed",
-        (Context::List(ListId::Variables), Action::Fix) => "set it",
-        (_, Action::Change(OperationId::PauseOrResumeRotation)) if is_paused() => "resume",
-        (_, Action::Change(OperationId::EditOperator)) => match selection::of(model).operator {
-            Some(operator) if operator.role() == OperatorRole::Runner => "team",
-            _ => "role and team",
-        },
-        (Context::Text, Action::Right) if !is_wide() => "",
-        _ if binding.is_on_bar => binding.word,
-        _ => "",
+/// Returns the label of a key on the page that reveals a token or an unlock key. `None` means the usual label.
+fn reveal_label(model: &Model, action: Action) -> Option<&'static str> {
+    let Some(Overlay::Shown(reveal)) = &model.overlay else { return None };
+    let is_revealed = matches!(reveal.stage, RevealStage::Open { .. });
+    let is_join_token = matches!(reveal.what, RevealKind::Token(_));
+    match action {
+        Action::Copy if !is_revealed => Some(NO_LABEL),
+        // This key switches between the worker's and the manager's join token, and only while the token is hidden.
+        Action::Next if !is_join_token || is_revealed => Some(NO_LABEL),
+        Action::Run if is_revealed && reveal.what == RevealKind::UnlockKey => Some("confirm that you saved it"),
+        Action::Run if is_revealed || reveal.what == RevealKind::RunnerToken => Some(NO_LABEL),
+        _ => None,
+    }
+}
+
+/// Hides the keys for links and for scrolling sideways on a page of text that needs neither. `None` means the usual
+/// label.
+fn text_page_label(model: &Model, action: Action) -> Option<&'static str> {
+    let Some(Overlay::Page(page)) = &model.overlay else { return None };
+    let screen_width = usize::from(model.size.width);
+    match action {
+        Action::Next | Action::Open if page.links.is_empty() => Some(NO_LABEL),
+        Action::Right if page.lines.iter().all(|line| line.width() + 2 <= screen_width) => Some(NO_LABEL),
+        _ => None,
     }
 }

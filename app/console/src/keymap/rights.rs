@@ -1,6 +1,6 @@
-//! Decides which actions the session's role and team allow, so that no other is offered. Each action is mapped to the
-//! method that it calls, and `wardroom_api::rights` says who may call that. The managers decide on each call
-//! themselves, so a key that is not offered leads to their refusal.
+//! Decides which actions the user's role and team allow, so that the console offers only those. Each action is mapped
+//! to the API method that it calls, and `wardroom_api::rights` says who may call that method. This does not enforce
+//! anything: if the user presses a key that is not offered, the managers refuse the call.
 
 use wardroom_api::Rpc;
 use wardroom_api::rights::{Callers, TeamRule};
@@ -13,7 +13,8 @@ use crate::model::{ListId, Model, ScreenId};
 use crate::operations::OperationId;
 use crate::rows::selection;
 
-pub(super) fn may(model: &Model, binding: &Binding) -> bool {
+/// Whether the user's role and team allow the action on the selected row. Everything is allowed for an unknown user.
+pub(super) fn is_allowed(model: &Model, binding: &Binding) -> bool {
     let Some(myself) = model.myself() else { return true };
     if myself.role() == OperatorRole::Admin {
         return true;
@@ -24,16 +25,17 @@ pub(super) fn may(model: &Model, binding: &Binding) -> bool {
         Some(Callers::Operators(rule)) if myself.role() == OperatorRole::Operator => rule,
         Some(_) => return false,
     };
+
     let Some(team) = access::team_of(&model.cluster, myself) else { return true };
-    let selected = match rule {
+    let name_to_own = match rule {
         TeamRule::OwnSecrets => selection::secret(model).map(|secret| secret.name.as_str()),
         TeamRule::OwnServices => selection::service(model).map(format::service_name),
         TeamRule::AnyRequest | TeamRule::OwnNames | TeamRule::OwnOrShared => None,
     };
-    selected.is_none_or(|name| owns(&team.patterns, name))
+    name_to_own.is_none_or(|name| owns(&team.patterns, name))
 }
 
-/// Who may use the action. `None` if it calls no method but those that show the cluster.
+/// Returns who may use the action. `None` if everyone may, because it only displays the cluster.
 fn callers(model: &Model, action: Action) -> Option<Callers> {
     let list = model.focused();
     let rpc = match action {
@@ -44,7 +46,7 @@ fn callers(model: &Model, action: Action) -> Option<Callers> {
         Action::Test => Rpc::TestSource,
         Action::SlowMotion => Rpc::CauseFault,
         Action::Logs => Rpc::Logs,
-        // The selected cell of the grants changes its service.
+        // Toggling a cell in the matrix of grants updates the service of that cell.
         Action::Toggle if *model.screen() == ScreenId::Grants => {
             return Some(Callers::Operators(TeamRule::OwnServices));
         }
@@ -61,7 +63,7 @@ fn callers_of_operation(id: OperationId, list: ListId) -> Option<Callers> {
         Id::SaveLeakReport | Id::VerifyBackup | Id::ExportBackup => return None,
         // Operators may call these methods, but only admins may use them for sources or for the cluster's settings.
         Id::AddSource | Id::ReplaceLogin | Id::RemoveSource | Id::ToggleAutolock => return Some(Callers::Admins),
-        // The selected row is a secret, and a member may grant only the team's own.
+        // Outside the list of services, the selected row is a secret. A team member may grant only the team's secrets.
         Id::GrantSecret if list != ListId::Services => return Some(Callers::Operators(TeamRule::OwnSecrets)),
 
         Id::CreateSecret | Id::CreateConfig | Id::ImportEnvironment | Id::ImportFromSource => Rpc::CreateSecret,

@@ -40,7 +40,7 @@ fn the_prefix_keys_of_terminal_multiplexers_are_free() {
 
 #[test]
 fn a_lists_binding_overrides_the_general_one_and_the_users_overrides_both() {
-    let means = |overrides: &KeyOverrides, list, key| binding(overrides, Context::List(list), key).map(|it| it.action);
+    let means = |overrides: &KeyOverrides, list, key| Some(binding(overrides, Context::List(list), key)?.action);
     let none = KeyOverrides::new();
     assert_eq!(means(&none, ListId::Secrets, char_key('n')), Some(Action::Change(OperationId::CreateSecret)));
     assert_eq!(means(&none, ListId::Audit, char_key('n')), Some(Action::NextRefused));

@@ -1,7 +1,7 @@
-//! Translates the keys of a lesson in format 1 to the present screens, once, when the lesson is opened.
+//! Translates the keys of a lesson in format 1 to the current screens when the lesson is opened.
 //!
-//! What a letter or an entry of the menu means depends on the list, which is not always known before the lesson runs.
-//! So the coach looks those up when it presses them, and here only the keys that a goal shows are replaced.
+//! The meaning of a letter or a menu entry depends on the list, which is not always known before the lesson runs. They
+//! are therefore looked up when the lesson presses them. Here they are replaced only in the keys that a goal displays.
 
 use super::{action, menu_entry};
 use crate::input::{Key, KeyOverrides};
@@ -9,8 +9,8 @@ use crate::keymap::{Action, Context, bindings};
 use crate::lesson::file::{Format, Goal, Lesson, Part};
 use crate::model::{ListId, TABS};
 
-/// The former ways to a list, and the present ones. The first row that fits counts.
-const WAYS: &[(&str, &[&str])] = &[
+/// Key sequences that led to a list in format 1, each with the current sequence. The first matching row is used.
+const ROUTES: &[(&str, &[&str])] = &[
     // The first part of screen 1 had the findings, the second the secrets, the third the services.
     ("1 tab tab", &["5"]),
     ("1 tab", &["1"]),
@@ -40,7 +40,7 @@ const WAYS: &[(&str, &[&str])] = &[
     ("7 7 7 7", &[":", "checks", "enter"]),
     ("7 7 7", &[":", "refused", "enter"]),
     ("7 7", &[":", "everything", "enter"]),
-    // Teams and stacks had lists of their own. Where they are now, `n` creates a person or a service.
+    // Teams and stacks had lists of their own. In the lists that contain them today, `n` creates a person or a service.
     (": teams enter n", NEW_TEAM),
     (":teams enter n", NEW_TEAM),
     (": stacks enter n", NEW_STACK),
@@ -55,92 +55,109 @@ pub fn translate(lesson: &mut Lesson) {
     }
 }
 
+/// Replaces the keys of a goal with the current ones. If the displayed keys change, adds a note to the hint.
 fn translate_goal(goal: &mut Goal) {
-    goal.show = with_present_ways(&goal.show);
-    let former: Vec<String> = goal.keys.split_whitespace().map(str::to_owned).collect();
-    let present = with_present_actions(&with_present_ways(&former));
-    if present == former {
+    goal.show = translate_routes(&goal.show);
+    let old_keys: Vec<String> = goal.keys.split_whitespace().map(str::to_owned).collect();
+    let new_keys = translate_actions(&translate_routes(&old_keys));
+    if new_keys == old_keys {
         return;
     }
-    goal.keys = present.join(" ");
+
+    goal.keys = new_keys.join(" ");
     // The hint is prose, so it cannot be translated.
-    if !goal.hint.0.is_empty() {
+    let hint_parts = &mut goal.hint.0;
+    if !hint_parts.is_empty() {
         let note = format!(" (This hint is for an earlier version. The keys are now: {})", goal.keys);
-        goal.hint.0.push(Part::Text(note));
+        hint_parts.push(Part::Text(note));
     }
 }
 
-/// Replaces a way only where a list is sure to get its keys. Elsewhere a digit may be the input of a field.
-fn with_present_ways(mut steps: &[String]) -> Vec<String> {
-    let mut present = Vec::new();
+/// Replaces the old key sequences in `ROUTES` with the current ones. A sequence is replaced only where a list is sure
+/// to receive it, because elsewhere a digit may be input for a field.
+fn translate_routes(mut steps: &[String]) -> Vec<String> {
+    let mut translated = Vec::new();
     let mut is_on_list = true;
-    while let [step, rest @ ..] = steps {
-        let way = WAYS.iter().find(|(former, _)| is_on_list && begins_with(steps, former));
-        if let Some((former, way)) = way {
-            present.extend(way.iter().map(|step| (*step).to_owned()));
-            steps = &steps[former.split(' ').count()..];
+    while let [step, later_steps @ ..] = steps {
+        if is_on_list && let Some((old_route, new_route)) = ROUTES.iter().find(|(old, _)| starts_with_route(steps, old))
+        {
+            translated.extend(new_route.iter().map(|step| (*step).to_owned()));
+            steps = &steps[old_route.split(' ').count()..];
             is_on_list = false;
         } else {
-            present.push(step.clone());
-            steps = rest;
-            is_on_list = matches!(step.as_str(), "y" | "esc") || (is_on_list && first_list(step).is_some());
+            translated.push(step.clone());
+            steps = later_steps;
+            let returns_to_list = matches!(step.as_str(), "y" | "esc");
+            let switches_screen = is_on_list && first_list_of_screen(step).is_some();
+            is_on_list = returns_to_list || switches_screen;
         }
     }
-    present
+    translated
 }
 
-fn begins_with(steps: &[String], way: &str) -> bool {
-    steps.iter().take(way.split(' ').count()).eq(way.split(' '))
+fn starts_with_route(steps: &[String], route: &str) -> bool {
+    steps.iter().take(route.split(' ').count()).eq(route.split(' '))
 }
 
-/// The list that gets the keys after this digit.
-fn first_list(step: &str) -> Option<ListId> {
+/// If the step is the digit of a screen, returns the list that has the focus when that screen opens.
+fn first_list_of_screen(step: &str) -> Option<ListId> {
     let tab = TABS.iter().find(|tab| step.parse() == Ok(tab.digit))?;
     tab.screen.lists().first().copied()
 }
 
-/// Replaces former letters, and the digits of the menu, as far as it is known which list gets them.
-fn with_present_actions(mut steps: &[String]) -> Vec<String> {
-    let mut present = Vec::new();
-    let mut list = None;
-    if let [digit, rest @ ..] = steps
-        && let Some(first) = first_list(digit)
+/// Replaces old letters and menu digits with the current keys, for as long as it is known which list receives them.
+fn translate_actions(mut steps: &[String]) -> Vec<String> {
+    let mut translated = Vec::new();
+    let mut focused_list = None;
+    if let [digit, later_steps @ ..] = steps
+        && let Some(list) = first_list_of_screen(digit)
     {
-        present.push(digit.clone());
-        (list, steps) = (Some(first), rest);
+        translated.push(digit.clone());
+        focused_list = Some(list);
+        steps = later_steps;
     }
-    while let [step, rest @ ..] = steps {
-        match (step.as_str(), rest) {
-            ("/", [_, enter, after @ ..]) if enter == "enter" => {
-                present.extend_from_slice(&steps[..3]);
-                steps = after;
+
+    while let [step, later_steps @ ..] = steps {
+        match (step.as_str(), later_steps) {
+            // The text of a filter is not a key, and stays as it is.
+            ("/", [_, enter, after_filter @ ..]) if enter == "enter" => {
+                translated.extend_from_slice(&steps[..3]);
+                steps = after_filter;
             }
-            (".", [digit, after @ ..]) if digit.parse::<usize>().is_ok() => {
-                let keys = list.take().and_then(|list| keys_of_entry(list, digit));
-                present.push(keys.unwrap_or_else(|| step.clone()));
-                steps = after;
+            (".", [digit, after_digit @ ..]) if digit.parse::<usize>().is_ok() => {
+                let keys = focused_list.and_then(|list| keys_for_old_menu_entry(list, digit));
+                translated.push(keys.unwrap_or_else(|| step.clone()));
+                steps = after_digit;
+                focused_list = None;
             }
             _ => {
-                let keys = list.and_then(|list| keys_of(list, action(list, Key::named(step)?)?));
-                present.push(keys.unwrap_or_else(|| step.clone()));
-                steps = rest;
-                if !matches!(step.as_str(), "up" | "down" | "left" | "right" | "j" | "k" | "g" | "G") {
-                    list = None;
+                let keys = focused_list.and_then(|list| keys_for_old_key(list, step));
+                translated.push(keys.unwrap_or_else(|| step.clone()));
+                steps = later_steps;
+                let is_movement = matches!(step.as_str(), "up" | "down" | "left" | "right" | "j" | "k" | "g" | "G");
+                if !is_movement {
+                    focused_list = None;
                 }
             }
         }
     }
-    present
+    translated
 }
 
-fn keys_of_entry(list: ListId, digit: &str) -> Option<String> {
-    keys_of(list, menu_entry(list, Key::named(digit)?, |_| false)?)
+fn keys_for_old_key(list: ListId, key_name: &str) -> Option<String> {
+    let old_action = action(list, Key::named(key_name)?)?;
+    keys_for_action(list, old_action)
 }
 
-/// The key of an action, or else the key of the menu and the word to choose there.
-fn keys_of(list: ListId, action: Action) -> Option<String> {
-    let all = bindings(&KeyOverrides::new(), Context::List(list), false);
-    let (keys, binding) = all.into_iter().find(|(_, binding)| binding.action == action)?;
+fn keys_for_old_menu_entry(list: ListId, digit: &str) -> Option<String> {
+    let old_action = menu_entry(list, Key::named(digit)?, |_| false)?;
+    keys_for_action(list, old_action)
+}
+
+/// Returns the default key of an action. If it has none, returns the key that opens the menu and the entry's label.
+fn keys_for_action(list: ListId, action: Action) -> Option<String> {
+    let list_bindings = bindings(&KeyOverrides::new(), Context::List(list), false);
+    let (keys, binding) = list_bindings.into_iter().find(|(_, binding)| binding.action == action)?;
     Some(match keys.first() {
         Some(key) => key.name(),
         None => format!(". {}", binding.word),

@@ -20,7 +20,7 @@ const NODES: &[ListId] = &[Nodes, NodeFiles, NodeTasks];
 const MATRIX: &[ListId] = &[Matrix, MatrixSecrets];
 const EVERY_LIST: &[ListId] = &[];
 
-/// The letters of version 0.3. The first row that fits counts.
+/// What each letter did in version 0.3, and in which lists. The first matching row is used.
 const MEANINGS: &[(char, &[ListId], Action)] = &[
     ('l', WITH_LOGS, Action::Logs),
     ('l', EVERY_LIST, Action::AuditOf),
@@ -50,14 +50,19 @@ const MEANINGS: &[(char, &[ListId], Action)] = &[
     ('w', &[Logs], Action::Wrap),
 ];
 
+/// Returns what the key did in this list in earlier versions, if that differs from its current meaning.
 pub fn action(list: ListId, key: Key) -> Option<Action> {
-    let fits = |(letter, lists, _): &&(char, &[ListId], Action)| {
-        key.typed() == Some(*letter) && (lists.is_empty() || lists.contains(&list))
-    };
-    MEANINGS.iter().find(fits).map(|(_, _, action)| *action).or_else(|| movement(list, key))
+    for (letter, lists, action) in MEANINGS {
+        let applies_to_list = lists.is_empty() || lists.contains(&list);
+        if key.typed() == Some(*letter) && applies_to_list {
+            return Some(*action);
+        }
+    }
+    movement(list, key)
 }
 
-/// The managers were side by side, and the matrix had the services down and the secrets across.
+/// Translates the movement keys of lists whose layout has been rotated. In earlier versions the managers were side by
+/// side, and the matrix had a row for each service and a column for each secret.
 fn movement(list: ListId, key: Key) -> Option<Action> {
     match (list, key.code) {
         (Managers | Matrix | MatrixSecrets, Code::Right) => Some(Action::Down),
@@ -76,7 +81,7 @@ const DRAIN: Action = Action::Change(OperationId::SetAvailability);
 const PROMOTE: Action = Action::Change(OperationId::PromoteOrDemoteNode);
 const END_SCHEDULE: Action = Action::Change(OperationId::EndBackupSchedule);
 
-/// The entries of the menu that had digits, in their order.
+/// Returns the entries that the list's menu numbered in earlier versions, in their order.
 fn numbered_entries(list: ListId) -> &'static [Action] {
     match list {
         Attention => &[Action::Change(OperationId::BackUp), Action::Checks],
@@ -104,9 +109,11 @@ fn numbered_entries(list: ListId) -> &'static [Action] {
     }
 }
 
-/// The entry of the menu that had this digit. Two entries were only counted while they were offered.
+/// Returns the menu entry that this digit chose in earlier versions. `WRITE_OFF` and `END_SCHEDULE` had a number only
+/// while they were offered, so the numbers of later entries depend on `is_offered`.
 pub fn menu_entry(list: ListId, key: Key, is_offered: impl Fn(Action) -> bool) -> Option<Action> {
     let entries = numbered_entries(list).iter().copied();
-    let counted = entries.filter(|action| ![WRITE_OFF, END_SCHEDULE].contains(action) || is_offered(*action));
-    counted.zip('1'..='9').find(|(_, digit)| key.typed() == Some(*digit)).map(|(action, _)| action)
+    let numbered = entries.filter(|action| ![WRITE_OFF, END_SCHEDULE].contains(action) || is_offered(*action));
+    let (action, _) = numbered.zip('1'..='9').find(|(_, digit)| key.typed() == Some(*digit))?;
+    Some(action)
 }

@@ -1,5 +1,5 @@
-//! Finds the key bindings of each context. Those of a single list are in its description. The last line of the screen
-//! and the help show them in the order in which they are written.
+//! Finds the key bindings of each context. The bindings of a single list are part of that list's `Description`. The
+//! last line of the screen and the help show bindings in the order in which they are defined.
 
 mod every_list;
 mod pages;
@@ -24,12 +24,13 @@ pub fn own(context: Context) -> &'static [Binding] {
     }
 }
 
-/// The bindings that it shares with others. Its own take precedence.
+/// The bindings that this context shares with others. The context's own bindings take precedence over them.
 pub fn inherited(context: Context) -> &'static [Binding] {
     if matches!(context, Context::List(_)) { every_list::BINDINGS } else { &[] }
 }
 
-pub fn of(context: Context) -> impl Iterator<Item = &'static Binding> {
+/// All bindings of a context, in order of precedence.
+pub fn for_context(context: Context) -> impl Iterator<Item = &'static Binding> {
     own(context).iter().chain(inherited(context))
 }
 

@@ -76,7 +76,7 @@ pub static SHOWN: &[Binding] = &[
         .help("hide the token or key, and go back"),
 ];
 
-/// A line that is typed.
+/// A prompt for a command, a filter or a search.
 pub static LINE: &[Binding] = &[
     Binding::new("accept", ENTER, Action::Accept).bar("run").help("run the command, or keep the filter"),
     Binding::new("next", &[key(Code::Tab)], Action::Next).bar("complete").help("complete the word"),
