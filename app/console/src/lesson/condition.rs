@@ -10,18 +10,19 @@ use super::mistake::Cause;
 /// The word that stands for the value that a fact had when the lesson began.
 const START: &str = "start";
 const AND: &str = "and";
-/// How a fact is compared with the wanted value.
-type Holds = fn(&Value, &Value) -> bool;
+/// Compares the actual value of a fact (first) with the expected value (second).
+type Comparison = fn(&Value, &Value) -> bool;
 
-const OPERATORS: [(&str, Holds); 6] =
+const OPERATORS: [(&str, Comparison); 6] =
     [("=", Value::eq), ("!=", Value::ne), (">", Value::gt), ("<", Value::lt), (">=", Value::ge), ("<=", Value::le)];
 
+/// A property of the cluster or the console that a lesson can check or display, such as `secret pin version`.
 #[derive(Clone, Debug)]
 pub struct Fact {
     /// The object's name. Empty if the kind has only one object.
     name: String,
     read: Read,
-    /// Its values. Empty if they are names or numbers.
+    /// The values that the fact can have. Empty if it can be any name or number.
     possible: &'static [&'static str],
     aliases: &'static [(&'static str, &'static str)],
 }
@@ -31,10 +32,26 @@ impl Fact {
         self.possible.is_empty() || self.possible.contains(&text)
     }
 
-    /// The value that a condition means with this text.
-    fn meant_by(&self, text: &str) -> Value {
-        let alias = self.aliases.iter().find(|(alias, _)| *alias == text);
-        Value::Text(alias.map_or(text, |(_, value)| value).to_owned())
+    /// Converts the text in a condition to a value of this fact, replacing an alias with what it stands for.
+    fn resolve_alias(&self, text: &str) -> Value {
+        match self.aliases.iter().find(|(alias, _)| *alias == text) {
+            Some((_, value)) => Value::Text((*value).to_owned()),
+            None => Value::Text(text.to_owned()),
+        }
+    }
+
+    /// Whether the fact is a number rather than a text. This is found out by reading it from an empty cluster.
+    fn is_number(&self) -> bool {
+        let empty_source = FactSource {
+            view: &ClusterView::default(),
+            states: &States::default(),
+            now_ms: 0,
+            screen: String::new(),
+            selected: String::new(),
+            service: "",
+            secret: "",
+        };
+        matches!(self.value(&empty_source), Value::Number(_))
     }
 
     pub fn value(&self, source: &FactSource<'_>) -> Value {
@@ -42,39 +59,44 @@ impl Fact {
     }
 }
 
-/// All checks have to hold.
+/// One or more checks, joined by `and`. The condition holds if all of them do.
 #[derive(Clone, Debug)]
 pub struct Condition(Vec<Check>);
 
 #[derive(Clone, Debug)]
 struct Check {
     fact: Fact,
-    holds: Holds,
-    /// `None`: the fact's own value when the lesson began.
-    wanted: Option<Value>,
-    at_start: Option<Value>,
+    compare: Comparison,
+    /// The value to compare with. `None` stands for `start`, and means `value_at_start`.
+    expected: Option<Value>,
+    /// The value that the fact had when the lesson began.
+    value_at_start: Option<Value>,
+}
+
+impl Check {
+    fn holds(&self, source: &FactSource<'_>) -> bool {
+        let Some(expected) = self.expected.as_ref().or(self.value_at_start.as_ref()) else { return false };
+        (self.compare)(&self.fact.value(source), expected)
+    }
 }
 
 impl Condition {
-    /// Notes the values that the facts have when the lesson begins.
+    /// Records the values that the facts have when the lesson begins.
     pub fn begin(&mut self, source: &FactSource<'_>) {
         for check in &mut self.0 {
-            check.at_start = Some(check.fact.value(source));
+            check.value_at_start = Some(check.fact.value(source));
         }
     }
 
     pub fn holds(&self, source: &FactSource<'_>) -> bool {
-        self.0.iter().all(|check| {
-            let wanted = check.wanted.as_ref().or(check.at_start.as_ref());
-            wanted.is_some_and(|wanted| (check.holds)(&check.fact.value(source), wanted))
-        })
+        self.0.iter().all(|check| check.holds(source))
     }
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]
 pub struct ConditionError {
-    /// Where the wrong part begins, in bytes.
+    /// The byte offset of the mistake in the text of the condition.
     pub offset: usize,
     pub cause: Cause,
 }
@@ -85,126 +107,146 @@ impl ConditionError {
     }
 }
 
-/// The words of a text, each with its position.
+/// Splits a text at whitespace, and keeps track of each word's byte offset.
 struct Words<'a> {
     text: &'a str,
-    at: usize,
+    offset: usize,
 }
 
 impl<'a> Words<'a> {
-    /// The next word with its position. At the end, an empty word.
+    /// Returns the next word with its offset. At the end of the text, the word is empty.
     fn next(&mut self) -> (usize, &'a str) {
-        let rest = &self.text[self.at..];
-        let from = self.at + rest.len() - rest.trim_start().len();
-        let word = self.text[from..].split(char::is_whitespace).next().unwrap_or_default();
-        self.at = from + word.len();
-        (from, word)
+        let remaining_text = self.text[self.offset..].trim_start();
+        let start = self.text.len() - remaining_text.len();
+        let word = remaining_text.split(char::is_whitespace).next().unwrap_or_default();
+        self.offset = start + word.len();
+        (start, word)
     }
 }
 
-/// Which texts a fact may be compared with.
+/// Which texts a condition may compare a fact with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Values {
     Any,
-    /// Only those that it can have.
+    /// Only the values that the fact can actually have.
     Possible,
 }
 
+/// Parses a condition of the form `FACT OPERATOR VALUE`, or several of them joined by `and`.
 pub fn parse(text: &str, values: Values) -> Result<Condition, ConditionError> {
-    let mut words = Words { text, at: 0 };
+    let mut words = Words { text, offset: 0 };
     let mut checks = Vec::new();
     loop {
-        let (fact, kind) = fact(&mut words)?;
-        let (at, symbol) = words.next();
-        let known = OPERATORS.iter().find(|(known, _)| *known == symbol).map(|(_, holds)| *holds);
-        let holds = known.ok_or_else(|| ConditionError::new(at, expected("=, !=, >, <, >= or <=", symbol, [])))?;
-        let (from, first) = words.next();
-        let mut value = vec![first];
-        let is_last = loop {
-            match words.next().1 {
-                "" => break true,
-                AND => break false,
-                more => value.push(more),
-            }
-        };
-        let wanted = match (value.join(" ").as_str(), kind) {
-            ("", _) => return Err(ConditionError::new(from, expected("a value", "", []))),
-            (_, Value::Text(_)) if !matches!(symbol, "=" | "!=") => {
-                return Err(ConditionError::new(at, Cause::OrderedText { operator: symbol.to_owned() }));
-            }
-            (START, _) => None,
-            (number, Value::Number(_)) => {
-                let parsed = number
-                    .parse()
-                    .map_err(|_| ConditionError::new(from, expected("a number, or the word start", number, [])));
-                Some(Value::Number(parsed?))
-            }
-            (text, Value::Text(_)) if values == Values::Possible && !fact.can_be(text) => {
-                let possible = fact.possible.iter().copied();
-                return Err(ConditionError::new(from, expected(&list(possible.clone()), text, possible)));
-            }
-            (text, Value::Text(_)) => Some(fact.meant_by(text)),
-        };
-        checks.push(Check { fact, holds, wanted, at_start: None });
+        let (check, is_last) = read_check(&mut words, values)?;
+        checks.push(check);
         if is_last {
             return Ok(Condition(checks));
         }
     }
 }
 
+/// Reads one check, including the `and` after it. Also returns whether the text ends after this check.
+fn read_check(words: &mut Words<'_>, values: Values) -> Result<(Check, bool), ConditionError> {
+    let fact = read_fact(words)?;
+
+    let (operator_offset, operator) = words.next();
+    let Some(&(_, compare)) = OPERATORS.iter().find(|(symbol, _)| *symbol == operator) else {
+        return Err(ConditionError::new(operator_offset, expected("=, !=, >, <, >= or <=", operator, [])));
+    };
+
+    // A value may have several words, such as `rolled back`.
+    let (value_offset, first_word) = words.next();
+    let mut value_words = vec![first_word];
+    let is_last = loop {
+        match words.next() {
+            (_, "") => break true,
+            (_, AND) => break false,
+            (_, word) => value_words.push(word),
+        }
+    };
+    let value = value_words.join(" ");
+    if value.is_empty() {
+        return Err(ConditionError::new(value_offset, expected("a value", "", [])));
+    }
+    if !fact.is_number() && !matches!(operator, "=" | "!=") {
+        return Err(ConditionError::new(operator_offset, Cause::OrderedText { operator: operator.to_owned() }));
+    }
+
+    let expected = parse_value(&fact, &value, values).map_err(|cause| ConditionError::new(value_offset, cause))?;
+    Ok((Check { fact, compare, expected, value_at_start: None }, is_last))
+}
+
+/// Parses the value that a fact is compared with. Returns `None` for the keyword `start`.
+fn parse_value(fact: &Fact, text: &str, values: Values) -> Result<Option<Value>, Cause> {
+    if text == START {
+        return Ok(None);
+    }
+    if fact.is_number() {
+        let number = text.parse().map_err(|_| expected("a number, or the word start", text, []))?;
+        return Ok(Some(Value::Number(number)));
+    }
+    if values == Values::Possible && !fact.can_be(text) {
+        return Err(expected_one_of(fact.possible, text));
+    }
+    Ok(Some(fact.resolve_alias(text)))
+}
+
 /// Parses a fact that stands alone, as in `{secret pin size}`.
 pub fn parse_fact(text: &str) -> Result<Fact, ConditionError> {
-    let mut words = Words { text, at: 0 };
-    let (fact, _) = fact(&mut words)?;
+    let mut words = Words { text, offset: 0 };
+    let fact = read_fact(&mut words)?;
     match words.next() {
         (_, "") => Ok(fact),
-        (at, more) => Err(ConditionError::new(at, expected("nothing more", more, []))),
+        (offset, extra_word) => Err(ConditionError::new(offset, expected("nothing more", extra_word, []))),
     }
 }
 
-/// Returns the fact, and a value of its type.
-fn fact(words: &mut Words<'_>) -> Result<(Fact, Value), ConditionError> {
-    let (at, kind) = words.next();
-    let kinds = SUBJECTS.iter().map(|subject| subject.kind);
-    let subject = SUBJECTS.iter().find(|subject| subject.kind == kind);
-    let subject = subject.ok_or_else(|| ConditionError::new(at, expected(&list(kinds.clone()), kind, kinds)))?;
+/// Reads a fact of the form `KIND NAME PROPERTY`. A kind with only one object, such as `cluster`, has no name.
+fn read_fact(words: &mut Words<'_>) -> Result<Fact, ConditionError> {
+    let (offset, kind) = words.next();
+    let Some(subject) = SUBJECTS.iter().find(|subject| subject.kind == kind) else {
+        let kinds: Vec<&str> = SUBJECTS.iter().map(|subject| subject.kind).collect();
+        return Err(ConditionError::new(offset, expected_one_of(&kinds, kind)));
+    };
+
     let name = if subject.is_named {
-        let (at, name) = words.next();
+        let (offset, name) = words.next();
         if name.is_empty() {
-            return Err(ConditionError::new(at, expected(&format!("the name of the {kind}"), "", [])));
+            return Err(ConditionError::new(offset, expected(&format!("the name of the {kind}"), "", [])));
         }
         name
     } else {
         ""
     };
-    let (at, wanted) = words.next();
-    let names = subject.facts.iter().map(|(name, _)| *name);
-    let read = subject.facts.iter().find(|(name, _)| *name == wanted).map(|(_, read)| *read);
-    let read = read.ok_or_else(|| ConditionError::new(at, expected(&list(names.clone()), wanted, names)))?;
-    let empty = FactSource {
-        view: &ClusterView::default(),
-        states: &States::default(),
-        now_ms: 0,
-        screen: String::new(),
-        selected: String::new(),
-        service: "",
-        secret: "",
+
+    let (offset, property) = words.next();
+    let Some(&(_, read)) = subject.facts.iter().find(|(fact_name, _)| *fact_name == property) else {
+        let properties: Vec<&str> = subject.facts.iter().map(|(fact_name, _)| *fact_name).collect();
+        return Err(ConditionError::new(offset, expected_one_of(&properties, property)));
     };
-    let possible = possible_values(kind, wanted);
-    Ok((Fact { name: name.to_owned(), read, possible, aliases: aliases(kind, wanted) }, read(&empty, name)))
+    Ok(Fact {
+        name: name.to_owned(),
+        read,
+        possible: possible_values(kind, property),
+        aliases: aliases(kind, property),
+    })
 }
 
-/// `secret, service or node`
-pub fn list<'a>(words: impl Iterator<Item = &'a str>) -> String {
-    let words: Vec<&str> = words.collect();
-    match words.split_last() {
-        Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
-        _ => words.concat(),
+/// Creates the error for a word that is none of the `alternatives`, which it lists as in `secret, service or node`.
+pub fn expected_one_of(alternatives: &[&str], found: &str) -> Cause {
+    let description = match alternatives.split_last() {
+        Some((last, others)) if !others.is_empty() => format!("{} or {last}", others.join(", ")),
+        _ => alternatives.concat(),
+    };
+    expected(&description, found, alternatives.iter().copied())
+}
+
+/// Creates the error "expected `description`, found `found`". It suggests a candidate that is similar to `found`.
+pub fn expected<'a>(description: &str, found: &str, candidates: impl IntoIterator<Item = &'a str>) -> Cause {
+    let suggestion = if found.is_empty() { None } else { did_you_mean::suggest(found, candidates.into_iter()) };
+    Cause::Unexpected {
+        expected: description.to_owned(),
+        found: found.to_owned(),
+        suggestion: suggestion.map(str::to_owned),
     }
-}
-
-/// Says what is expected instead of a word, and which of the known words is meant.
-pub fn expected<'a>(what: &str, found: &str, known: impl IntoIterator<Item = &'a str>) -> Cause {
-    let suggestion = did_you_mean::suggest(found, known.into_iter()).filter(|_| !found.is_empty());
-    Cause::Unexpected { expected: what.to_owned(), found: found.to_owned(), suggestion: suggestion.map(str::to_owned) }
 }

@@ -1,14 +1,14 @@
 //! Lists the facts about a cluster that lessons can check and show. They come from the functions that the screens use,
 //! so a lesson and a screen never disagree.
 
-use wardroom_api::v1::{Node, Role, Secret, Service, TaskState};
+use wardroom_api::v1::{Node, Operator, Role, Secret, TaskState};
 use wardroom_api::{ClusterView, Word};
 use wardroom_view::attention::attention_with;
 use wardroom_view::managers::{Quorum, elections};
 use wardroom_view::states::{FileCounts, States};
 use wardroom_view::{members, secrets, service_status, time};
 
-/// What a fact is read from.
+/// The state of the cluster and the console from which facts are read.
 #[derive(Debug)]
 pub struct FactSource<'a> {
     pub view: &'a ClusterView,
@@ -36,17 +36,19 @@ impl std::fmt::Display for Value {
     }
 }
 
-/// Reads a fact about the object with that name. Without such an object, a number is 0 and a text `missing`.
+/// Reads a fact about the object with the given name. If the object does not exist, a number is 0 and a text is
+/// `missing`.
 pub type Read = fn(&FactSource<'_>, &str) -> Value;
 
-/// A kind of object, whether a condition names one of them, and its facts.
+/// A kind of object, with the facts that lessons can read about it.
 pub struct Subject {
     pub kind: &'static str,
+    /// Whether a condition must name the object. This is false if there is only one, such as the cluster.
     pub is_named: bool,
     pub facts: &'static [(&'static str, Read)],
 }
 
-/// The words that a fact can be. Empty if its values are names or numbers.
+/// Returns the values that a fact can have. The list is empty if the fact can be any name or number.
 pub fn possible_values(kind: &str, fact: &str) -> &'static [&'static str] {
     match (kind, fact) {
         ("secret", "state") => {
@@ -94,73 +96,36 @@ pub const SUBJECTS: &[Subject] = &[
         kind: "secret",
         is_named: true,
         facts: &[
-            ("state", |source, name| {
-                word(secret(source, name).map(|it| source.states.state(it, source.now_ms).word()))
-            }),
-            ("version", |source, name| number(secret(source, name).map_or(0, |it| it.current))),
-            ("size", |source, name| {
-                number(secret(source, name).and_then(Secret::current_version).map_or(0, |version| version.size))
-            }),
-            ("values", |source, name| {
-                let encrypted = |it: &Secret| {
-                    let numbers = it.versions.iter().map(|version| version.number);
-                    numbers.filter(|number| secrets::is_encrypted(source.view, &it.id, *number)).count()
-                };
-                number(secret(source, name).map_or(0, encrypted))
-            }),
-            ("files", |source, name| number(files(source, name).verified)),
-            ("erasing", |source, name| number(files(source, name).erasure_pending)),
-            ("rotation", |source, name| {
-                let newest = secret(source, name).and_then(|it| source.view.rotation_of_secret(&it.id));
-                word(newest.map(|rotation| rotation.phase().word()))
-            }),
+            ("state", secret_state),
+            ("version", |source, name| number(find_secret(source, name).map_or(0, |secret| secret.current))),
+            ("size", secret_size),
+            ("values", stored_value_count),
+            ("files", |source, name| number(file_counts(source, name).verified)),
+            ("erasing", |source, name| number(file_counts(source, name).erasure_pending)),
+            ("rotation", rotation_phase),
         ],
     },
     Subject {
         kind: "service",
         is_named: true,
         facts: &[
-            ("state", |source, name| {
-                let service = source.view.service_named(name);
-                word(service.map(|it| service_status::of_service(source.view, it, source.now_ms).word()))
-            }),
-            ("tasks", |source, name| number(tasks(source, name, |state| state == TaskState::Running))),
-            ("failures", |source, name| number(tasks(source, name, |state| state == TaskState::Failed))),
-            ("secrets", |source, name| {
-                let spec = source.view.service_named(name).and_then(|service| service.spec.as_ref());
-                number(spec.map_or(0, |spec| spec.grants.len()))
-            }),
+            ("state", service_state),
+            ("tasks", |source, name| task_count(source, name, TaskState::Running)),
+            ("failures", |source, name| task_count(source, name, TaskState::Failed)),
+            ("secrets", grant_count),
         ],
     },
     Subject {
         kind: "node",
         is_named: true,
-        facts: &[
-            ("state", |source, name| {
-                word(
-                    node(source, name)
-                        .map(|node| if members::is_node_unreachable(source.view, node) { "down" } else { "ready" }),
-                )
-            }),
-            ("availability", |source, name| word(node(source, name).map(|node| node.availability().word()))),
-            ("files", |source, name| {
-                number(node(source, name).map_or(0, |node| source.states.files_of_node(&node.id).sum()))
-            }),
-        ],
+        facts: &[("state", node_state), ("availability", node_availability), ("files", node_file_count)],
     },
     Subject {
         kind: "operator",
         is_named: true,
         facts: &[
-            ("role", |source, name| {
-                let operator = source.view.operators.values().find(|operator| operator.name == name);
-                word(operator.map(members::operator_role))
-            }),
-            ("reads", |source, name| {
-                let operator = source.view.operators.values().find(|operator| operator.name == name);
-                let reach = operator.map(|operator| wardroom_view::access::Reach::of(source.view, operator));
-                number(reach.map_or(0, |reach| source.view.secrets.values().filter_map(|it| reach.way(it)).count()))
-            }),
+            ("role", |source, name| text_or_missing(find_operator(source, name).map(members::operator_role))),
+            ("reads", readable_secret_count),
         ],
     },
     Subject {
@@ -174,14 +139,11 @@ pub const SUBJECTS: &[Subject] = &[
         kind: "cluster",
         is_named: false,
         facts: &[
-            ("leader", |source, _| {
-                let leader = source.view.leader().filter(|_| Quorum::of(source.view).holds());
-                Value::Text(leader.map_or("none", |leader| source.view.hostname(&leader.node_id)).to_owned())
-            }),
+            ("leader", |source, _| leader_hostname(source.view)),
             ("term", |source, _| number(source.view.leader().map_or(0, |leader| leader.term))),
             ("pause", |source, _| {
-                let last = elections(source.view).last().map_or(0, |election| election.gap_ms);
-                Value::Text(time::precise(last))
+                let gap_ms = elections(source.view).last().map_or(0, |election| election.gap_ms);
+                Value::Text(time::precise(gap_ms))
             }),
             ("managers", |source, _| number(Quorum::of(source.view).answering)),
             ("workers", |source, _| {
@@ -192,17 +154,14 @@ pub const SUBJECTS: &[Subject] = &[
             ("services", |source, _| number(source.view.services.len())),
             ("teams", |source, _| number(wardroom_view::access::teams(source.view).len())),
             ("problems", |source, _| {
-                let found = attention_with(source.view, source.states, source.now_ms).into_iter();
-                number(found.filter(|entry| entry.severity.is_problem()).count())
+                let findings = attention_with(source.view, source.states, source.now_ms).into_iter();
+                number(findings.filter(|finding| finding.severity.is_problem()).count())
             }),
             ("autolock", |source, _| {
                 let is_on = source.view.cluster.as_ref().is_some_and(|cluster| cluster.autolock);
                 Value::Text(if is_on { "on" } else { "off" }.to_owned())
             }),
-            ("locking", |source, _| {
-                let keys = source.view.cluster.as_ref().and_then(|cluster| cluster.keys.as_ref());
-                number(keys.map_or(0, |keys| keys.managers.iter().filter(|manager| manager.locks).count()))
-            }),
+            ("locking", |source, _| locking_manager_count(source.view)),
         ],
     },
     Subject {
@@ -217,28 +176,105 @@ pub const SUBJECTS: &[Subject] = &[
     },
 ];
 
-fn word(found: Option<&str>) -> Value {
-    Value::Text(found.unwrap_or("missing").to_owned())
+fn text_or_missing(text: Option<&str>) -> Value {
+    Value::Text(text.unwrap_or("missing").to_owned())
 }
 
 fn number(count: impl TryInto<i64>) -> Value {
     Value::Number(count.try_into().unwrap_or(i64::MAX))
 }
 
-fn secret<'a>(source: &FactSource<'a>, name: &str) -> Option<&'a Secret> {
+fn find_secret<'a>(source: &FactSource<'a>, name: &str) -> Option<&'a Secret> {
     source.view.secret_named(name)
 }
 
-fn node<'a>(source: &FactSource<'a>, name: &str) -> Option<&'a Node> {
+fn find_node<'a>(source: &FactSource<'a>, name: &str) -> Option<&'a Node> {
     source.view.nodes.values().find(|node| node.hostname == name)
 }
 
-/// The files of the secret in the workers' memory.
-fn files(source: &FactSource<'_>, name: &str) -> FileCounts {
-    secret(source, name).map_or_else(FileCounts::default, |it| source.states.files(&it.id))
+fn find_operator<'a>(source: &FactSource<'a>, name: &str) -> Option<&'a Operator> {
+    source.view.operators.values().find(|operator| operator.name == name)
 }
 
-fn tasks(source: &FactSource<'_>, service: &str, counts: impl Fn(TaskState) -> bool) -> usize {
-    let of_service = |it: &Service| source.view.tasks_of_service(&it.id).filter(|task| counts(task.state())).count();
-    source.view.service_named(service).map_or(0, of_service)
+fn secret_state(source: &FactSource<'_>, name: &str) -> Value {
+    text_or_missing(find_secret(source, name).map(|secret| source.states.state(secret, source.now_ms).word()))
+}
+
+fn secret_size(source: &FactSource<'_>, name: &str) -> Value {
+    match find_secret(source, name).and_then(Secret::current_version) {
+        Some(version) => number(version.size),
+        None => number(0),
+    }
+}
+
+/// Counts the versions of the secret whose value the managers still have.
+fn stored_value_count(source: &FactSource<'_>, name: &str) -> Value {
+    let Some(secret) = find_secret(source, name) else { return number(0) };
+    let versions = secret.versions.iter();
+    number(versions.filter(|version| secrets::is_encrypted(source.view, &secret.id, version.number)).count())
+}
+
+/// Counts the files of the secret in the workers' memory.
+fn file_counts(source: &FactSource<'_>, name: &str) -> FileCounts {
+    match find_secret(source, name) {
+        Some(secret) => source.states.files(&secret.id),
+        None => FileCounts::default(),
+    }
+}
+
+fn rotation_phase(source: &FactSource<'_>, name: &str) -> Value {
+    let rotation = find_secret(source, name).and_then(|secret| source.view.rotation_of_secret(&secret.id));
+    text_or_missing(rotation.map(|rotation| rotation.phase().word()))
+}
+
+fn service_state(source: &FactSource<'_>, name: &str) -> Value {
+    let service = source.view.service_named(name);
+    text_or_missing(service.map(|service| service_status::of_service(source.view, service, source.now_ms).word()))
+}
+
+fn task_count(source: &FactSource<'_>, service_name: &str, state: TaskState) -> Value {
+    let Some(service) = source.view.service_named(service_name) else { return number(0) };
+    number(source.view.tasks_of_service(&service.id).filter(|task| task.state() == state).count())
+}
+
+fn grant_count(source: &FactSource<'_>, service_name: &str) -> Value {
+    let Some(service) = source.view.service_named(service_name) else { return number(0) };
+    number(service.spec.as_ref().map_or(0, |spec| spec.grants.len()))
+}
+
+fn node_state(source: &FactSource<'_>, name: &str) -> Value {
+    let Some(node) = find_node(source, name) else { return text_or_missing(None) };
+    let state = if members::is_node_unreachable(source.view, node) { "down" } else { "ready" };
+    Value::Text(state.to_owned())
+}
+
+fn node_availability(source: &FactSource<'_>, name: &str) -> Value {
+    text_or_missing(find_node(source, name).map(|node| node.availability().word()))
+}
+
+fn node_file_count(source: &FactSource<'_>, name: &str) -> Value {
+    let Some(node) = find_node(source, name) else { return number(0) };
+    number(source.states.files_of_node(&node.id).sum())
+}
+
+/// Counts the secrets whose value the operator can access in some way.
+fn readable_secret_count(source: &FactSource<'_>, name: &str) -> Value {
+    let Some(operator) = find_operator(source, name) else { return number(0) };
+    let reach = wardroom_view::access::Reach::of(source.view, operator);
+    number(source.view.secrets.values().filter(|secret| reach.way(secret).is_some()).count())
+}
+
+/// Returns the leader's hostname, or `none` if there is no leader or no quorum.
+fn leader_hostname(view: &ClusterView) -> Value {
+    let hostname = match view.leader() {
+        Some(leader) if Quorum::of(view).holds() => view.hostname(&leader.node_id),
+        _ => "none",
+    };
+    Value::Text(hostname.to_owned())
+}
+
+/// Counts the managers that would be locked after a restart.
+fn locking_manager_count(view: &ClusterView) -> Value {
+    let Some(keys) = view.cluster.as_ref().and_then(|cluster| cluster.keys.as_ref()) else { return number(0) };
+    number(keys.managers.iter().filter(|manager| manager.locks).count())
 }

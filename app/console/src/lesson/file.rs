@@ -17,24 +17,24 @@ use crate::toml_file;
 pub struct Lesson {
     pub format: Format,
     pub title: String,
-    /// How long a learner needs.
+    /// The estimated duration of the lesson.
     pub minutes: Option<u16>,
     pub story: Prose,
-    /// Asked at the end.
+    /// A question for the learner at the end of the lesson.
     pub question: Prose,
-    /// Shown on request, after the question.
+    /// The answer to `question`, which is shown on request.
     pub answer: Prose,
-    /// Files beside which the console and the commands run: name and content.
+    /// The name and content of each file that is created in the lesson's working directory.
     pub files: Vec<(String, String)>,
     /// Commands that create the starting state.
     pub start: Vec<Line>,
     pub goals: Vec<Goal>,
 }
 
-/// The screens for which the keys of a lesson are written.
+/// The version of the lesson format, which determines the screen layout that the lesson's keys are written for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Those up to version 0.4. A file without `format` has this one.
+    /// The layout up to wardroom 0.4. This is the default for a file without `format`.
     First,
     Second,
 }
@@ -42,21 +42,22 @@ pub enum Format {
 #[derive(Clone, Debug)]
 pub struct Goal {
     pub task: String,
-    /// The first keys, shown beside the task.
+    /// The keys with which the learner should start. They are displayed beside the task.
     pub keys: String,
+    /// The goal is reached once this condition holds.
     pub until: Condition,
-    /// Keys and texts that reach the goal.
+    /// The keys and texts that the console types when the learner asks to be shown the solution.
     pub show: Vec<String>,
     pub hint: Prose,
     /// The text that is highlighted wherever the screen shows it.
     pub look: Prose,
-    /// What to notice once the goal is reached.
+    /// The explanation that is shown once the goal is reached.
     pub notice: Prose,
     pub slips: Vec<Slip>,
 }
 
 impl Goal {
-    /// Notes the values that the facts of its conditions have when the lesson begins.
+    /// Records the values that the facts in the goal's conditions have when the lesson begins.
     pub(crate) fn begin(&mut self, source: &FactSource<'_>) {
         self.until.begin(source);
         self.slips.iter_mut().for_each(|slip| slip.when.begin(source));
@@ -83,12 +84,12 @@ pub enum Part {
 /// A wardroom command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Without the program's name.
+    /// The arguments, without the program's name.
     pub words: Vec<String>,
     pub outcome: Outcome,
 }
 
-/// How a command has to end.
+/// The result that a lesson expects from a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Success,
@@ -99,31 +100,34 @@ pub enum Outcome {
 
 /// Converts an element of `show` to keys. A word that names no key is typed.
 pub fn keys(step: &str) -> Vec<Key> {
-    Key::named(step).map_or_else(|| step.chars().map(char_key).collect(), |key| vec![key])
+    match Key::named(step) {
+        Some(key) => vec![key],
+        None => step.chars().map(char_key).collect(),
+    }
 }
 
-const IN_LESSON: [&str; 9] = ["format", "title", "minutes", "story", "question", "answer", "files", "start", "goal"];
-const IN_GOAL: [&str; 8] = ["task", "keys", "until", "show", "hint", "look", "notice", "slip"];
-const IN_SLIP: [&str; 2] = ["when", "say"];
+const LESSON_KEYS: [&str; 9] = ["format", "title", "minutes", "story", "question", "answer", "files", "start", "goal"];
+const GOAL_KEYS: [&str; 8] = ["task", "keys", "until", "show", "hint", "look", "notice", "slip"];
+const SLIP_KEYS: [&str; 2] = ["when", "say"];
 
 /// Reads a lesson, or returns every mistake in it.
 pub fn read(text: &str) -> Result<Lesson, Vec<Mistake>> {
     read_with(text, Values::Any)
 }
 
-/// The same, and a value that its fact never has is a mistake too. Such a lesson still opens, as it always has.
+/// Like [`read`], but stricter: comparing a fact with a value that it can never have is also a mistake.
 pub fn check(text: &str) -> Result<Lesson, Vec<Mistake>> {
     read_with(text, Values::Possible)
 }
 
 fn read_with(text: &str, values: Values) -> Result<Lesson, Vec<Mistake>> {
-    let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
+    let line_ends = text.match_indices('\n').map(|(offset, _)| offset).collect();
     let mut reader = Reader { text, line_ends, values, mistakes: Vec::new() };
     let document = match Document::parse(text) {
         Ok(document) => document,
         Err(error) => {
             let explanation = toml_file::syntax_error(text, &error);
-            reader.wrong(error.span(), Cause::Syntax { explanation, source: error });
+            reader.report(error.span(), Cause::Syntax { explanation, source: error });
             return Err(reader.mistakes);
         }
     };
@@ -135,41 +139,49 @@ fn read_with(text: &str, values: Values) -> Result<Lesson, Vec<Mistake>> {
     Err(reader.mistakes)
 }
 
+/// Converts the TOML document to a lesson. It continues after a mistake, so that all mistakes are reported at once.
 struct Reader<'a> {
     text: &'a str,
+    /// The byte offset of each line feed in `text`.
     line_ends: Vec<usize>,
     values: Values,
     mistakes: Vec<Mistake>,
 }
 
-type Place = Option<Range<usize>>;
+/// A range of bytes in the file. A mistake without one is reported at the start of the file.
+type Span = Option<Range<usize>>;
 
 impl Reader<'_> {
-    fn wrong(&mut self, at: Place, cause: Cause) {
-        let before = at.and_then(|at| self.text.get(..at.start)).unwrap_or_default();
-        let line = self.line_ends.partition_point(|end| *end < before.len()) + 1;
-        let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
+    /// Records a mistake at the line and column where `span` starts.
+    fn report(&mut self, span: Span, cause: Cause) {
+        let preceding_text = span.and_then(|span| self.text.get(..span.start)).unwrap_or_default();
+        let line = self.line_ends.partition_point(|end| *end < preceding_text.len()) + 1;
+        let column = preceding_text.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         self.mistakes.push(Mistake { line, column, cause });
     }
 
-    /// Reports a mistake within a quoted text, `offset` bytes after its beginning.
-    fn wrong_inside(&mut self, at: Place, value: &str, offset: usize, cause: Cause) {
-        let inside = at.as_ref().and_then(|at| {
-            // Escapes and line ends can make the file's text differ from the value. Then the whole value is reported.
-            let raw = self.text.get(at.clone())?;
-            let from = at.start + raw.find(value)? + offset;
-            Some(from..from)
-        });
-        self.wrong(inside.or(at), cause);
+    /// Records a mistake inside the string `value` at `span`, `offset` bytes after the start of the value.
+    fn report_in_string(&mut self, span: Span, value: &str, offset: usize, cause: Cause) {
+        if let Some(span) = &span
+            && let Some(raw_text) = self.text.get(span.clone())
+            && let Some(value_start) = raw_text.find(value)
+        {
+            let position = span.start + value_start + offset;
+            self.report(Some(position..position), cause);
+        } else {
+            // Escapes and line ends can make the file's text differ from the value. Then the whole string is reported.
+            self.report(span, cause);
+        }
     }
 
     fn lesson(&mut self, table: &dyn TableLike) -> Lesson {
-        self.names(table, &IN_LESSON);
-        let title = self.required(table, "title", None);
+        self.report_unknown_keys(table, &LESSON_KEYS);
+        let title = self.required_string(table, "title", None);
         let story = self.prose(table, "story");
         if story.0.is_empty() {
-            self.wrong(None, Cause::NoStory);
+            self.report(None, Cause::NoStory);
         }
+
         let mut goals = Vec::new();
         match table.get("goal") {
             Some(Item::ArrayOfTables(tables)) => {
@@ -177,12 +189,13 @@ impl Reader<'_> {
                     goals.push(self.goal(table, table.span()));
                 }
             }
-            Some(other) => self.wrong(other.span(), Cause::GoalsNotTables),
+            Some(other) => self.report(other.span(), Cause::GoalsNotTables),
             None => {}
         }
         if goals.is_empty() {
-            self.wrong(None, Cause::NoGoal);
+            self.report(None, Cause::NoGoal);
         }
+
         Lesson {
             format: self.format(table),
             title,
@@ -191,7 +204,7 @@ impl Reader<'_> {
             question: self.prose(table, "question"),
             answer: self.prose(table, "answer"),
             files: self.files(table),
-            start: self.texts(table, "start").into_iter().filter_map(|(line, at)| self.line(&line, at)).collect(),
+            start: self.start_commands(table),
             goals: goals.into_iter().flatten().collect(),
         }
     }
@@ -202,7 +215,7 @@ impl Reader<'_> {
             Some(1) => Format::First,
             Some(2) => Format::Second,
             _ => {
-                self.wrong(item.span(), Cause::UnknownFormat);
+                self.report(item.span(), Cause::UnknownFormat);
                 Format::Second
             }
         }
@@ -212,19 +225,19 @@ impl Reader<'_> {
         let item = table.get("minutes")?;
         let minutes = item.as_integer().and_then(|minutes| u16::try_from(minutes).ok());
         if minutes.is_none() {
-            self.wrong(item.span(), Cause::NotMinutes);
+            self.report(item.span(), Cause::NotMinutes);
         }
         minutes
     }
 
-    fn goal(&mut self, table: &dyn TableLike, at: Place) -> Option<Goal> {
-        self.names(table, &IN_GOAL);
-        let task = self.required(table, "task", at.clone());
-        let until = self.condition(table, "until", at);
+    fn goal(&mut self, table: &dyn TableLike, table_span: Span) -> Option<Goal> {
+        self.report_unknown_keys(table, &GOAL_KEYS);
+        let task = self.required_string(table, "task", table_span.clone());
+        let until = self.condition(table, "until", table_span);
         let slips = self.slips(table);
         let goal = Goal {
             task,
-            keys: self.optional(table, "keys"),
+            keys: self.optional_string(table, "keys"),
             until: until?,
             show: self.texts(table, "show").into_iter().map(|(step, _)| step).collect(),
             hint: self.prose(table, "hint"),
@@ -235,14 +248,14 @@ impl Reader<'_> {
         Some(goal)
     }
 
-    fn condition(&mut self, table: &dyn TableLike, name: &'static str, at: Place) -> Option<Condition> {
-        let text = self.required(table, name, at);
+    fn condition(&mut self, table: &dyn TableLike, name: &'static str, table_span: Span) -> Option<Condition> {
+        let text = self.required_string(table, name, table_span);
         match condition::parse(&text, self.values) {
             Ok(condition) => Some(condition),
             // A missing condition is reported already.
             Err(_) if text.is_empty() => None,
             Err(error) => {
-                self.wrong_inside(table.get(name).and_then(Item::span), &text, error.offset, error.cause);
+                self.report_in_string(table.get(name).and_then(Item::span), &text, error.offset, error.cause);
                 None
             }
         }
@@ -251,115 +264,139 @@ impl Reader<'_> {
     fn slips(&mut self, goal: &dyn TableLike) -> Vec<Slip> {
         let Some(item) = goal.get("slip") else { return Vec::new() };
         let Some(tables) = item.as_array_of_tables() else {
-            self.wrong(item.span(), condition::expected("[[goal.slip]] on a line of its own", "slip =", []));
+            self.report(item.span(), condition::expected("[[goal.slip]] on a line of its own", "slip =", []));
             return Vec::new();
         };
-        let slip = |table: &toml_edit::Table| {
-            self.names(table, &IN_SLIP);
-            self.required(table, "say", table.span());
+
+        let mut slips = Vec::new();
+        for table in tables {
+            self.report_unknown_keys(table, &SLIP_KEYS);
+            self.required_string(table, "say", table.span());
             let say = self.prose(table, "say");
-            Some(Slip { when: self.condition(table, "when", table.span())?, say })
-        };
-        tables.iter().filter_map(slip).collect()
+            if let Some(when) = self.condition(table, "when", table.span()) {
+                slips.push(Slip { when, say });
+            }
+        }
+        slips
     }
 
-    /// Reports names that a lesson or a goal does not have.
-    fn names(&mut self, table: &dyn TableLike, known: &[&str]) {
-        for (name, item) in table.iter().filter(|(name, _)| !known.contains(name)) {
-            let at = table.key(name).and_then(toml_edit::Key::span).or_else(|| item.span());
-            let known = known.iter().copied();
-            self.wrong(at, condition::expected(&condition::list(known.clone()), name, known));
+    fn report_unknown_keys(&mut self, table: &dyn TableLike, allowed_keys: &[&str]) {
+        for (name, item) in table.iter().filter(|(name, _)| !allowed_keys.contains(name)) {
+            let key_span = table.key(name).and_then(toml_edit::Key::span);
+            self.report(key_span.or(item.span()), condition::expected_one_of(allowed_keys, name));
         }
     }
 
-    fn required(&mut self, table: &dyn TableLike, name: &'static str, at: Place) -> String {
-        let text = self.optional(table, name);
-        if text.is_empty() && table.get(name).is_none_or(Item::is_str) {
-            let place = table.get(name).and_then(Item::span).or(at);
-            self.wrong(place, Cause::Missing { name });
+    /// Reads a string, and records a mistake if it is missing or empty.
+    fn required_string(&mut self, table: &dyn TableLike, name: &'static str, table_span: Span) -> String {
+        let text = self.optional_string(table, name);
+        let item = table.get(name);
+        // An item of another type has been reported already.
+        if text.is_empty() && item.is_none_or(Item::is_str) {
+            let item_span = item.and_then(Item::span);
+            self.report(item_span.or(table_span), Cause::Missing { name });
         }
         text
     }
 
-    fn optional(&mut self, table: &dyn TableLike, name: &'static str) -> String {
+    /// Reads a string, which is empty if the key is missing. Records a mistake if the item has another type.
+    fn optional_string(&mut self, table: &dyn TableLike, name: &'static str) -> String {
         let Some(item) = table.get(name) else { return String::new() };
-        if item.as_str().is_none() {
-            self.wrong(item.span(), Cause::NotText { name });
-        }
-        item.as_str().unwrap_or_default().to_owned()
+        let Some(text) = item.as_str() else {
+            self.report(item.span(), Cause::NotText { name });
+            return String::new();
+        };
+        text.to_owned()
     }
 
-    fn texts(&mut self, table: &dyn TableLike, name: &'static str) -> Vec<(String, Place)> {
+    /// Reads a list of non-empty strings, each with its span.
+    fn texts(&mut self, table: &dyn TableLike, name: &'static str) -> Vec<(String, Span)> {
         let Some(item) = table.get(name) else { return Vec::new() };
         let Some(array) = item.as_array() else {
-            self.wrong(item.span(), Cause::NotList { name });
+            self.report(item.span(), Cause::NotList { name });
             return Vec::new();
         };
         let mut texts = Vec::new();
         for value in array {
-            match value.as_str().filter(|text| !text.is_empty()) {
-                Some(text) => texts.push((text.to_owned(), value.span())),
-                None => self.wrong(value.span(), Cause::ElementNotText),
+            match value.as_str() {
+                Some(text) if !text.is_empty() => texts.push((text.to_owned(), value.span())),
+                _ => self.report(value.span(), Cause::ElementNotText),
             }
         }
         texts
     }
 
+    /// Reads the name and content of each of the lesson's files.
     fn files(&mut self, table: &dyn TableLike) -> Vec<(String, String)> {
         let Some(item) = table.get("files") else { return Vec::new() };
         let Some(files) = item.as_table_like() else {
-            self.wrong(item.span(), Cause::FilesNotTable);
+            self.report(item.span(), Cause::FilesNotTable);
             return Vec::new();
         };
-        let mut found = Vec::new();
+
+        let mut valid_files = Vec::new();
         for (name, content) in files.iter() {
-            let is_plain = !name.is_empty() && !name.starts_with('.') && !name.contains('/');
+            let is_plain_name = !name.is_empty() && !name.starts_with('.') && !name.contains('/');
             match content.as_str() {
-                Some(content) if is_plain => found.push((name.to_owned(), content.to_owned())),
-                Some(_) => self.wrong(content.span(), Cause::FileName { file: name.to_owned() }),
-                None => self.wrong(content.span(), Cause::FileContent { file: name.to_owned() }),
+                Some(content) if is_plain_name => valid_files.push((name.to_owned(), content.to_owned())),
+                Some(_) => self.report(content.span(), Cause::FileName { file: name.to_owned() }),
+                None => self.report(content.span(), Cause::FileContent { file: name.to_owned() }),
             }
         }
-        found
+        valid_files
     }
 
+    /// Reads a string, and splits it into plain text and facts in braces. Blank text results in no parts.
     fn prose(&mut self, table: &dyn TableLike, name: &'static str) -> Prose {
-        let text = self.optional(table, name);
+        let text = self.optional_string(table, name);
+        let span = table.get(name).and_then(Item::span);
+
         let mut parts = Vec::new();
-        let mut at = 0;
-        while let Some(open) = text[at..].find('{').map(|found| at + found) {
-            parts.push(Part::Text(text[at..open].to_owned()));
-            let inside = &text[open + 1..];
-            let end = inside.find('}');
-            let place = table.get(name).and_then(Item::span);
-            match end.map(|end| condition::parse_fact(&inside[..end])) {
-                Some(Ok(fact)) => parts.push(Part::Fact(fact)),
-                Some(Err(error)) => self.wrong_inside(place, &text, open + 1 + error.offset, error.cause),
-                None => self.wrong_inside(place, &text, open, Cause::OpenBrace),
+        let mut unparsed = text.as_str();
+        while let Some((plain_text, after_brace)) = unparsed.split_once('{') {
+            parts.push(Part::Text(plain_text.to_owned()));
+            let fact_offset = text.len() - after_brace.len();
+            let Some((fact, after_fact)) = after_brace.split_once('}') else {
+                self.report_in_string(span.clone(), &text, fact_offset - 1, Cause::OpenBrace);
+                unparsed = "";
+                break;
+            };
+            match condition::parse_fact(fact) {
+                Ok(fact) => parts.push(Part::Fact(fact)),
+                Err(error) => self.report_in_string(span.clone(), &text, fact_offset + error.offset, error.cause),
             }
-            at = end.map_or(text.len(), |end| open + 1 + end + 1);
+            unparsed = after_fact;
         }
-        parts.push(Part::Text(text[at..].to_owned()));
-        if parts.iter().all(|part| matches!(part, Part::Text(text) if text.trim().is_empty())) {
-            parts.clear();
-        }
-        Prose(parts)
+        parts.push(Part::Text(unparsed.to_owned()));
+
+        let is_blank = parts.iter().all(|part| matches!(part, Part::Text(text) if text.trim().is_empty()));
+        if is_blank { Prose::default() } else { Prose(parts) }
     }
 
-    fn line(&mut self, text: &str, at: Place) -> Option<Line> {
+    fn start_commands(&mut self, table: &dyn TableLike) -> Vec<Line> {
+        let commands = self.texts(table, "start");
+        commands.into_iter().filter_map(|(text, span)| self.parse_command(&text, span)).collect()
+    }
+
+    /// Parses a `wardroom` command line. A leading `! ` means that the cluster must refuse the command.
+    fn parse_command(&mut self, text: &str, span: Span) -> Option<Line> {
         let (outcome, command) = match text.strip_prefix("! ") {
             Some(command) => (Outcome::Refusal, command),
             None => (Outcome::Success, text),
         };
         let words = shlex::split(command).unwrap_or_default();
-        let Some(("wardroom", rest)) = words.split_first().map(|(first, rest)| (first.as_str(), rest)) else {
-            self.wrong(at, if words.is_empty() { Cause::OpenQuote } else { Cause::OtherProgram });
+        let Some((program, args)) = words.split_first() else {
+            self.report(span, Cause::OpenQuote);
             return None;
         };
-        if let Err(error) = grammar::parser().try_get_matches_from(&words) {
-            self.wrong(at, Cause::Usage(error));
+        if program != "wardroom" {
+            self.report(span, Cause::OtherProgram);
             return None;
         }
-        Some(Line { words: rest.to_vec(), outcome })
+        if let Err(error) = grammar::parser().try_get_matches_from(&words) {
+            self.report(span, Cause::Usage(error));
+            return None;
+        }
+        Some(Line { words: args.to_vec(), outcome })
     }
 }

@@ -2,20 +2,20 @@
 
 use crate::operations::usage_line;
 
-/// `line 3, column 9: expected a number, found 'two'`
+/// A mistake with its location, displayed as in `line 3, column 9: expected a number, found 'two'`.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line}, column {column}: {cause}")]
 pub struct Mistake {
     pub line: usize,
-    /// In characters, from 1.
+    /// Counted in characters, starting at 1.
     pub column: usize,
     pub cause: Cause,
 }
 
-/// A `name` is that of a key of the lesson or of a goal.
+/// What is wrong. In each variant, `name` is the TOML key that has the mistake.
 #[derive(Debug, thiserror::Error)]
 pub enum Cause {
-    /// The explanation also names characters that only look like the expected ones.
+    /// The file is not valid TOML. The explanation points out characters that only look like the expected ones.
     #[error("{explanation}")]
     Syntax { explanation: String, source: toml_edit::TomlError },
     /// `found` is empty at the end of the text.
@@ -60,7 +60,10 @@ pub enum Cause {
 const EXAMPLE_COMMAND: &str = "\"wardroom secret create pin pin.txt\"";
 
 fn unexpected(expected: &str, found: &str, suggestion: Option<&str>) -> String {
-    let suggestion = suggestion.map_or_else(String::new, |word| format!("; did you mean {word}?"));
+    let suggestion = match suggestion {
+        Some(word) => format!("; did you mean {word}?"),
+        None => String::new(),
+    };
     let found = if found.is_empty() { "the end of the text".to_owned() } else { format!("'{found}'") };
     format!("expected {expected}, found {found}{suggestion}")
 }

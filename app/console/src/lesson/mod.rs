@@ -34,7 +34,7 @@ macro_rules! lessons {
     };
 }
 
-/// The lessons of the program, in the order in which they teach: the name of the file, and its text.
+/// The built-in lessons in teaching order, each with its file name and its text.
 pub const LESSONS: &[(&str, &str)] = &lessons!(
     "who-holds-what",
     "leader",
@@ -51,48 +51,51 @@ pub const LESSONS: &[(&str, &str)] = &lessons!(
     "teams",
 );
 
-/// The lessons of a short training, by their numbers.
-const ROUTE: [usize; 4] = [1, 6, 2, 12];
+/// The numbers of the lessons that make up a short training.
+const SHORT_TRAINING: [usize; 4] = [1, 6, 2, 12];
 
 /// The operator whose certificate `--share` gives to others. It stays when a lesson empties the demo.
 pub const WATCHER: &str = "watcher";
 
-/// A lesson that was chosen. One of the program has its number, from 1.
+/// A lesson that the user has opened.
 #[derive(Clone, Debug)]
 pub struct Opened {
     pub lesson: Lesson,
+    /// The number of a built-in lesson, starting at 1. `None` for a lesson from a file.
     pub number: Option<usize>,
 }
 
-/// The first lesson that is not among the finished ones. If all are, the first.
+/// Returns the first built-in lesson that is not finished. If all are finished, returns the first lesson.
 pub fn next_after(finished: &BTreeSet<String>) -> Opened {
-    let at = LESSONS.iter().position(|(name, _)| !finished.contains(*name)).unwrap_or(0);
-    Opened { lesson: read(at), number: Some(at + 1) }
+    let index = LESSONS.iter().position(|(name, _)| !finished.contains(*name)).unwrap_or(0);
+    Opened { lesson: read_built_in(index), number: Some(index + 1) }
 }
 
-/// The lesson with this number, from 1.
+/// Returns the built-in lesson with this number, starting at 1.
 pub fn numbered(number: usize) -> Option<Lesson> {
-    number.checked_sub(1).filter(|at| *at < LESSONS.len()).map(read)
+    if (1..=LESSONS.len()).contains(&number) { Some(read_built_in(number - 1)) } else { None }
 }
 
 /// The list of the lessons, for the console and for the command line.
 pub(crate) fn table(finished: &BTreeSet<String>) -> Table {
     let mut table = Table::new(&["LESSON", "TITLE", "MINUTES", "PROGRESS"]);
-    for (at, (name, _)) in LESSONS.iter().enumerate() {
-        let lesson = read(at);
+    for (index, (name, _)) in LESSONS.iter().enumerate() {
+        let lesson = read_built_in(index);
         let minutes = lesson.minutes.map(|minutes| minutes.to_string()).unwrap_or_default();
         let progress = if finished.contains(*name) { "finished" } else { "" };
-        table.row([(at + 1).to_string().as_str(), &lesson.title, &minutes, progress]);
+        table.row([(index + 1).to_string().as_str(), &lesson.title, &minutes, progress]);
     }
     table
 }
 
 /// The sentence below the list that suggests a short training.
 pub(crate) fn route() -> String {
-    let minutes: u16 = ROUTE.iter().filter_map(|number| numbered(*number)?.minutes).sum();
-    format!("For a training of {minutes} minutes, take lessons {}.", ROUTE.map(|number| number.to_string()).join(", "))
+    let minutes: u16 = SHORT_TRAINING.iter().filter_map(|number| numbered(*number)?.minutes).sum();
+    let numbers = SHORT_TRAINING.map(|number| number.to_string()).join(", ");
+    format!("For a training of {minutes} minutes, take lessons {numbers}.")
 }
 
-fn read(at: usize) -> Lesson {
-    file::read(LESSONS[at].1).expect("a test reads every lesson of the program")
+fn read_built_in(index: usize) -> Lesson {
+    let (_, text) = LESSONS[index];
+    file::read(text).expect("a test reads every lesson of the program")
 }

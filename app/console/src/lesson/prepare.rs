@@ -1,5 +1,5 @@
 //! Runs the commands of a lesson with this program, as a user would in a shell. Remembers finished lessons in the
-//! user's state folder, one empty file for each, and lists the lessons.
+//! user's state directory, one empty file for each, and lists the lessons.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -26,21 +26,17 @@ use crate::toml_file;
 pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
 /// How long a command may take, and how long it is repeated while the cluster has no quorum.
 const TIMEOUT: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(200);
-/// The folder of a lesson's files, beside the socket of the demo. Each lesson replaces it, so no folder of a user may
-/// have this name: a forwarded socket can be anywhere.
-const FOLDER: &str = "wardroom-lesson-files";
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The directory for a lesson's files, beside the demo's socket. Each lesson deletes it first. A forwarded socket can
+/// be in any directory, so this name must be one that no user would choose.
+const LESSON_DIR_NAME: &str = "wardroom-lesson-files";
 
 #[derive(Debug)]
 pub enum Request {
-    Prepare {
-        files: Vec<(String, String)>,
-        lines: Vec<Line>,
-    },
+    /// Writes a lesson's files, and runs the commands that create its starting state.
+    Prepare { files: Vec<(String, String)>, lines: Vec<Line> },
     /// Runs these commands, and then creates the samples of a demo.
-    Samples {
-        before: Vec<Line>,
-    },
+    Samples { before: Vec<Line> },
     /// Remembers that the lesson with this name is finished.
     Finish(String),
 }
@@ -85,89 +81,111 @@ impl CommandError {
     }
 }
 
-/// Executes the request. Returns the index that the cluster has afterwards.
+/// Executes the request. Returns the cluster's Raft index afterwards, or 0 if the request does not use the cluster.
 pub async fn execute(client: &Client, request: Request) -> Result<u64, RequestError> {
     match request {
-        Request::Finish(name) => match finish(&name) {
-            Ok(()) => Ok(0),
-            Err(error) => Err(RequestError::SaveProgress(error)),
-        },
+        Request::Finish(name) => {
+            finish(&name).map_err(RequestError::SaveProgress)?;
+            Ok(0)
+        }
         Request::Prepare { files, lines } => prepare(client, &files, &lines).await,
-        Request::Samples { before } => {
-            let lines: Vec<Line> = before.into_iter().chain(samples::lines().into_iter().map(|it| it.line)).collect();
-            let prepared = prepare(client, &samples::files(), &lines).await;
-            let removed = remove_sample_files(client.address());
-            prepared.and_then(|index| removed.map(|()| index))
+        Request::Samples { before: mut lines } => {
+            lines.extend(samples::lines().into_iter().map(|sample| sample.line));
+            // The files are removed even if a command has failed.
+            let prepare_result = prepare(client, &samples::files(), &lines).await;
+            let remove_result = remove_sample_files(client.address());
+            let index = prepare_result?;
+            remove_result?;
+            Ok(index)
         }
     }
 }
 
-/// Fills the new demo at this address. Before each command, `set_clock` is told how long ago it is to run.
+/// Fills the new demo at this address with samples. Before each command, `set_clock` is called with how far in the past
+/// the command should appear to run.
 pub async fn fill_new_demo(address: &str, files: &DemoFiles, set_clock: impl Fn(Duration)) -> Result<(), RequestError> {
-    let folder = folder(address).ok_or(RequestError::NoSocket)?;
-    write(&folder, &samples::files()).map_err(RequestError::WriteFiles)?;
+    let dir = folder(address).ok_or(RequestError::NoSocket)?;
+    replace_dir(&dir, &samples::files()).map_err(RequestError::WriteFiles)?;
     let mut lines = samples::lines();
     lines.extend(samples::cluster_history(files));
     lines.sort_by_key(|line| Reverse(line.ago));
-    let filled = async {
-        for DatedLine { ago, line } in &lines {
-            set_clock(*ago);
-            run(address, &folder, line).await?;
-        }
-        Ok(())
-    };
-    filled.await.and(remove_sample_files(address))
+
+    // The files are removed even if a command has failed.
+    let run_result = run_dated_lines(address, &dir, &lines, set_clock).await;
+    let remove_result = remove_sample_files(address);
+    run_result.and(remove_result)
 }
 
-/// Nobody needs the keys of the sample people afterwards.
+async fn run_dated_lines(
+    address: &str,
+    dir: &Path,
+    lines: &[DatedLine],
+    set_clock: impl Fn(Duration),
+) -> Result<(), RequestError> {
+    for DatedLine { ago, line } in lines {
+        set_clock(*ago);
+        run_line(address, dir, line).await?;
+    }
+    Ok(())
+}
+
+/// Removes the files of the samples. They include the private keys of the sample operators, which are no longer needed.
 fn remove_sample_files(address: &str) -> Result<(), RequestError> {
-    folder(address).map_or(Ok(()), fs::remove_dir_all).map_err(RequestError::WriteFiles)
+    let Some(dir) = folder(address) else { return Ok(()) };
+    fs::remove_dir_all(dir).map_err(RequestError::WriteFiles)
 }
 
+/// Writes the files, runs the commands in their directory, and returns the cluster's Raft index afterwards.
 async fn prepare(client: &Client, files: &[(String, String)], lines: &[Line]) -> Result<u64, RequestError> {
-    let folder = folder(client.address()).ok_or(RequestError::NoSocket)?;
-    write(&folder, files).map_err(RequestError::WriteFiles)?;
+    let dir = folder(client.address()).ok_or(RequestError::NoSocket)?;
+    replace_dir(&dir, files).map_err(RequestError::WriteFiles)?;
     for line in lines {
-        run(client.address(), &folder, line).await?;
+        run_line(client.address(), &dir, line).await?;
     }
     Ok(client.call(StatusRequest {}).await?.index)
 }
 
-/// The folder of a lesson's files, in the demo at this address. `None` if the demo has no socket on this machine.
+/// Returns the directory for a lesson's files in the demo at this address. `None` if the address is not a local socket.
 pub fn folder(address: &str) -> Option<PathBuf> {
-    address.strip_prefix("unix://").map(|socket| Path::new(socket).with_file_name(FOLDER))
+    address.strip_prefix("unix://").map(|socket| Path::new(socket).with_file_name(LESSON_DIR_NAME))
 }
 
-/// Replaces the folder by one with these files.
-fn write(folder: &Path, files: &[(String, String)]) -> std::io::Result<()> {
-    if folder.exists() {
-        std::fs::remove_dir_all(folder)?;
+/// Replaces the directory with a new one that contains only these files.
+fn replace_dir(dir: &Path, files: &[(String, String)]) -> io::Result<()> {
+    if dir.exists() {
+        fs::remove_dir_all(dir)?;
     }
-    std::fs::create_dir(folder)?;
-    files.iter().try_for_each(|(name, content)| std::fs::write(folder.join(name), content))
+    fs::create_dir(dir)?;
+    files.iter().try_for_each(|(name, content)| fs::write(dir.join(name), content))
 }
 
-async fn run(address: &str, folder: &Path, line: &Line) -> Result<(), RequestError> {
-    let began = Instant::now();
-    loop {
-        let ended = run_command(address, folder, &line.words).await;
-        let is_early = ended.as_ref().is_err_and(|error| error.has_exit(Exit::NoQuorum));
-        match (line.outcome, ended) {
-            _ if is_early && began.elapsed() < TIMEOUT => sleep(PAUSE).await,
-            (Outcome::Any, _) | (Outcome::Success, Ok(_)) => return Ok(()),
-            (Outcome::Refusal, Err(error)) if error.is_refusal() => return Ok(()),
-            (_, Err(source)) => return Err(RequestError::Command { words: line.words.clone(), source }),
-            (Outcome::Refusal, Ok(_)) => return Err(RequestError::NotRefused { words: line.words.clone() }),
+/// Runs a command and checks that it has the expected outcome. Retries while the cluster has no quorum.
+async fn run_line(address: &str, dir: &Path, line: &Line) -> Result<(), RequestError> {
+    let started_at = Instant::now();
+    let result = loop {
+        let result = run_command(address, dir, &line.words).await;
+        let lacks_quorum = result.as_ref().is_err_and(|error| error.has_exit(Exit::NoQuorum));
+        if !lacks_quorum || started_at.elapsed() >= TIMEOUT {
+            break result;
         }
+        sleep(RETRY_PAUSE).await;
+    };
+
+    match (line.outcome, result) {
+        (Outcome::Any, _) | (Outcome::Success, Ok(_)) => Ok(()),
+        (Outcome::Refusal, Err(error)) if error.is_refusal() => Ok(()),
+        (_, Err(source)) => Err(RequestError::Command { words: line.words.clone(), source }),
+        (Outcome::Refusal, Ok(_)) => Err(RequestError::NotRefused { words: line.words.clone() }),
     }
 }
 
 /// Runs a wardroom command on the cluster at this address, and returns its output.
-pub async fn run_command(address: &str, folder: &Path, words: &[String]) -> Result<String, CommandError> {
+pub async fn run_command(address: &str, dir: &Path, args: &[String]) -> Result<String, CommandError> {
     let mut command = Command::new(OWN_EXECUTABLE);
-    command.args(words).current_dir(folder).stdin(Stdio::null()).kill_on_drop(true);
-    command.env("WARDROOM_HOST", address).env("XDG_CONFIG_HOME", folder.join("config")).env("NO_COLOR", "1");
+    command.args(args).current_dir(dir).stdin(Stdio::null()).kill_on_drop(true);
+    command.env("WARDROOM_HOST", address).env("XDG_CONFIG_HOME", dir.join("config")).env("NO_COLOR", "1");
     command.env_remove("WARDROOM_CONTEXT").env_remove("WARDROOM_BUNDLE");
+
     let output = timeout(TIMEOUT, command.output()).await.map_err(|_elapsed| CommandError::Timeout)??;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
@@ -177,31 +195,35 @@ pub async fn run_command(address: &str, folder: &Path, words: &[String]) -> Resu
     Err(CommandError::Failed { status: output.status, stderr })
 }
 
-/// Beside the folder of the user's cluster, which accepts no other files.
-const FINISHED: &str = "wardroom-lessons";
+/// The directory that records finished lessons. It is beside the directory of the user's cluster, because that one must
+/// not contain other files.
+const PROGRESS_DIR_NAME: &str = "wardroom-lessons";
 
-fn finished_folder() -> Option<PathBuf> {
-    Some(endpoint::own_cluster_dir(&endpoint::environment).ok()?.with_file_name(FINISHED))
+fn progress_dir() -> Option<PathBuf> {
+    let cluster_dir = endpoint::own_cluster_dir(&endpoint::environment).ok()?;
+    Some(cluster_dir.with_file_name(PROGRESS_DIR_NAME))
 }
 
-/// The names of the finished lessons. Without a readable folder, none is finished.
+/// Returns the names of the finished lessons. If the directory cannot be read, no lesson counts as finished.
 pub fn finished() -> BTreeSet<String> {
-    let files = finished_folder().and_then(|folder| fs::read_dir(folder).ok()).into_iter().flatten();
-    files.filter_map(|file| file.ok()?.file_name().into_string().ok()).collect()
+    let Some(dir) = progress_dir() else { return BTreeSet::new() };
+    let Ok(entries) = fs::read_dir(dir) else { return BTreeSet::new() };
+    entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect()
 }
 
+/// Records that the lesson with this name is finished.
 pub fn finish(name: &str) -> io::Result<()> {
-    let folder = finished_folder().ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is set"))?;
-    fs::create_dir_all(&folder)?;
-    fs::write(folder.join(name), "")
+    let dir = progress_dir().ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is set"))?;
+    fs::create_dir_all(&dir)?;
+    fs::write(dir.join(name), "")
 }
 
-/// Reads a trainer's lesson with `file::read` or `file::check`. The error has a line for each mistake.
+/// Reads a lesson file with `read`, which is `file::read` or `file::check`. The error has a line for each mistake.
 pub fn read_file(path: &Path, read: fn(&str) -> Result<Lesson, Vec<Mistake>>) -> Result<Lesson, Report> {
-    let shown = sanitize(&path.display().to_string()).into_owned();
-    let text = toml_file::text(path).map_err(|why| Report::failure(format!("cannot read {shown}: {why}")))?;
+    let safe_path = sanitize(&path.display().to_string()).into_owned();
+    let text = toml_file::text(path).map_err(|error| Report::failure(format!("cannot read {safe_path}: {error}")))?;
     read(&text).map_err(|mistakes| {
-        let lines = mistakes.iter().map(|mistake| format!("{shown}, {}", sanitize(&mistake.to_string())));
+        let lines = mistakes.iter().map(|mistake| format!("{safe_path}, {}", sanitize(&mistake.to_string())));
         Report::usage(lines.collect::<Vec<_>>().join("\n")).hint("`wardroom help lessons` describes the format")
     })
 }

@@ -36,8 +36,9 @@ const FILES: [(&str, &str); 5] = [
 /// How long ago a new demo was created.
 pub const DEMO_AGE: Duration = days(30);
 
-/// The commands before the services start, each with how long ago it ran. Some are in the last day, which the chart of
-/// the audit log shows first. An open console judges by the real time, so no secret is ever near its maximum age.
+/// The commands that run before the services start, each with how long ago it appears to have run. Some fall within the
+/// last day, because the chart of the audit log starts with that day. The times are chosen so that no secret gets close
+/// to its maximum age, which an open console would judge by the real time.
 const HISTORY: [(Duration, &str); 22] = [
     (DEMO_AGE, "operator add ada --role admin --save-context"),
     (DEMO_AGE, "secret create payment_key --generate 32 --label team=shop"),
@@ -73,7 +74,7 @@ const fn days(count: u64) -> Duration {
     hours(count * 24)
 }
 
-/// A command, and how long ago it runs in a new demo.
+/// A command, and how long ago it appears to have run in a new demo.
 pub struct DatedLine {
     pub ago: Duration,
     pub line: Line,
@@ -82,7 +83,7 @@ pub struct DatedLine {
 struct SampleService {
     name: &'static str,
     options: &'static str,
-    /// Each is the value of `--secret`, and ends with the target.
+    /// The values for `--secret`. Each must end with its `target=`, because `script` takes the file name from there.
     grants: &'static [&'static str],
 }
 
@@ -119,42 +120,43 @@ pub fn files() -> Vec<(String, String)> {
     FILES.iter().map(|(name, content)| ((*name).to_owned(), (*content).to_owned())).collect()
 }
 
-/// The oldest first.
+/// Returns the commands that create the samples, oldest first.
 pub fn lines() -> Vec<DatedLine> {
     let mut lines: Vec<DatedLine> = HISTORY.iter().map(|(ago, text)| dated(*ago, text)).collect();
     lines.extend(SERVICES.iter().map(|service| dated(NOW, &service.command())));
     lines.push(dated(NOW, "--context ada stack deploy -c shop.yml shop"));
-    // Last, so that it travels to running tasks while a newcomer has the first look at the map.
+    // This rotation comes last, so that a new user sees it being delivered to running tasks on the map.
     lines.push(dated(NOW, "secret rotate -y jwt_key --generate 24"));
     lines
 }
 
-/// What has happened to the cluster itself, which a demo does not repeat when it restores its samples. It goes on
-/// without one of these: a single manager cannot step down, and some file systems run no hooks.
+/// Returns the commands that give the cluster itself a history. They are not repeated when the samples are restored.
+/// Each of them may fail: a single manager cannot step down, and some file systems do not allow running hooks.
 pub fn cluster_history(files: &DemoFiles) -> Vec<DatedLine> {
-    let DemoFiles { alert_hook, backup_recipient, backups } = files;
-    let backup = |name: &str| {
-        let file = backups.join(name).display().to_string();
-        format!("backup create --recipient {backup_recipient} {}", quoted(&file))
-    };
+    let alert_hook = files.alert_hook;
     let history = [
         (days(27), format!("alert add on-call hook --program {alert_hook}")),
-        (days(12), backup("first.age")),
-        (hours(10), backup("second.age")),
-        // Last, because a leader cannot step down in the first 600 ms of its term.
+        (days(12), backup_command(files, "first.age")),
+        (hours(10), backup_command(files, "second.age")),
+        // This comes last, because a leader cannot step down in the first 600 ms of its term.
         (hours(3), "swarm step-down".to_owned()),
     ];
-    let optional = |(ago, text): (Duration, String)| DatedLine { ago, line: line(Outcome::Any, &text) };
-    history.into_iter().map(optional).collect()
+    history.into_iter().map(|(ago, text)| DatedLine { ago, line: line(Outcome::Any, &text) }).collect()
 }
 
-/// What a new demo has in its directory for its receiver and its backups.
+fn backup_command(files: &DemoFiles, file_name: &str) -> String {
+    let path = files.backups.join(file_name).display().to_string();
+    format!("backup create --recipient {} {}", files.backup_recipient, quoted(&path))
+}
+
+/// The hook, key and directory that a new demo provides for its sample alert receiver and its sample backups.
 pub struct DemoFiles {
     pub alert_hook: &'static str,
     pub backup_recipient: String,
     pub backups: PathBuf,
 }
 
+/// Parses a sample command. A leading `! ` means that the cluster must refuse it.
 fn dated(ago: Duration, text: &str) -> DatedLine {
     match text.strip_prefix("! ") {
         Some(refused) => DatedLine { ago, line: line(Outcome::Refusal, refused) },
@@ -174,9 +176,9 @@ impl SampleService {
         format!("service create -d --name {name} --update-monitor 1s {options} {secrets} -- sh -c {}", quoted(&script))
     }
 
-    /// A shell script that reads its secret files repeatedly, as a program does that opens connections. It prints a
-    /// line for each new value, and fails if a file is missing. SIGHUP makes it read at once. The files are at
-    /// `/run/secrets` if the task has its own mount namespace, otherwise in the folder that the variable names.
+    /// Returns a shell script that rereads its secret files regularly, like a program that opens new connections. It
+    /// prints a line for each new value, and fails if a file is missing. SIGHUP makes it read at once. The files are in
+    /// `/run/secrets` if the task has its own mount namespace, and otherwise in `WARDROOM_SECRETS_DIR`.
     fn script(&self) -> String {
         let targets: Vec<&str> = self.grants.iter().filter_map(|grant| grant.rsplit('=').next()).collect();
         [

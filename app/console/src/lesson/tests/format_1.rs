@@ -26,11 +26,12 @@ fn shown_keys(play: &Play) -> String {
 /// Presses the keys that the goal shows. A word after the key of the menu is chosen there.
 fn by_learner(mut play: Play) -> Play {
     let keys = shown_keys(&play);
-    let script = match (keys.split_once(" . "), keys.strip_prefix(": ").and_then(|it| it.split_once(" enter"))) {
-        (Some((before, word)), _) => format!("{before}{{{word}}}"),
-        (_, Some((line, after))) => format!(":{line}<enter>{}", after.replace(' ', "")),
-        _ => keys.replace("tab", "<tab>").replace(' ', ""),
-    };
+    let script =
+        match (keys.split_once(" . "), keys.strip_prefix(": ").and_then(|command| command.split_once(" enter"))) {
+            (Some((before, word)), _) => format!("{before}{{{word}}}"),
+            (_, Some((line, after))) => format!(":{line}<enter>{}", after.replace(' ', "")),
+            _ => keys.replace("tab", "<tab>").replace(' ', ""),
+        };
     play.keys(&script);
     play
 }
