@@ -73,11 +73,13 @@ impl Bursts {
     }
 
     /// Postpones the deadline, because more input is about to be read.
+    // RENAME: postpone_deadline
     pub fn await_more(&mut self, now: Instant) {
         self.deadline = self.deadline.map(|deadline| deadline.max(now + GAP));
     }
 
     /// Returns the time at which the collected keys are complete, unless another one arrives first.
+    // RENAME: deadline
     pub fn due(&self) -> Option<Instant> {
         self.deadline
     }

@@ -48,6 +48,7 @@ const NAMES: [(Code, &str); 15] = [
 
 impl Key {
     /// The character that this key types into a field, if it types one.
+    // RENAME: typed_char
     pub fn typed(self) -> Option<char> {
         match self.code {
             Code::Char(character) if !self.ctrl => Some(character),
@@ -56,6 +57,7 @@ impl Key {
     }
 
     /// The character that this key stands for if it is part of pasted text. This includes line ends and tabs.
+    // RENAME: pasted_char
     pub fn text(self) -> Option<char> {
         match self.code {
             Code::Enter => Some('\r'),
@@ -75,6 +77,7 @@ impl Key {
     }
 
     /// Parses the name of a key, such as `r`, `R`, `shift-r`, `ctrl-r` or `enter`.
+    // RENAME: from_name
     pub fn named(name: &str) -> Option<Self> {
         if let Some(code) = special_key_code(name) {
             return Some(key(code));

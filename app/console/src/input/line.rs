@@ -21,6 +21,7 @@ pub struct LineInput {
 
 impl LineInput {
     /// A line with this text, the cursor at its end, and nothing to undo.
+    // RENAME: with_text
     pub fn with(text: &str) -> Self {
         let mut line = Self { area: Box::new(TextArea::new(vec![one_line(text).take(LENGTH_MAX).collect()])) };
         line.area.move_cursor(CursorMove::End);
@@ -32,6 +33,7 @@ impl LineInput {
     }
 
     /// The text, split at the cursor.
+    // RENAME: split_at_cursor
     pub fn parts(&self) -> (&str, &str) {
         let text = self.text();
         let column = self.area.cursor().1;
@@ -43,6 +45,7 @@ impl LineInput {
 
     /// Handles a key: types, erases, moves or undoes. Other keys, and keys that would insert a line end, do
     /// nothing.
+    // RENAME: handle_key
     pub fn input(&mut self, key: Key) {
         // As in a shell, ctrl-y brings back what was erased.
         if key == ctrl('y') {

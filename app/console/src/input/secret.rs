@@ -40,6 +40,7 @@ impl Default for SecretInput {
 
 impl SecretInput {
     /// Creates an input that accepts at most `capacity` bytes.
+    // RENAME: with_capacity
     pub fn up_to(capacity: usize) -> Self {
         Self { bytes: Vec::new(), capacity }
     }
@@ -60,6 +61,7 @@ impl SecretInput {
     }
 
     /// Removes and wipes the last character, which may consist of several bytes.
+    // RENAME: erase_last_char
     pub fn erase(&mut self) {
         while let Some(last) = self.bytes.last_mut() {
             let is_continuation_byte = *last & 0b1100_0000 == 0b1000_0000;
@@ -123,6 +125,7 @@ impl SecretInput {
     }
 
     /// Whether the content starts with `prefix`. This is meant for the public prefix of a key.
+    // RENAME: starts_with
     pub fn begins_with(&self, prefix: &[u8]) -> bool {
         self.bytes.starts_with(prefix)
     }
@@ -168,6 +171,7 @@ impl SecretInput {
     }
 
     /// Returns the text that the screen shows instead of the value: its kind, and its length or number of lines.
+    // RENAME: placeholder_text
     pub fn shown(&self, now_ms: i64) -> String {
         if self.is_empty() {
             String::new()

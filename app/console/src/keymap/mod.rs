@@ -21,14 +21,17 @@ pub use offers::{Offer, bar, offers};
 pub enum Context {
     List(ListId),
     /// The page of an operation.
+    // RENAME: Operation
     Change,
     /// A page of text, such as the help.
     Text,
     Columns,
     Menu,
     /// The page that reveals a join token or an unlock key.
+    // RENAME: Reveal
     Shown,
     /// A prompt for a command, a filter or a search.
+    // RENAME: Prompt
     Line,
     /// The prompt for the unlock key of a locked manager.
     Lock,
@@ -38,6 +41,7 @@ pub enum Context {
 const FIXED_KEYS: [(Key, Action); 3] =
     [(ctrl('c'), Action::Quit), (ctrl('l'), Action::Redraw), (ctrl('z'), Action::Suspend)];
 
+// RENAME: current_context
 pub fn context(model: &Model) -> Context {
     match &model.overlay {
         Some(Overlay::Command(_) | Overlay::Filter(..)) => Context::Line,
@@ -86,6 +90,7 @@ fn always_takes_text(context: Context) -> bool {
 }
 
 /// Finds the binding that a key triggers in a context.
+// RENAME: find_binding
 pub fn binding(overrides: &KeyOverrides, context: Context, key: Key) -> Option<&'static Binding> {
     // In a prompt, a letter is always text, even if the settings bind it to an action, as in `back = "q"`.
     if always_takes_text(context) && key.typed().is_some() {
@@ -102,6 +107,7 @@ pub fn changes_somewhere(overrides: &KeyOverrides, key: Key) -> bool {
 }
 
 /// Returns the action of a key that works in every context, such as ctrl-c.
+// RENAME: fixed_action
 pub fn always(key: Key) -> Option<Action> {
     let (_, action) = FIXED_KEYS.iter().find(|(fixed_key, _)| *fixed_key == key)?;
     Some(*action)

@@ -91,6 +91,7 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
 
 /// Returns the keys for the last line: the first key of each binding, and its label. While a text field has the focus,
 /// only keys that type no character are offered.
+// RENAME: key_bar_entries
 pub fn bar(model: &Model) -> Vec<(Key, Action, &'static str)> {
     let context = context(model);
     let is_typing = takes_text(model);

@@ -83,8 +83,10 @@ pub enum Part {
 
 /// A wardroom command.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: CommandLine
 pub struct Line {
     /// The arguments, without the program's name.
+    // RENAME: args
     pub words: Vec<String>,
     pub outcome: Outcome,
 }
@@ -99,6 +101,7 @@ pub enum Outcome {
 }
 
 /// Converts an element of `show` to keys. A word that names no key is typed.
+// RENAME: step_to_keys
 pub fn keys(step: &str) -> Vec<Key> {
     match Key::named(step) {
         Some(key) => vec![key],

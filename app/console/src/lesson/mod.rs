@@ -59,6 +59,7 @@ pub const WATCHER: &str = "watcher";
 
 /// A lesson that the user has opened.
 #[derive(Clone, Debug)]
+// RENAME: OpenedLesson
 pub struct Opened {
     pub lesson: Lesson,
     /// The number of a built-in lesson, starting at 1. `None` for a lesson from a file.
@@ -66,12 +67,14 @@ pub struct Opened {
 }
 
 /// Returns the first built-in lesson that is not finished. If all are finished, returns the first lesson.
+// RENAME: first_unfinished
 pub fn next_after(finished: &BTreeSet<String>) -> Opened {
     let index = LESSONS.iter().position(|(name, _)| !finished.contains(*name)).unwrap_or(0);
     Opened { lesson: read_built_in(index), number: Some(index + 1) }
 }
 
 /// Returns the built-in lesson with this number, starting at 1.
+// RENAME: by_number
 pub fn numbered(number: usize) -> Option<Lesson> {
     if (1..=LESSONS.len()).contains(&number) { Some(read_built_in(number - 1)) } else { None }
 }
@@ -89,6 +92,7 @@ pub(crate) fn table(finished: &BTreeSet<String>) -> Table {
 }
 
 /// The sentence below the list that suggests a short training.
+// RENAME: training_suggestion
 pub(crate) fn route() -> String {
     let minutes: u16 = SHORT_TRAINING.iter().filter_map(|number| numbered(*number)?.minutes).sum();
     let numbers = SHORT_TRAINING.map(|number| number.to_string()).join(", ");

@@ -146,6 +146,7 @@ async fn prepare(client: &Client, files: &[(String, String)], lines: &[Line]) ->
 }
 
 /// Returns the directory for a lesson's files in the demo at this address. `None` if the address is not a local socket.
+// RENAME: files_dir
 pub fn folder(address: &str) -> Option<PathBuf> {
     address.strip_prefix("unix://").map(|socket| Path::new(socket).with_file_name(LESSON_DIR_NAME))
 }
@@ -205,6 +206,7 @@ fn progress_dir() -> Option<PathBuf> {
 }
 
 /// Returns the names of the finished lessons. If the directory cannot be read, no lesson counts as finished.
+// RENAME: finished_lessons
 pub fn finished() -> BTreeSet<String> {
     let Some(dir) = progress_dir() else { return BTreeSet::new() };
     let Ok(entries) = fs::read_dir(dir) else { return BTreeSet::new() };
@@ -212,6 +214,7 @@ pub fn finished() -> BTreeSet<String> {
 }
 
 /// Records that the lesson with this name is finished.
+// RENAME: mark_finished
 pub fn finish(name: &str) -> io::Result<()> {
     let dir = progress_dir().ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is set"))?;
     fs::create_dir_all(&dir)?;

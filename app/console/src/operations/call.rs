@@ -33,5 +33,6 @@ pub enum Response {
     UnlockKeyKept,
     Lock(v1::LockStatus),
     /// A [`Call::Demo`] or [`Call::Daemon`] has succeeded.
+    // RENAME: Supported
     Understood,
 }

@@ -15,6 +15,7 @@ pub enum LookupError {
     #[error("there is no secret {0}")]
     NoSecret(String),
     #[error("secret {0} has not been loaded yet, or does not exist; try again")]
+    // RENAME: SecretNotLoaded
     SecretNotRead(String),
     #[error("there is no service {0}")]
     NoService(String),
@@ -58,6 +59,7 @@ pub enum PageError {
     #[error("no receiver is selected")]
     NoReceiverSelected,
     #[error("no earlier value of {0} is still stored")]
+    // RENAME: NoEarlierValue
     NothingKept(String),
     #[error(
         "Docker never returns a value, so rotate with a file that contains the earlier value: {}",
@@ -114,6 +116,7 @@ pub enum OperationError {
 impl OperationError {
     /// If the parser has rejected text that came from a field of the form, returns an error that names the field
     /// instead of the command-line option. Any other error is returned unchanged.
+    // RENAME: with_field_label
     pub fn in_form(self, form: &Form) -> Self {
         if let Self::Usage(error) = &self
             && let Some(invalid_value) = error.get(ContextKind::InvalidValue)
@@ -159,6 +162,7 @@ pub fn usage_line(error: &clap::Error) -> String {
 }
 
 /// Formats the message and the hint of an error as a single line.
+// RENAME: format_error_line
 pub fn one_line(report: &Report) -> String {
     let lines = report.message.lines().chain(report.hint.as_deref());
     let sentences: Vec<&str> = lines.map(|line| line.trim().trim_end_matches('.')).collect();
@@ -167,6 +171,7 @@ pub fn one_line(report: &Report) -> String {
 
 /// Formats an error from the cluster as a single line. If the cluster has no quorum, the line says which managers to
 /// start, because the console knows which ones are unreachable.
+// RENAME: format_cluster_error
 pub fn in_cluster(report: &Report, view: &ClusterView) -> String {
     if report.exit != Exit::NoQuorum {
         return one_line(report);

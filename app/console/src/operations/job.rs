@@ -58,6 +58,7 @@ pub struct Operation {
 impl Operation {
     /// Creates an operation from one or more command lines. Only the first is parsed here, because the others differ
     /// only in their object, and there may be thousands.
+    // RENAME: from_lines
     pub fn of_lines(lines: Vec<Vec<String>>) -> Result<Self, OperationError> {
         let verbs: BTreeSet<&String> = lines.iter().filter_map(|line| line.get(1)).collect();
         if verbs.len() > 1 {
@@ -76,6 +77,7 @@ impl Operation {
     }
 
     /// Creates an operation for a service update that has no command line.
+    // RENAME: from_service_request
     pub fn of_services(request: Request) -> Self {
         let command = COMMANDS.iter().find(|command| command.path() == "service update").expect("a known command");
         Self { requests: vec![request], command, changes: true, reads_input: false, details: Vec::new() }
@@ -92,6 +94,7 @@ impl Operation {
     }
 
     /// The first command line, for messages.
+    // RENAME: first_command_line
     pub fn line(&self) -> String {
         match self.requests.first() {
             Some(Request::Line(args)) => args.join(" "),
@@ -111,6 +114,7 @@ pub struct Parsed {
 }
 
 /// Parses a command line without the program's name. Refuses commands and options that do not work in the console.
+// RENAME: parse_command_line
 pub fn parse(parser: &mut clap::Command, args: impl Iterator<Item = OsString>) -> Result<Parsed, OperationError> {
     let matches = parser.try_get_matches_from_mut(std::iter::once("wardroom".into()).chain(args))?;
     let arguments = grammar::from_matches(&matches)?;

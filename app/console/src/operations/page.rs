@@ -54,6 +54,7 @@ pub struct Page {
     /// The hidden field whose content the command reads as its input.
     value: Option<FieldRef<Hidden>>,
     /// Whether a failure of the command probably means that the hidden input is wrong and must be typed again.
+    // RENAME: retype_value_on_failure
     pub suspects_value: bool,
     passphrase: Option<PassphraseFields>,
     /// If the page edits an object, the command lines of the unedited form.
@@ -98,17 +99,20 @@ impl Page {
     }
 
     /// A page without fields that runs one command line.
+    // RENAME: from_line
     pub fn of_line(line: Vec<String>) -> Self {
         Self::of_lines(vec![line])
     }
 
     /// A page without fields that runs several command lines.
+    // RENAME: from_lines
     pub fn of_lines(lines: Vec<Vec<String>>) -> Self {
         Self::for_each(Form::default(), lines, |_, line| line.clone())
     }
 
     /// A page on which the user can correct a typed command line. If the command reads standard input (`-`), the page
     /// has a hidden field for that input.
+    // RENAME: from_typed_command
     pub fn of_typed(text: &str) -> Self {
         let mut form = Form::default();
         let command = form.add(line("Command", text));
@@ -123,6 +127,7 @@ impl Page {
 
     /// A page for a change that is not run as a command line. `similar_line` is the equivalent shell command, or empty
     /// if there is none.
+    // RENAME: from_console_change
     pub fn of_console_change(change: ConsoleChange, similar_line: Vec<String>) -> Self {
         Self { console_change: Some(change), ..Self::of_line(similar_line) }
     }
@@ -146,6 +151,7 @@ impl Page {
     }
 
     /// Marks the page as editing an existing object, so that it cannot be run until the user has changed a field.
+    // RENAME: requiring_change
     pub fn editing(self) -> Self {
         Self { initial_lines: Some(self.lines()), ..self }
     }
@@ -165,6 +171,7 @@ impl Page {
     }
 
     /// Returns a copy of the command's hidden input: a new passphrase, or the value of a secret. `None` if it is empty.
+    // RENAME: hidden_input
     pub fn input(&self) -> Option<Confidential> {
         let field = match self.passphrase() {
             Some(passphrase) => passphrase.first,
@@ -260,11 +267,13 @@ impl Page {
     }
 
     /// The arguments of `wardroom`, one line for each object.
+    // RENAME: command_lines
     pub fn lines(&self) -> Vec<Vec<String>> {
         (0..self.object_count).map(|index| (self.compose)(&self.form, index)).collect()
     }
 
     /// The command lines for a shell, without the options that select the cluster.
+    // RENAME: shell_commands
     pub fn shell(&self) -> Vec<String> {
         self.shell_lines().collect()
     }
@@ -317,6 +326,7 @@ fn starts_with_command(line: &[String], command: &Command) -> bool {
 }
 
 /// Returns the arguments for a command-line option and its value, or none if the value is empty.
+// RENAME: option_args
 pub fn option(name: &str, value: &str) -> Vec<String> {
     if value.is_empty() { Vec::new() } else { args([name, value]) }
 }

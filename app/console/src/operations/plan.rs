@@ -10,11 +10,14 @@ use super::error::in_cluster;
 use super::{Operation, VersionChange};
 
 #[derive(Debug)]
+// RENAME: CombinedPlan
 pub struct ShownPlan {
     pub plan: Plan,
     /// How the command runs once the plan is confirmed.
+    // RENAME: stage_after_confirmation
     pub confirmed: Stage,
     /// The indexes of the requests that could not be planned. They are skipped when the operation runs.
+    // RENAME: skipped_requests
     pub left_out: BTreeSet<usize>,
     pub versions: Option<VersionChange>,
 }
@@ -81,6 +84,7 @@ impl ShownPlan {
     }
 
     /// The name that the user types to confirm the change: the object's name without its `@version`.
+    // RENAME: confirmation_name
     pub fn name(&self) -> &str {
         self.plan.name.split('@').next().unwrap_or_default()
     }

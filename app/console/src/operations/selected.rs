@@ -138,6 +138,7 @@ impl<'a, T: ?Sized> Targets<'a, T> {
     }
 
     /// Returns the result of `value` if it is the same for all objects.
+    // RENAME: common_value
     pub fn common<V: PartialEq>(&self, value: impl Fn(&T) -> V) -> Option<V> {
         let first_value = value(self.first());
         let is_common = self.iter().skip(1).all(|object| value(object) == first_value);

@@ -19,6 +19,7 @@ pub struct VersionChange {
 
 impl VersionChange {
     /// Returns `None` unless the plan can run, rotates exactly one secret, and replaces all of its current files.
+    // RENAME: from_plan
     pub fn of(plan: &Plan, view: &ClusterView) -> Option<Self> {
         if !plan.effects.runnable {
             return None;

@@ -85,6 +85,7 @@ impl EffectExecutor {
 
     /// Executes a lesson's request in the background. Preparing a lesson also changes the working directory to the
     /// lesson's files, and restoring the samples changes it back.
+    // RENAME: run_lesson_request
     pub fn lesson(&mut self, request_id: RequestId, request: lesson::Request) {
         let directory = match request {
             lesson::Request::Prepare { .. } => lesson::folder(self.client.address()),
@@ -116,6 +117,7 @@ impl EffectExecutor {
     }
 
     /// Describes the file at a path that the user has typed, and finds its completions, in the background.
+    // RENAME: inspect_path
     pub fn look_at_path(&self, request_id: RequestId, typed: String, now_ms: i64) {
         self.spawn(|_, _| async move { Msg::PathSeen(request_id, files::inspect_path(&typed, now_ms).await) });
     }

@@ -15,6 +15,7 @@ use crate::input::{Code, Key};
 use crate::msg::{Mouse, Msg};
 
 /// Returns the message for a terminal event, or `None` if the console ignores the event.
+// RENAME: to_message
 pub fn message(event: Event) -> Option<Msg> {
     match event {
         Event::Key(event) => convert_key(event).map(Msg::Key),
@@ -44,6 +45,7 @@ pub enum LateReply {
 
 impl LateReply {
     /// Returns the initial state, given the input that had arrived when the console stopped waiting.
+    // RENAME: from_early_input
     pub fn after(input: &str) -> Self {
         match input.split_once("\x1b]") {
             Some((_, reply)) if reply.contains(['\x07', '\\']) => Self::Over,
@@ -54,6 +56,7 @@ impl LateReply {
     }
 
     /// Advances the state, and returns whether the event is part of the reply and must be dropped.
+    // RENAME: consume
     pub fn takes(&mut self, event: &Event) -> bool {
         let Event::Key(KeyEvent { code, modifiers, .. }) = *event else { return false };
         let (next, is_part) = match (*self, code) {

@@ -220,11 +220,11 @@ fn a_leak_draws_who_had_the_value_when() {
 }
 
 fn log_request_id(play: &Play) -> RequestId {
-    let mut tickets = play
+    let mut request_ids = play
         .effects
         .iter()
-        .filter_map(|it| if let Effect::ReadLogs(request_id, _) = it { Some(*request_id) } else { None });
-    tickets.next_back().unwrap()
+        .filter_map(|effect| if let Effect::ReadLogs(request_id, _) = effect { Some(*request_id) } else { None });
+    request_ids.next_back().unwrap()
 }
 
 #[test]

@@ -67,7 +67,8 @@ fn the_audit_log_is_called_intact_only_when_all_of_it_was_checked() {
 fn a_task_that_a_rotation_restarts_need_not_erase_the_new_version_yet() {
     let mut view = cluster();
     view.tasks.get_mut("t-api.1").unwrap().set_desired(TaskState::Shutdown);
-    let files: Vec<FileRecord> = view.file_records.values().filter(|it| it.task_name == "api.1").cloned().collect();
+    let files: Vec<FileRecord> =
+        view.file_records.values().filter(|record| record.task_name == "api.1").cloned().collect();
     for file in files {
         view.file_records.insert(file.id(), FileRecord { erasure_pending: true, ..file });
     }

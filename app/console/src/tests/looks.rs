@@ -67,8 +67,11 @@ fn travelling() -> ClusterView {
     let mut view = cluster();
     let service = view.services["v-api"].clone();
     let task = view.tasks["t-api.1"].clone();
-    let file_record =
-        view.file_records.values().find(|it| it.task_id == task.id && it.secret_name == "db_password").cloned();
+    let file_record = view
+        .file_records
+        .values()
+        .find(|record| record.task_id == task.id && record.secret_name == "db_password")
+        .cloned();
     let worker = view.nodes["id-wrk-1"].clone();
     view.tasks.clear();
     view.file_records.clear();
@@ -132,7 +135,8 @@ fn went_back() -> ClusterView {
     for task in view.tasks.values_mut() {
         task.files.iter_mut().filter(|file| file.secret_name == "db_password").for_each(|file| file.version = 3);
     }
-    let held = view.file_records.values().filter(|it| it.secret_name == "db_password").cloned().collect::<Vec<_>>();
+    let held =
+        view.file_records.values().filter(|record| record.secret_name == "db_password").cloned().collect::<Vec<_>>();
     for mut file_record in held {
         view.file_records.remove(&file_record.id());
         file_record.version = 3;
@@ -176,7 +180,7 @@ fn a_rotation_that_went_back_says_why_and_where_the_tasks_are() {
 #[test]
 fn a_version_in_use_is_not_shown_as_to_be_erased() {
     let mut view = cluster();
-    let held = view.file_records.values().find(|it| it.task_name == "batch.1").cloned().unwrap();
+    let held = view.file_records.values().find(|record| record.task_name == "batch.1").cloned().unwrap();
     let erasure_pending = wardroom_api::v1::FileRecord { task_id: "t-before".into(), erasure_pending: true, ..held };
     view.file_records.insert(erasure_pending.id(), erasure_pending);
     let mut play = sized((120, 40), "");
@@ -199,7 +203,8 @@ fn log(at: i64, task: &str, text: &str) -> LogLine {
 }
 
 fn output(play: &mut Play, lines: Vec<LogLine>) {
-    let Some(Effect::ReadLogs(request_id, _)) = play.effects.iter().rfind(|it| matches!(it, Effect::ReadLogs(..)))
+    let Some(Effect::ReadLogs(request_id, _)) =
+        play.effects.iter().rfind(|effect| matches!(effect, Effect::ReadLogs(..)))
     else {
         panic!("{:?}", play.effects)
     };
@@ -281,7 +286,7 @@ fn a_failed_task_is_shown_with_its_last_lines() {
         Effect::ReadLogs(_, request) => Some(request.clone()),
         _ => None,
     });
-    assert_eq!(request.map(|it| (it.references, it.follow)), Some((vec!["t-failed".to_owned()], false)));
+    assert_eq!(request.map(|request| (request.references, request.follow)), Some((vec!["t-failed".to_owned()], false)));
     play.shows("Last output of api.1");
     play.shows("FATAL password authentication failed");
     play.shows("1 stopped task");
@@ -290,8 +295,8 @@ fn a_failed_task_is_shown_with_its_last_lines() {
 #[test]
 fn a_drained_node_has_nothing_in_memory() {
     let mut view = cluster();
-    let on_node = view.file_records.values_mut().filter(|it| it.node_id == "id-wrk-2");
-    on_node.for_each(|it| it.state = FileRecordState::Erased.into());
+    let on_node = view.file_records.values_mut().filter(|record| record.node_id == "id-wrk-2");
+    on_node.for_each(|record| record.state = FileRecordState::Erased.into());
     looks("node_drained", &view, |play| {
         play.open(ScreenId::Nodes).last_row().enter();
     });
@@ -311,7 +316,7 @@ fn many() -> ClusterView {
     let mut view = cluster();
     let secret = view.secrets["s-session_seed"].clone();
     let service = view.services["v-worker"].clone();
-    let held = view.file_records.values().find(|it| it.secret_name == "session_seed").cloned().unwrap();
+    let held = view.file_records.values().find(|record| record.secret_name == "session_seed").cloned().unwrap();
     view.secrets.clear();
     view.file_records.clear();
     for number in 0..408_usize {

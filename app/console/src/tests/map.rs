@@ -43,7 +43,7 @@ fn after(play: &mut Play, ms: i64) -> String {
 
 fn file_record(play: &Play, task: &str, secret: &str) -> FileRecord {
     let mut file_records = play.model.cluster.file_records.values();
-    file_records.find(|it| it.task_name == task && it.secret_name == secret).unwrap().clone()
+    file_records.find(|record| record.task_name == task && record.secret_name == secret).unwrap().clone()
 }
 
 /// The cluster with more workers. Every second one has a task of `api`, and the last one is down.
@@ -51,7 +51,8 @@ pub fn with_workers(count: u32) -> ClusterView {
     let mut view = cluster();
     let worker = view.nodes["id-wrk-1"].clone();
     let task = view.tasks["t-api.2"].clone();
-    let files: Vec<FileRecord> = view.file_records.values().filter(|it| it.task_id == task.id).cloned().collect();
+    let files: Vec<FileRecord> =
+        view.file_records.values().filter(|record| record.task_id == task.id).cloned().collect();
     for number in 3..=count {
         let node_id = format!("id-wrk-{number}");
         let state = if number == count { NodeState::Down } else { NodeState::Ready }.into();

@@ -86,7 +86,8 @@ fn the_steps_to_join_name_the_selected_token() {
 #[test]
 fn the_files_of_ended_tasks_are_listed_until_they_are_erased() {
     let mut view = with_outages();
-    let file_records: Vec<_> = view.file_records.values().filter(|it| it.task_id == "t-worker.1").cloned().collect();
+    let file_records: Vec<_> =
+        view.file_records.values().filter(|record| record.task_id == "t-worker.1").cloned().collect();
     for file_record in file_records {
         view.file_records.insert(file_record.id(), FileRecord { erasure_pending: true, ..file_record });
     }

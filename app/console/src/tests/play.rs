@@ -2,7 +2,7 @@
 
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
-use ratatui::buffer::Buffer;
+use ratatui::buffer::{Buffer, Cell};
 use ratatui::layout::Size;
 use wardroom_api::v1::{Confidential, PlanAction, WatchMessage, watch_message};
 use wardroom_api::{CallError, ClusterView, FeedEvent};
@@ -102,9 +102,9 @@ impl Play {
 
     pub(super) fn choose(&mut self, word: &str) -> &mut Self {
         self.keys(".");
-        let at = keymap::menu(&self.model).iter().position(|offer| offer.binding.word == word);
-        let Some(at) = at else { panic!("the menu has no '{word}':\n{}", self.screen()) };
-        self.keys(&"j".repeat(at)).keys("<enter>");
+        let position = keymap::menu(&self.model).iter().position(|offer| offer.binding.word == word);
+        let Some(position) = position else { panic!("the menu has no '{word}':\n{}", self.screen()) };
+        self.keys(&"j".repeat(position)).keys("<enter>");
         self
     }
 
@@ -139,11 +139,7 @@ impl Play {
     pub fn confirmed(&self) -> Vec<String> {
         let (_, job) = self.last_job();
         assert_ne!(job.stage, Stage::Plan, "{:?}", self.model.operation.as_ref().map(|page| &page.note));
-        let line = |request: &Request| match request {
-            Request::Line(words) => words.join(" "),
-            other => panic!("{other:?}"),
-        };
-        job.requests.iter().map(line).collect()
+        job.requests.iter().map(command_line).collect()
     }
 
     /// The hidden input of the last job.
@@ -193,12 +189,7 @@ impl Play {
 
     /// The number of calls and jobs that would change the cluster.
     pub fn changes(&self) -> usize {
-        let changes = |effect: &&Effect| match effect {
-            Effect::Call(_, call) => !only_reads(call),
-            Effect::Run(_, job) => job.stage != Stage::Plan,
-            _ => false,
-        };
-        self.effects.iter().filter(changes).count()
+        self.effects.iter().filter(|effect| changes_cluster(effect)).count()
     }
 
     pub fn buffer(&mut self) -> Buffer {
@@ -223,8 +214,9 @@ impl Play {
     /// Returns the screen as text, without trailing spaces. Asserts that a command line on it is valid.
     pub fn screen(&mut self) -> String {
         let screen = text(&self.buffer());
-        if let Some(page) =
-            self.model.operation.as_ref().filter(|page| page.operation.is_ok() && page.page.console_change.is_none())
+        if let Some(page) = &self.model.operation
+            && page.operation.is_ok()
+            && page.page.console_change.is_none()
         {
             for line in page.page.shell() {
                 assert!(parses(&line), "{line}");
@@ -243,6 +235,19 @@ impl Play {
     pub fn hides(&mut self, words: &str) {
         let screen = self.screen();
         assert!(!screen.contains(words), "'{words}' in\n{screen}");
+    }
+}
+
+fn command_line(request: &Request) -> String {
+    let Request::Line(args) = request else { panic!("{request:?}") };
+    args.join(" ")
+}
+
+fn changes_cluster(effect: &Effect) -> bool {
+    match effect {
+        Effect::Call(_, call) => !only_reads(call),
+        Effect::Run(_, job) => job.stage != Stage::Plan,
+        _ => false,
     }
 }
 
@@ -279,11 +284,12 @@ fn sample_plan(request: &Request, view: &ClusterView) -> Plan {
 
 pub fn text(buffer: &Buffer) -> String {
     let width = usize::from(buffer.area.width).max(1);
-    let line = |cells: &[ratatui::buffer::Cell]| {
-        let text: String = cells.iter().map(ratatui::buffer::Cell::symbol).collect();
-        text.trim_end().to_owned()
-    };
-    buffer.content().chunks(width).map(line).collect::<Vec<_>>().join("\n")
+    buffer.content().chunks(width).map(row_text).collect::<Vec<_>>().join("\n")
+}
+
+fn row_text(cells: &[Cell]) -> String {
+    let text: String = cells.iter().map(Cell::symbol).collect();
+    text.trim_end().to_owned()
 }
 
 /// Asserts that neither the screen nor any `Debug` output contains what was typed into a hidden field.

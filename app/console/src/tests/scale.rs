@@ -89,7 +89,7 @@ fn the_work_follows_from_what_is_shown_and_not_from_the_number_of_secrets() {
         ("", &|play| change(play, record(7))),
         ("", &|play| change(play, testing::secret("s-new", "new"))),
         ("", &|play| {
-            change(play, FileRecord { secret_id: "s00000".into(), erasure_pending: true, ..FileRecord::default() })
+            change(play, FileRecord { secret_id: "s00000".into(), erasure_pending: true, ..FileRecord::default() });
         }),
         ("", &|play| _ = play.send(Msg::Tick)),
         ("3", &press("j")),
@@ -191,7 +191,8 @@ fn the_changed_rows_are_the_same_as_if_all_were_built() {
         let mut play = shown(large(100, 0), keys);
         let view = play.model.cluster.clone();
         let secret = |id: &str, name: &str| Secret { id: id.into(), name: name.into(), ..view.secrets[id].clone() };
-        let service = view.services.values().find(|it| it.spec.as_ref().is_some_and(|spec| !spec.grants.is_empty()));
+        let service =
+            view.services.values().find(|service| service.spec.as_ref().is_some_and(|spec| !spec.grants.is_empty()));
         let file_record = FileRecord { erasure_pending: true, ..view.file_records.values().next().unwrap().clone() };
         let rotation = view.rotations.values().next().unwrap().clone();
         let objects: [Object; 6] = [

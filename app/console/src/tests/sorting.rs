@@ -35,7 +35,7 @@ fn operators_sort_by_the_time_at_which_their_access_expires() {
     let mut view = cluster();
     let left = [("a", 2 * DAY), ("b", 330 * MINUTE), ("c", 100 * DAY)];
     let operators = left.map(|(name, left)| operator(name, OperatorRole::Viewer, left));
-    view.operators = operators.into_iter().map(|it| (it.id.clone(), it)).collect();
+    view.operators = operators.into_iter().map(|operator| (operator.id.clone(), operator)).collect();
     let mut play = showing(view);
     play.open(ScreenId::People).shows("in 5 hours");
     assert_eq!(play.sort_by("EXPIRES").rows(), ["b", "a", "c"]);

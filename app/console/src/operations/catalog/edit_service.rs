@@ -15,6 +15,7 @@ const FILE_HEADER: &str = "\
 
 /// A service's settings as the text of a stack file, and the version of the service that the text is based on.
 #[derive(Debug, PartialEq, Eq)]
+// RENAME: EditedService
 pub struct Edited {
     pub service_id: String,
     pub version: u64,
@@ -26,6 +27,7 @@ pub fn stack_file(spec: &ServiceSpec) -> String {
 }
 
 /// Writes the service's settings as a stack file for the editor. Fails if the file would lose any setting.
+// RENAME: begin_edit
 pub fn begin(service: &Service) -> Result<Edited, EditError> {
     let spec = service.spec.clone().unwrap_or_default();
     let text = format!("{FILE_HEADER}{}", stack_file(&spec)).into_bytes();

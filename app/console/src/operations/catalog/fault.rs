@@ -76,6 +76,7 @@ pub fn page(view: &ClusterView, selected: Option<&Node>) -> Page {
 }
 
 /// Builds the page with the older layout, which the recorded keys of lessons in format 1 rely on.
+// RENAME: legacy_page
 pub fn former_page(view: &ClusterView, selected: Option<&Node>) -> Page {
     let node = default_node(view, selected);
     let is_unreachable = node.is_some_and(|node| members::is_node_unreachable(view, node));

@@ -88,6 +88,7 @@ pub fn page(selected: &Selected<'_>) -> Result<Page, PageError> {
 }
 
 /// Builds the page with the older defaults, which the recorded keys of lessons in format 1 rely on.
+// RENAME: legacy_page
 pub fn former_page(selected: &Selected<'_>) -> Result<Page, PageError> {
     build_page(selected, Preselection::ProposePair)
 }
@@ -180,6 +181,7 @@ fn name_choice(label: &'static str, names: &[&str], preselected: &str) -> NewFie
 
 /// A service and a secret: one cell of the matrix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+// RENAME: GrantCell
 pub struct Pair {
     pub service_id: String,
     pub secret_id: String,
@@ -193,6 +195,7 @@ impl Pair {
 
 /// A staged change to one cell of the matrix of grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: GrantEdit
 pub enum Edit {
     Add(Grant),
     Remove,
@@ -227,6 +230,7 @@ pub fn staged_page() -> Page {
 }
 
 /// Creates the operation that sends all staged changes of the matrix in one request.
+// RENAME: staged_operation
 pub fn staged(edits: &BTreeMap<Pair, Edit>) -> Operation {
     Operation::of_services(Request::Grants(changes(edits)))
 }

@@ -72,6 +72,7 @@ pub enum OperationId {
     CreateTeam,
     EditTeam,
     AddMember,
+    // RENAME: AssignNodeToTeam
     GiveNodeToTeam,
     RemoveTeam,
     BackUp,
@@ -93,6 +94,7 @@ pub enum OperationId {
     CreateConfig,
     ImportEnvironment,
     AddSource,
+    // RENAME: ReplaceCredentials
     ReplaceLogin,
     ImportFromSource,
     RemoveSource,
@@ -198,6 +200,7 @@ impl OperationId {
     }
 
     /// Like [`Self::page`], but with the older layouts that the recorded keys of lessons in format 1 rely on.
+    // RENAME: legacy_page
     pub fn former_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
         let page = match self {
             Self::CauseFault => fault::former_page(selected.view, selected.without_marks()?.node),

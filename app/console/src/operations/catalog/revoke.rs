@@ -39,6 +39,7 @@ pub fn all_versions_page(view: &ClusterView, names: &Targets<'_, str>) -> Page {
 
 /// Whether `version` names a specific version (not 0) whose value the managers do not have. Such a version gets no
 /// form, so that the leader can explain why it cannot be revoked.
+// RENAME: is_version_gone
 pub fn is_gone(view: &ClusterView, secret: &Secret, version: u32) -> bool {
     version > 0 && !secrets::is_encrypted(view, &secret.id, version)
 }

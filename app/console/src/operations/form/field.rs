@@ -47,6 +47,7 @@ pub struct Field {
     /// Extracts the part of a hidden text that may be displayed, such as the host of a webhook address.
     public_part: Option<PublicPart>,
     /// Whether the field has received any input since it got the focus.
+    // RENAME: has_input_since_focus
     pub(super) touched: bool,
     /// Whether the user has ever typed or pasted into the field.
     pub is_edited: bool,
@@ -275,6 +276,7 @@ pub fn line(label: &'static str, text: &str) -> NewField<Line> {
 }
 
 /// A line with a proposed text, which the first typed character replaces.
+// RENAME: proposed_line
 pub fn proposal(label: &'static str, text: &str) -> NewField<Line> {
     let mut new = line(label, text);
     new.field.is_proposal = true;
@@ -368,6 +370,7 @@ impl<K> NewField<K> {
     }
 
     /// Makes the form invalid while `rule` rejects the text of this field.
+    // RENAME: with_rule
     pub fn checked(mut self, rule: Rule) -> Self {
         self.field.rule = Some(rule);
         self
@@ -410,6 +413,7 @@ impl<K> FieldRef<K> {
     }
 
     /// Returns the field's position among the visible fields, or `None` if it is invisible.
+    // RENAME: visible_position
     pub fn place(&self, form: &Form) -> Option<usize> {
         form.visible().iter().position(|index| *index == self.index)
     }

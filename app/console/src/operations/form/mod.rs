@@ -63,6 +63,7 @@ impl Form {
 
     /// Whether the focus is on a choice with an option that starts with `letter`. The letter then searches the options,
     /// even if it is also bound to an action of the page.
+    // RENAME: searches_with_letter
     pub fn claims(&self, letter: char) -> bool {
         let Some(index) = self.focused_index() else { return false };
         let Input::Choice { options, .. } = &self.fields[index].input else { return false };
@@ -78,6 +79,7 @@ impl Form {
     }
 
     /// Whether the focus is on the choice that selects where a secret value comes from.
+    // RENAME: is_on_value_source_choice
     pub fn chooses_value(&self) -> bool {
         self.focused_index().is_some_and(|index| self.controls_hidden_field(index))
     }
@@ -88,6 +90,7 @@ impl Form {
     }
 
     /// Whether the focused field accepts this character as input.
+    // RENAME: accepts_character
     pub fn takes(&self, character: char) -> bool {
         let Some(field) = self.focused_field() else { return false };
         match field.input {
@@ -140,6 +143,7 @@ impl Form {
     }
 
     /// Replaces the text of the focused field.
+    // RENAME: set_focused_text
     pub fn set_focused(&mut self, text: &str) {
         if let Some(index) = self.focused_index() {
             self.fields[index].input = Input::Line(LineInput::with(text));
@@ -212,6 +216,7 @@ impl Form {
     }
 
     /// Wipes the hidden fields and focuses the first one, so that a retyped value is not interpreted as commands.
+    // RENAME: reset_hidden_fields
     pub fn ask_again(&mut self) {
         self.wipe();
         if let Some(position) = self.visible().iter().position(|index| self.fields[*index].is_hidden()) {
@@ -220,6 +225,7 @@ impl Form {
     }
 
     /// Returns the indexes of the visible fields.
+    // RENAME: visible_indexes
     pub fn visible(&self) -> Vec<usize> {
         let mut visible = Vec::new();
         for (index, field) in self.fields.iter().enumerate() {
@@ -256,6 +262,7 @@ impl Form {
 
     /// Moves the focus to the next or previous field. The cycle includes one position past the last field, where no
     /// field is focused.
+    // RENAME: move_focus
     pub fn step(&mut self, forward: bool) {
         let past_last = self.visible().len();
         for field in &mut self.fields {
@@ -275,6 +282,7 @@ impl Form {
 
     /// Moves the focus to the next field that must be filled in, unless the focused field is invalid. If there is no
     /// such field, the focus goes past the last field if `may_leave` is set, and otherwise to the first invalid field.
+    // RENAME: focus_next_required
     pub fn go_on(&mut self, may_leave: bool) {
         if self.focused_field().is_some_and(|field| field.check().is_err()) {
             return;
@@ -295,6 +303,7 @@ impl Form {
     }
 
     /// Applies a key to the focused field. An error says why the key was refused.
+    // RENAME: handle_key
     pub fn key(&mut self, key: Key) -> Result<(), FormError> {
         // A character that is typed on the choice "type or paste" is the start of the value in the field below.
         if key.typed().is_some_and(|character| character != ' ') && self.awaits_value_below() && !self.takes_text() {
