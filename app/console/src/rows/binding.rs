@@ -25,7 +25,7 @@ pub enum Action {
     /// Moves the focus to the next list of the screen, or to the next field of a form.
     Next,
     Previous,
-    /// Shows the first tab of the screen that has this number in the tab bar.
+    /// Shows the first tab of the screen at this index in the tab bar. The key 1 has the index 0.
     Tab(usize),
     NextTab,
     PreviousTab,

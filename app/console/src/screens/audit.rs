@@ -94,7 +94,7 @@ fn hash_chain_status(model: &Model) -> Text {
     }
 }
 
-/// Draws the radio buttons that choose which records are listed. Returns the first free column after them.
+/// Draws the radio buttons that choose which records are listed. Returns the column after the last button and its gap.
 fn draw_view_selector(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16 {
     let mut x = area.x + MARGIN;
     for view in AuditView::ALL {

@@ -25,7 +25,8 @@ const MIN_OTHER_HOLDERS_HEIGHT: u16 = 6;
 const FIX_LINE_HEIGHT: u16 = 1;
 const LIMITS_TITLE: &str = "What wardroom cannot know or do";
 
-/// Draws the page about a leaked or revoked secret. Version 0 stands for all versions.
+/// Draws the page about a leaked or revoked secret. Version 0 stands for all versions of a revoked secret, or for the
+/// last version of a removed one.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, version: u32) {
     let value_name = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
     let title = format!("{value_name} {}", if is_result(model) { "is revoked" } else { "has leaked" });

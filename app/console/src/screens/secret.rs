@@ -257,7 +257,7 @@ fn compact_rotation_height(rotation: &Rotation) -> u16 {
 }
 
 /// Draws the progress of a rotation: a bar, the state of each service, and the outcome. If the rotation has failed, the
-/// outcome comes before the services, so that it is never cut off.
+/// outcome comes before the services, so that the services are cut off first.
 fn draw_rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
     let inner = canvas.section(area, rotation::title(rotation), rotation::title_note(model, rotation), false);
     canvas.lines(inner, [rotation::progress_bar(model, rotation, inner.width)]);

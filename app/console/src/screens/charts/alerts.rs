@@ -104,7 +104,8 @@ struct SentMessage<'a> {
     text: &'a str,
 }
 
-/// Draws the newest messages to all receivers, in at most half of the area. Returns the area below.
+/// Draws a title and the newest messages to all receivers. The messages take at most half of the area's lines. Returns
+/// the area below.
 fn draw_sent_messages(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) -> Rect {
     let mut messages = Vec::new();
     for receiver in &monitoring.receivers {

@@ -16,8 +16,8 @@ use crate::widgets::{Text, below, dim, key, plain, to_u16};
 const TITLE: &str = "If this is stolen";
 /// The width that the list needs without its optional bars and nouns.
 pub const MIN_WIDTH: u16 = 35;
-/// Most explanations fit into this height. It is always reserved, so that the list rarely changes its height while the
-/// selection moves.
+/// Most explanations fit into this height. It is reserved if the area is high enough, so that the list rarely changes
+/// its height while the selection moves.
 const EXPLANATION_HEIGHT: u16 = 7;
 /// The height for the list's title, its headings and a few rows.
 const MIN_LIST_HEIGHT: u16 = 9;

@@ -347,8 +347,8 @@ fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> S
     format!("{empty_message}{separator}{count}{latest}: enter {verb} {pronoun}")
 }
 
-/// Draws a table that has no selection and does not scroll, in at most the upper half of the area. Returns the area
-/// below the table, which is empty if not even one row fits.
+/// Draws a table that has no selection and does not scroll. It takes the upper half of the area, or up to
+/// [`MIN_STATIC_TABLE_HEIGHT`] lines if that is more. Returns the area below it, which is empty if no row fits.
 pub fn draw_static(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> Rect {
     let upper_half = first_lines(area, (area.height / 2).max(MIN_STATIC_TABLE_HEIGHT));
     match draw_static_filling(canvas, upper_half, title, note, table) {

@@ -157,15 +157,19 @@ fn sort_value(opens: Opens, total: usize) -> usize {
 fn table(model: &Model) -> Table<'_> {
     let total = model.screen_cache.keys.secrets;
     let is_wide = model.size.width >= WIDE;
-    let (columns, cells) = Columns::<Theft>::new()
+    let (mut columns, cells) = Columns::<Theft>::new()
         .with(Column::new("STOLEN"), |theft| plain(&theft.name))
         .with(Column::new(if is_wide { "EXPOSES" } else { "SECRETS" }), move |theft| {
             exposure_text(theft.opens, total, is_wide).by_number(sort_value(theft.opens, total))
         })
-        .with_if(is_wide, Column::untitled().optional(1), move |theft| {
+        .with(Column::untitled().optional(1), move |theft| {
             exposure_bar(theft.opens, total).by_number(sort_value(theft.opens, total))
         })
         .split();
+    // A narrow list shows no bars. Their cells remain, so that a list that is sorted by them keeps its order.
+    if !is_wide {
+        columns.pop();
+    }
     Table::new(
         columns,
         || model.screen_cache.keys.thefts.iter().map(theft_row).collect(),
