@@ -22,7 +22,7 @@ use wardroom_commands::nouns;
 use wardroom_commands::nouns::grammar::{Arguments, Noun};
 use wardroom_commands::output::Output;
 use wardroom_commands::session::Session;
-use wardroom_commands::trailing_words;
+use wardroom_commands::trailing_args;
 use wardroom_report::{Exit, Report};
 
 use crate::run::provider::SecretProvider;
@@ -69,7 +69,7 @@ fn check_run_syntax(run: &Run) -> Result<(), Report> {
     // Everything after `--` belongs to the program. The parser drops the `--`, so look for it in the raw arguments.
     let has_separator = std::env::args_os().any(|arg| arg == "--");
     if !has_separator {
-        trailing_words::check(&run.command, "`wardroom run` has no plan; to pass it on, put -- before the program")?;
+        trailing_args::check(&run.command, "`wardroom run` has no plan; to pass it on, put -- before the program")?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@
 //! | [`inspect`], `filter`, `tasks`, [`go_template`] | descriptions of single objects, and rows of lists |
 //! | [`time`], [`advice`], [`obstacle`] | times; suggested command lines; hints for missing or conflicting objects |
 //! | [`input`], [`secret_value`], [`limited_read`], [`backup_file`] | reading and checking values; writing backups |
-//! | [`files_read`], [`trailing_words`] | guards against an edited file or a misplaced `--plan` |
+//! | [`files_read`], [`trailing_args`] | guards against an edited file or a misplaced `--plan` |
 //! | [`manual`] | the pages of the manual |
 #![allow(unreachable_pub)] // in a private module, `pub` means "for the other modules"
 
@@ -42,5 +42,5 @@ pub mod secret_value;
 pub mod session;
 mod tasks;
 pub mod time;
-pub mod trailing_words;
+pub mod trailing_args;
 pub mod verdict;

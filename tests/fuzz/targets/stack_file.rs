@@ -44,7 +44,7 @@ fn convert(tree: Node, problems: &mut Problems) {
     // What `stack config` prints, and what the console puts into an editor.
     assert_is_read_back(&compose::escape(compose::absolute_paths(tree, "/app")));
     for service in &stack.services {
-        assert_is_read_back(&compose::write(&service.value));
+        assert_is_read_back(&compose::write_service(&service.value));
     }
 }
 

@@ -7,13 +7,13 @@ mod demo;
 mod learn;
 mod on_change;
 mod run;
-mod run_pointers;
+mod unsupported_run_options;
 mod value_error;
 pub use demo::*;
 pub use learn::*;
 pub use on_change::*;
 pub use run::*;
-pub use run_pointers::ForeignOption;
+pub use unsupported_run_options::ForeignOption;
 pub use value_error::ValueError;
 
 use std::path::PathBuf;

@@ -4,10 +4,10 @@
 //! draws it, so the two cannot disagree. Only workers' receipts count as confirmation.
 
 mod cluster;
+pub mod delivery;
 mod erasure;
 pub mod keys;
 pub mod leftovers;
-pub mod proof;
 pub mod rotation;
 #[cfg(test)]
 mod tests;

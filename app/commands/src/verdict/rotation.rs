@@ -11,7 +11,7 @@ use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{self, Erasure, swarm};
 use wardroom_view::{Capabilities, credentials, format, old_values, rotations, secrets, service_status};
 
-use super::proof::Proof;
+use super::delivery::Proof;
 use super::{Facts, PATIENCE, Verdict, leftovers};
 use crate::output::NoteLevel;
 

@@ -1,7 +1,7 @@
 //! Maps keys to actions. The last line of the screen, the menu, the help, the manual and the settings all use the same
 //! table. A letter that only shows something in one list never changes something in another.
 
-pub mod former;
+pub mod legacy;
 mod menu;
 mod offers;
 mod rights;
@@ -29,7 +29,7 @@ pub enum Context {
     Menu,
     /// The page that reveals a join token or an unlock key.
     // RENAME: Reveal
-    Shown,
+    Reveal,
     /// A prompt for a command, a filter or a search.
     // RENAME: Prompt
     Line,
@@ -49,7 +49,7 @@ pub fn context(model: &Model) -> Context {
         Some(Overlay::Page(_)) => Context::Text,
         Some(Overlay::Columns(_)) => Context::Columns,
         Some(Overlay::Menu(_)) => Context::Menu,
-        Some(Overlay::Shown(_)) => Context::Shown,
+        Some(Overlay::Shown(_)) => Context::Reveal,
         None if model.lock.is_some() => Context::Lock,
         None if model.operation.is_some() => Context::Change,
         None => list_context(model),

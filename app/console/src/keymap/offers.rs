@@ -118,7 +118,7 @@ fn bar_label(model: &Model, context: Context, is_typing: bool, binding: &'static
         Context::List(list) => list_label(model, list, binding),
         Context::Change => model.operation.as_ref().and_then(|page| operation_label(page, action, is_typing)),
         Context::Line => prompt_label(model, binding),
-        Context::Shown => reveal_label(model, action),
+        Context::Reveal => reveal_label(model, action),
         Context::Text => text_page_label(model, action),
         Context::Columns | Context::Menu | Context::Lock => None,
     };

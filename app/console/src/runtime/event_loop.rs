@@ -188,7 +188,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
     /// Applies a message, unless it is a key. Keys are collected first, because they may be part of a paste.
     fn receive(&mut self, msg: Msg) -> io::Result<Option<Exit>> {
         if let Msg::Key(key) = msg {
-            let may_confirm = matches!(keymap::context(&self.model), Context::Change | Context::Shown);
+            let may_confirm = matches!(keymap::context(&self.model), Context::Change | Context::Reveal);
             self.bursts.push(key, Instant::now(), may_confirm);
             return Ok(None);
         }
@@ -303,7 +303,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 Effect::Lesson(request_id, request) => self.executor.lesson(request_id, request),
                 Effect::Reconnect => self.executor.reconnect_signal().notify_one(),
                 Effect::Redraw => {
-                    self.screen.forget()?;
+                    self.screen.invalidate()?;
                     self.model.wants_frame(Dirty::Now);
                 }
                 Effect::Suspend => {

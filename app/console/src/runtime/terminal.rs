@@ -45,7 +45,7 @@ pub trait Screen {
     fn size(&self) -> Size;
     fn draw(&mut self, model: &Model) -> io::Result<Geometry>;
     /// Forgets what is on the screen, so that the next frame is drawn completely.
-    fn forget(&mut self) -> io::Result<()>;
+    fn invalidate(&mut self) -> io::Result<()>;
     /// Copies the text to the terminal's clipboard.
     fn copy(&mut self, text: &[u8]) -> io::Result<()>;
     /// Releases the terminal, stops the process group, and takes the terminal again when the process continues.
@@ -125,7 +125,7 @@ impl<W: Write> Screen for TerminalScreen<W> {
 
     /// Uses `resize` instead of `clear`. `clear` asks the terminal for the cursor position, and the answer would come
     /// through the input that the event stream reads.
-    fn forget(&mut self) -> io::Result<()> {
+    fn invalidate(&mut self) -> io::Result<()> {
         let Size { width, height } = self.size();
         self.terminal.resize(Rect::new(0, 0, width, height))
     }
@@ -154,7 +154,7 @@ impl<W: Write> Screen for TerminalScreen<W> {
     fn resume(&mut self) -> io::Result<()> {
         leave_full_screen();
         enter_full_screen()?;
-        self.forget()
+        self.invalidate()
     }
 
     /// crossterm reads 1,024 bytes each time the terminal wakes it, so the rest of a longer paste would wait for the

@@ -154,7 +154,7 @@ fn a_hidden_token_is_overwritten_and_never_sent_again() {
     assert!(!sent(&counted) && counted.len() <= 96, "a second costs {} bytes", counted.len());
     play.back();
     assert!(!sent(&line.frame(&mut play)));
-    line.screen.forget().unwrap();
+    line.screen.invalidate().unwrap();
     assert!(!sent(&line.frame(&mut play)), "a full repaint does not contain it either");
 }
 

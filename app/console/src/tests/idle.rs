@@ -37,7 +37,7 @@ impl Screen for Counted {
         Ok(Geometry::default())
     }
 
-    fn forget(&mut self) -> io::Result<()> {
+    fn invalidate(&mut self) -> io::Result<()> {
         self.forgotten += 1;
         Ok(())
     }

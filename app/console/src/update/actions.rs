@@ -141,7 +141,7 @@ fn column_to_sort_by(model: &Model, list: ListId, key: Key) -> Option<usize> {
 
 /// Says what to press instead of an unbound key. If the key had an action in earlier releases, names its current key.
 fn unbound_key_advice(model: &Model, list: ListId, key: Key) -> String {
-    let former_action = keymap::former::action(list, key);
+    let former_action = keymap::legacy::action(list, key);
     let offers = keymap::offers(model, keymap::list_context(model));
     let Some(Offer { keys, binding }) = offers.iter().find(|offer| Some(offer.binding.action) == former_action) else {
         return "press . (dot) to list the actions".to_owned();

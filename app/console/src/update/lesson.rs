@@ -99,7 +99,7 @@ fn show_lesson_list(model: &mut Model) {
 
 /// Makes this lesson the current one. Keys of earlier releases in it are translated to the current keys.
 fn set_lesson(model: &mut Model, mut opened: Opened, stage: LessonStage) {
-    keymap::former::translate(&mut opened.lesson);
+    keymap::legacy::translate(&mut opened.lesson);
     model.lesson_state = Some(Box::new(LessonState::new(opened, stage)));
 }
 
@@ -453,10 +453,10 @@ fn press_demonstration_key(model: &mut Model, key: Key, format: Format) {
 /// Returns the action that the key had here in earlier releases, if that differs from its current action.
 fn former_action(model: &Model, key: Key) -> Option<Action> {
     match keymap::context(model) {
-        Context::List(list) => keymap::former::action(list, key),
+        Context::List(list) => keymap::legacy::action(list, key),
         Context::Menu => {
             let offers = keymap::menu(model);
-            keymap::former::menu_entry(keymap::movement_list(model), key, |action| {
+            keymap::legacy::menu_entry(keymap::movement_list(model), key, |action| {
                 offers.iter().any(|offer| offer.binding.action == action)
             })
         }

@@ -190,7 +190,7 @@ fn dispatch_key(model: &mut Model, key: Key) {
         Context::Line => command::handle_key(model, action, key),
         Context::Text => text_pages::handle_key(model, action),
         Context::Columns => columns::handle_key(model, action),
-        Context::Shown => reveal::handle_key(model, action),
+        Context::Reveal => reveal::handle_key(model, action),
         Context::Lock => lock::handle_key(model, action, key),
         Context::Change => operation::handle_key(model, action, key),
         Context::List(_) => match binding {

@@ -29,7 +29,7 @@ mod yaml_number;
 mod yaml_tree;
 pub use absolute_paths::absolute_paths;
 pub use fields::At;
-pub use from_spec::write_service as write;
+pub use from_spec::write_service;
 pub use interpolate::{escape, interpolate};
 pub use merge::merge;
 pub use override_file::{Version, override_file};

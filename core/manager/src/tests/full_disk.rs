@@ -12,7 +12,7 @@ use wardroom_state::command::{Command, CreateSecret};
 use wardroom_state::model::ids::SecretId;
 
 use super::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
-use super::silent_leader;
+use super::unreachable_leader;
 use crate::control::forward::check_current;
 use crate::raft::ProposeError;
 use crate::{Committed, Manager};
@@ -280,7 +280,7 @@ async fn a_follower_with_a_full_disk_falls_behind_and_catches_up_later() {
     };
     let refused = timeout(TEST_TIMEOUT, refused).await.expect("it refuses reads because it is behind");
     assert!(refused.contains(&format!("the disk of manager {node_id} is almost full")), "{refused}");
-    let passed_on = silent_leader::create(follower.context(), "through".into()).await;
+    let passed_on = unreachable_leader::create(follower.context(), "through".into()).await;
     let index = passed_on.unwrap().into_inner().index;
 
     disks[full].set_capacity(None);

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
 mod fleet;
+mod force_new_cluster;
 mod full_disk;
 mod half_alive;
 mod keys;
@@ -11,11 +12,10 @@ mod manager_fixture;
 mod many_workers;
 mod membership;
 mod reads;
-mod refounding;
-mod silent_leader;
 mod slow_disk;
 mod stepping_down;
 mod team_rules;
+mod unreachable_leader;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -114,7 +114,7 @@ mod tests {
             (Refusal::SecretsNotFound { names: vec!["a".into()] }, Some(Cause::GrantedSecretNotFound)),
             (Refusal::SecretsNotFound { names: vec!["a".into(), "b".into()] }, Some(Cause::GrantedSecretNotFound)),
             (Refusal::TokenUnknown, Some(Cause::UnknownJoinToken)),
-            (Refusal::RunnerEnded { name: "ci".into() }, Some(Cause::RunnerTokenExpired)),
+            (Refusal::RunnerExpired { name: "ci".into() }, Some(Cause::RunnerTokenExpired)),
         ] {
             assert_eq!(cause(refusal.clone().into()), expected, "{refusal}");
         }

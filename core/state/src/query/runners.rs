@@ -41,7 +41,7 @@ impl State {
             return Err(Refusal::RunnersRefused);
         }
         if runner.ends_at_ms <= now_ms {
-            return Err(Refusal::RunnerEnded { name: operator.name.clone() });
+            return Err(Refusal::RunnerExpired { name: operator.name.clone() });
         }
         Ok(runner)
     }

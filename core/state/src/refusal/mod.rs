@@ -277,7 +277,7 @@ refusals! {
             "the token of runner {name} has expired; ask an administrator for a new one: \
              `wardroom operator renew {name}`"
         )]
-        RunnerEnded { name: String },
+        RunnerExpired { name: String },
         #[error(
             "runner {name} has started {most} programs within an hour, which is the most; wait, or add another runner"
         )]

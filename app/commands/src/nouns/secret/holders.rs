@@ -217,7 +217,7 @@ mod tests {
 
     use super::*;
     use crate::fixture::nodes;
-    use crate::verdict::proof::Proof;
+    use crate::verdict::delivery::Proof;
 
     fn secret() -> v1::Secret {
         let version = |number, name: &str| v1::Version { number, name: name.into(), ..v1::Version::default() };

@@ -25,7 +25,7 @@ use crate::output::Plan;
 use crate::session::Session;
 use crate::time::End;
 use crate::verdict::State;
-use crate::verdict::proof::Proof;
+use crate::verdict::delivery::Proof;
 
 #[derive(Debug, Args)]
 pub struct SecretRotate {

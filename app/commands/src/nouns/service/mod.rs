@@ -47,7 +47,7 @@ use crate::nouns::service::update::ServiceUpdate;
 use crate::output::Plan;
 use crate::output::{Ask, PlanRefusal};
 use crate::session::{Calls, Session};
-use crate::trailing_words;
+use crate::trailing_args;
 
 #[derive(Debug, Subcommand)]
 pub enum Service {
@@ -189,9 +189,9 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
 fn spec_from_arguments(create: &ServiceCreate, session: &Session) -> Result<v1::ServiceSpec, Report> {
     if create.command.is_empty() {
         let hint = "for a plan, put --plan before the image; to pass it on, put -- right after the image";
-        trailing_words::check(&create.words, hint)?;
+        trailing_args::check(&create.words, hint)?;
     }
-    if let Some(warning) = trailing_words::misplaced_option(&create.words) {
+    if let Some(warning) = trailing_args::misplaced_option(&create.words) {
         session.output.warn(&warning);
     }
     let mut spec = create_spec::spec(create)?;
@@ -201,7 +201,7 @@ fn spec_from_arguments(create: &ServiceCreate, session: &Session) -> Result<v1::
 
     let run = spec.run.get_or_insert_default();
     // A `--` that only passes `--plan` on to the program is dropped. Any other `--` reaches the program, as in Docker.
-    if trailing_words::plan_option(&create.words).is_some() && run.command.first().is_some_and(|arg| arg == "--") {
+    if trailing_args::plan_option(&create.words).is_some() && run.command.first().is_some_and(|arg| arg == "--") {
         run.command.remove(0);
     }
     if run.dir.is_empty()

@@ -8,7 +8,7 @@ use super::{Binding, Context};
 use crate::rows::lists;
 
 pub const PAGES: [Context; 7] =
-    [Context::Change, Context::Text, Context::Menu, Context::Columns, Context::Shown, Context::Line, Context::Lock];
+    [Context::Change, Context::Text, Context::Menu, Context::Columns, Context::Reveal, Context::Line, Context::Lock];
 
 /// The bindings that only this context has.
 pub fn own(context: Context) -> &'static [Binding] {
@@ -18,7 +18,7 @@ pub fn own(context: Context) -> &'static [Binding] {
         Context::Text => pages::TEXT,
         Context::Menu => pages::MENU,
         Context::Columns => pages::COLUMNS,
-        Context::Shown => pages::SHOWN,
+        Context::Reveal => pages::SHOWN,
         Context::Line => pages::LINE,
         Context::Lock => pages::LOCK,
     }

@@ -23,7 +23,7 @@ pub struct Edited {
 }
 
 pub fn stack_file(spec: &ServiceSpec) -> String {
-    compose::emit_as_it_is(&compose::write(spec))
+    compose::emit_as_it_is(&compose::write_service(spec))
 }
 
 /// Writes the service's settings as a stack file for the editor. Fails if the file would lose any setting.

@@ -57,7 +57,7 @@ fn every_option_of_a_service_is_written_and_read_back() {
         assert!(
             begun.is_ok(),
             "{line}: {begun:?}\n{}",
-            compose::emit_as_it_is(&compose::write(service.spec.as_ref().unwrap()))
+            compose::emit_as_it_is(&compose::write_service(service.spec.as_ref().unwrap()))
         );
     }
 }

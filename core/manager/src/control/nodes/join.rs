@@ -111,7 +111,7 @@ fn is_token_refusal(refusal: &Refusal) -> bool {
             | Refusal::TokenUsedUp { .. }
             | Refusal::TokenOfOtherRole { .. }
             | Refusal::RunnersRefused
-            | Refusal::RunnerEnded { .. }
+            | Refusal::RunnerExpired { .. }
             | Refusal::RunnersTooMany { .. }
     )
 }

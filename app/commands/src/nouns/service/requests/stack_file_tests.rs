@@ -21,7 +21,7 @@ fn spec(line: &str) -> ServiceSpec {
 #[test]
 fn a_written_service_has_no_needless_settings() {
     let spec = spec("--name web --replicas 2 --secret db --secret source=key,mode=0400 nginx:1");
-    insta::assert_snapshot!(wardroom_spec::compose::emit_as_it_is(&wardroom_spec::compose::write(&spec)), @r#"
+    insta::assert_snapshot!(wardroom_spec::compose::emit_as_it_is(&wardroom_spec::compose::write_service(&spec)), @r#"
     services:
       web:
         image: "nginx:1"
