@@ -35,7 +35,7 @@ pub(super) fn is_allowed(model: &Model, binding: &Binding) -> bool {
     name_to_own.is_none_or(|name| owns(&team.patterns, name))
 }
 
-/// Returns who may use the action. `None` if everyone may, because it only displays the cluster.
+/// Returns who may use the action. `None` if it calls no API method other than those that show the cluster.
 fn callers(model: &Model, action: Action) -> Option<Callers> {
     let list = model.focused();
     let rpc = match action {

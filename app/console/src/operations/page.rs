@@ -181,8 +181,8 @@ impl Page {
         if secret.is_empty() { None } else { Some(Confidential::new(secret.copy(false))) }
     }
 
-    /// Pastes text into the focused field. If that field refuses it and the value field is still empty, the text goes
-    /// into the value field instead.
+    /// Pastes text into the focused field. If no field is focused, or the field does not take this kind of text, the
+    /// text goes into the value field instead, provided that is still empty. A refused private key is not redirected.
     pub fn paste(&mut self, text: &str) -> Result<(), FormError> {
         // A single character is not a value, but a key that was pressed right after a paste.
         let may_be_value = text.len() > 1 && self.typed_value().is_some_and(SecretInput::is_empty);

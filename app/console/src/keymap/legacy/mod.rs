@@ -50,7 +50,7 @@ const MEANINGS: &[(char, &[ListId], Action)] = &[
     ('w', &[Logs], Action::Wrap),
 ];
 
-/// Returns what the key did in this list in earlier versions, if that differs from its current meaning.
+/// Returns what the key did in this list in earlier versions. `None` if the key needs no translation.
 pub fn action(list: ListId, key: Key) -> Option<Action> {
     for (letter, lists, action) in MEANINGS {
         let applies_to_list = lists.is_empty() || lists.contains(&list);
