@@ -1,6 +1,6 @@
-//! Names what a finding or a date is about.
+//! Identifies the subject of a finding or a due date, so that the console can open it.
 
-/// An object, by its id, or a list.
+/// The subject of a finding or a due date: a list, or a single object identified by its id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum About {
     Managers,
@@ -10,11 +10,11 @@ pub enum About {
     Alerts,
     Due,
     Backups,
-    /// The audit records, or only those of refused calls.
+    /// The audit log, or only its refused calls if `refused` is set.
     Audit {
         refused: bool,
     },
-    /// The list of nodes, secrets or services with this filter, as the console's `/` takes it.
+    /// The list of nodes, with a filter in the syntax of the console's `/` key. The next two variants work alike.
     Nodes(&'static str),
     Secrets(&'static str),
     Services(&'static str),
@@ -28,7 +28,7 @@ pub enum About {
 }
 
 impl About {
-    /// The filter of the list. Empty for anything else.
+    /// The filter of a list of nodes, secrets or services. Empty for any other subject.
     pub fn filter(&self) -> &'static str {
         match self {
             Self::Nodes(filter) | Self::Secrets(filter) | Self::Services(filter) => filter,

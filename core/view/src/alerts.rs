@@ -5,7 +5,8 @@ use wardroom_api::v1::{Forwarder, Mute, Receiver};
 
 use crate::{format, history, time};
 
-/// `delivered 3 minutes ago`, or since when it fails.
+/// Describes whether alerts reach the receiver, such as `delivered 3 minutes ago` or `failing since 12:04:11`.
+// RENAME: delivery_status
 pub fn delivery(receiver: &Receiver, now_ms: i64) -> String {
     let waiting = if receiver.waiting == 0 { String::new() } else { format!(", {} waiting", receiver.waiting) };
     if receiver.is_held {
@@ -17,6 +18,8 @@ pub fn delivery(receiver: &Receiver, now_ms: i64) -> String {
     }
 }
 
+/// Describes how often the receiver gets a heartbeat, such as `every 5 minutes` or `none`.
+// RENAME: describe_heartbeat
 pub fn heartbeat(receiver: &Receiver) -> String {
     match receiver.heartbeat_ms {
         0 => "none".to_owned(),
@@ -24,23 +27,30 @@ pub fn heartbeat(receiver: &Receiver) -> String {
     }
 }
 
-/// How far a forwarder has come. It reports that every few seconds.
+/// Describes how many audit records the forwarder has yet to send, as of its last report.
+// RENAME: forwarder_status
 pub fn progress(view: &ClusterView, forwarder: &Forwarder) -> String {
-    match view.cluster.as_ref().map_or(0, |cluster| cluster.audit_length).saturating_sub(forwarder.sequence) {
+    let audit_length = match &view.cluster {
+        Some(cluster) => cluster.audit_length,
+        None => 0,
+    };
+    match audit_length.saturating_sub(forwarder.sequence) {
         0 => "has sent every record".to_owned(),
-        behind => format!("is {} behind", format::count(behind, "record")),
+        unsent => format!("is {} behind", format::count(unsent, "record")),
     }
 }
 
-/// `until 2026-12-28 09:00 by ada: the reason`.
+/// Describes a mute, such as `until 2026-12-28 09:00 by ada: the reason`.
+// RENAME: describe_mute
 pub fn mute(view: &ClusterView, mute: &Mute) -> String {
     format!("until {} by {}: {}", time::date(mute.until_ms), history::who(view, &mute.by), mute.reason)
 }
 
-/// The text of the setting for hours or networks.
+/// Returns the setting for the allowed hours or networks, or `any` if it is empty.
+// RENAME: setting_or_any
 pub fn or_any(setting: &str) -> &str {
     if setting.is_empty() { ANY } else { setting }
 }
 
-/// What a user writes for no limit.
+/// The value that a user enters to allow all hours or all networks.
 pub const ANY: &str = "any";

@@ -1,4 +1,4 @@
-//! Describes the backups that are on record, and their schedule, and finds those that contain a value.
+//! Describes the recorded backups and their schedule, and finds the backups that contain a value.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -10,173 +10,241 @@ use wardroom_api::v1::{AuditRecord, BackupRecord, BackupSchedule, Secret, Versio
 
 use crate::{copies, secrets, time};
 
+/// The path to which the backup was written, or `standard output`.
+// RENAME: destination
 pub fn file(backup: &BackupRecord) -> &str {
     if backup.file.is_empty() { "standard output" } else { &backup.file }
 }
 
-/// `/var/backups/a.age on ember`.
+/// Describes where a backup is, such as `/var/backups/a.age on ember`.
+// RENAME: location
 pub fn place(backup: &BackupRecord) -> String {
     format!("{} on {}", file(backup), backup.hostname)
 }
 
-/// `every day into /var/backups/wardroom, 7 kept`.
+/// Describes a backup schedule, such as `every day into /var/backups/wardroom, 7 kept`.
+// RENAME: describe_schedule
 pub fn schedule(schedule: &BackupSchedule) -> String {
     let every = time::every(i64::try_from(schedule.every_ms).unwrap_or(i64::MAX));
     format!("{every} into {}, {} kept", schedule.folder, schedule.keep)
 }
 
-/// The scheduled backups in the folder beyond the newest `keep`, which the leader removes. Those from before a restore
-/// at `held_since_ms` still belong to the old cluster.
+/// The scheduled backups in `directory` that the leader removes, which are all but the newest `keep`. Backups from
+/// before a restore at `held_since_ms` are left alone, because they still belong to the old cluster.
 pub fn surplus<'a>(
     backups: &'a [BackupRecord],
-    folder: &'a str,
+    directory: &'a str,
     keep: u32,
     held_since_ms: i64,
 ) -> impl Iterator<Item = &'a BackupRecord> {
-    let exists = move |backup: &&BackupRecord| Path::new(&backup.file).parent() == Some(Path::new(folder));
-    let own = backups.iter().rev().filter(move |backup| backup.scheduled && backup.at_ms > held_since_ms);
-    own.filter(exists).skip(keep as usize)
+    backups
+        .iter()
+        .rev()
+        .filter(move |backup| backup.scheduled && backup.at_ms > held_since_ms)
+        .filter(move |backup| Path::new(&backup.file).parent() == Some(Path::new(directory)))
+        .skip(keep as usize)
 }
 
-/// A backup that contains a value. Whoever has its key can read the value there, whatever the cluster has erased since.
+/// A backup that contains a value. Anyone with the backup's key can read the value, even after the cluster erased it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: BackupWithValue
 pub struct Containing {
     pub at_ms: i64,
-    /// `/var/backups/a.age on ember`. Empty if that is not on record.
+    /// Where the backup is, such as `/var/backups/a.age on ember`. Empty if that was not recorded.
+    // RENAME: location
     pub place: String,
-    /// The actor who took it.
+    /// The actor who created the backup.
+    // RENAME: created_by
     pub by: String,
     pub is_scheduled: bool,
-    /// Whether the file of a scheduled backup is gone from its folder. It may have been copied before.
+    /// Whether the file of a scheduled backup is gone from its directory. Somebody may have copied it before.
     pub is_removed: bool,
-    /// The Raft index of the state in it.
+    /// The Raft index of the state in the backup.
     index: u64,
 }
 
 impl Containing {
-    /// `3 Nov 09:12 (/var/backups/a.age on ember)`.
+    /// Describes the backup by its time and location, such as `3 Nov 09:12 (/var/backups/a.age on ember)`.
     pub fn text(&self) -> String {
-        let when = time::day_and_minute(self.at_ms);
+        let created_at = time::day_and_minute(self.at_ms);
         match self.place.as_str() {
-            "" => when,
-            place if self.is_removed => format!("{when} ({place}, since removed)"),
-            place => format!("{when} ({place})"),
+            "" => created_at,
+            location if self.is_removed => format!("{created_at} ({location}, since removed)"),
+            location => format!("{created_at} ({location})"),
         }
+    }
+
+    /// Whether the state in this backup may be from one of the periods in which the managers stored a value.
+    fn may_be_from(&self, stored_periods: &[Range<i64>], records: &[&AuditRecord]) -> bool {
+        // A backup is recorded some time after its state was captured. That moment lies between the audit records
+        // before and after the backup's Raft index, and the creation and the deletion of a value are such records.
+        let (before, after) = records.split_at(records.partition_point(|record| record.index <= self.index));
+        let earliest_ms = match before.last() {
+            Some(record) => record.at_ms,
+            None => 0,
+        };
+        let latest_ms = match after.first() {
+            Some(record) => record.at_ms.min(self.at_ms),
+            None => self.at_ms,
+        };
+
+        stored_periods.iter().any(|period| {
+            let was_created = earliest_ms >= period.start || latest_ms > period.start;
+            was_created && earliest_ms < period.end
+        })
     }
 }
 
-/// The backups that contain one of these versions, oldest first. `records` are all audit records, oldest first.
+/// The backups that contain one of these versions, oldest first. `records` must be all audit records, oldest first.
+// RENAME: containing_versions
 pub fn containing(view: &ClusterView, secret: &Secret, versions: &[u32], records: &[&AuditRecord]) -> Vec<Containing> {
-    let versions = secret.versions.iter().filter(|version| versions.contains(&version.number));
-    let stored: Vec<_> = versions.map(|it| (it.created_at_ms, deleted_at_ms(view, secret, it, records))).collect();
-    let mut all = on_record(view, records);
-    all.retain(|backup| {
-        // A backup is recorded some time after its state was taken, but the records around its index enclose that
-        // moment. The creation and the deletion of a value are such records.
-        let (before, after) = records.split_at(records.partition_point(|record| record.index <= backup.index));
-        let earliest_ms = before.last().map_or(0, |record| record.at_ms);
-        let latest_ms = after.first().map_or(backup.at_ms, |record| record.at_ms.min(backup.at_ms));
-        let is_during = |(created_ms, deleted_ms): &(i64, i64)| {
-            (earliest_ms >= *created_ms || latest_ms > *created_ms) && earliest_ms < *deleted_ms
-        };
-        stored.iter().any(is_during)
-    });
-    all
+    let stored_periods: Vec<Range<i64>> = secret
+        .versions
+        .iter()
+        .filter(|version| versions.contains(&version.number))
+        .map(|version| version.created_at_ms..deleted_at_ms(view, secret, version, records))
+        .collect();
+
+    let mut backups = recorded_backups(view, records);
+    backups.retain(|backup| backup.may_be_from(&stored_periods, records));
+    backups
 }
 
-/// `1 backup contains the value: 3 Nov 09:12 (…)`, or the same for several. Names the newest, and removed ones last.
+/// Lists the backups in a sentence, such as `1 backup contains the value: 3 Nov 09:12 (…)`. The newest come first, and
+/// removed ones last. Returns `None` if there are no backups.
+// RENAME: describe_backups_with_value
 pub fn sentence(backups: &[Containing]) -> Option<String> {
-    let mut newest: Vec<&Containing> = backups.iter().rev().collect();
-    newest.sort_by_key(|backup| backup.is_removed);
-    let texts: Vec<String> = newest.into_iter().map(Containing::text).collect();
+    let mut newest_first: Vec<&Containing> = backups.iter().rev().collect();
+    newest_first.sort_by_key(|backup| backup.is_removed);
+    let texts: Vec<String> = newest_first.into_iter().map(Containing::text).collect();
     match texts.as_slice() {
         [] => None,
         [only] => Some(format!("1 backup contains the value: {only}")),
-        all => Some(format!("{} backups contain the value: {}", all.len(), copies::list(all))),
+        several => Some(format!("{} backups contain the value: {}", several.len(), copies::list(several))),
     }
 }
 
-/// A value that was revoked, and that the backups from its time still contain.
+/// A value that was revoked. Backups from before the revocation may still contain it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RevokedValue {
-    /// `db v2`, or `db` if all versions were revoked.
+    /// The secret and the version, such as `db v2`, or only `db` if all versions were revoked.
     pub name: String,
-    /// The Raft indexes of the states that have it.
+    /// The range of Raft indexes at which the state contained the value.
+    // RENAME: stored_indexes
     pub stored: Range<u64>,
 }
 
-/// The revoked values, newest first. `records` are all audit records, oldest first. They also tell of secrets that
-/// were removed since.
+/// The revoked values, newest first, including those of secrets that were removed since. `records` must be all audit
+/// records, oldest first.
 pub fn revoked_values<'a>(records: impl Iterator<Item = &'a AuditRecord>) -> Vec<RevokedValue> {
-    let mut created: HashMap<(&str, u32), u64> = HashMap::new();
-    let mut revoked = Vec::new();
+    // The Raft index at which each version was created, by the secret's name and the version number.
+    let mut creation_indexes: HashMap<(&str, u32), u64> = HashMap::new();
+    let mut values = Vec::new();
     for record in records.filter(|record| record.outcome == "ok") {
         match record.action.as_str() {
-            "secret.create" => _ = created.insert((record.object_name(), 1), record.index),
+            "secret.create" => {
+                creation_indexes.insert((record.object_name(), 1), record.index);
+            }
             "secret.rotate" | "secret.revoke" => match record.event() {
-                Some(Event::Rotated { secret, to, .. }) => _ = created.insert((secret, to), record.index),
+                Some(Event::Rotated { secret, to, .. }) => {
+                    creation_indexes.insert((secret, to), record.index);
+                }
                 Some(Event::Revoked { versions, .. }) => {
-                    let first = created.get(&(versions.secret, versions.number.unwrap_or(1))).copied().unwrap_or(0);
-                    revoked.push(RevokedValue { name: versions.to_string(), stored: first..record.index });
+                    let oldest_version = (versions.secret, versions.number.unwrap_or(1));
+                    let creation_index = creation_indexes.get(&oldest_version).copied().unwrap_or(0);
+                    values.push(RevokedValue { name: versions.to_string(), stored: creation_index..record.index });
                 }
                 _ => {}
             },
             _ => {}
         }
     }
-    revoked.reverse();
-    revoked
+    values.reverse();
+    values
 }
 
-/// When the managers deleted the value. A revoked version counts as destroyed only later, with the last receipt.
+/// When the managers deleted the version's value, or `i64::MAX` if they still store it or the time is unknown.
 fn deleted_at_ms(view: &ClusterView, secret: &Secret, version: &Version, records: &[&AuditRecord]) -> i64 {
     if secrets::is_encrypted(view, &secret.id, version.number) || version.state_since_ms == 0 {
         return i64::MAX;
     }
-    let revokes_it = |record: &AuditRecord| match record.event() {
-        Some(Event::Revoked { versions, .. }) => versions.includes(&secret.name, version.number),
-        _ => false,
-    };
-    let mut later = records.iter().filter(|record| record.at_ms > version.created_at_ms);
-    let revoke = later.find(|record| revokes_it(record));
-    revoke.map_or(version.state_since_ms, |record| record.at_ms.min(version.state_since_ms))
-}
-
-/// The name of a scheduled backup ends with the Raft index of its state.
-fn index_in(path: &str) -> Option<u64> {
-    path.strip_suffix(".age")?.rsplit_once('-')?.1.parse().ok()
-}
-
-/// The backups on the list, and those of which only the audit records tell.
-fn on_record(view: &ClusterView, records: &[&AuditRecord]) -> Vec<Containing> {
-    let mut all = Vec::new();
-    for record in records.iter().filter(|record| record.outcome == "ok") {
-        let (is_scheduled, place, index) = match record.event() {
-            Some(Event::BackupWritten { path, hostname, .. }) => {
-                (true, format!("{path} on {hostname}"), index_in(path))
-            }
-            _ if record.action == "backup.read" => (false, String::new(), None),
-            _ => continue,
-        };
-        let (at_ms, by, index) = (record.at_ms, record.actor.clone(), index.unwrap_or(record.index));
-        all.push(Containing { at_ms, place, by, is_scheduled, is_removed: is_scheduled, index });
-    }
-    for backup in view.monitoring.iter().flat_map(|monitoring| &monitoring.backups) {
-        let BackupRecord { at_ms, index, scheduled: is_scheduled, .. } = *backup;
-        let listed =
-            Containing { at_ms, place: place(backup), by: backup.by.clone(), is_scheduled, is_removed: false, index };
-        let same = if is_scheduled {
-            all.iter_mut().find(|other| other.place == listed.place)
-        } else {
-            // The managers record that a person reads a backup just before they take the state.
-            let reads = all.iter_mut().filter(|other| !other.is_scheduled && other.index <= index);
-            reads.max_by_key(|read| read.index).filter(|read| read.place.is_empty() && read.by == listed.by)
-        };
-        match same {
-            Some(same) => *same = listed,
-            None => all.push(listed),
+    // A revocation deletes the value, but the version's state changes again later, when the last receipt arrives.
+    for record in records.iter().filter(|record| record.at_ms > version.created_at_ms) {
+        if let Some(Event::Revoked { versions, .. }) = record.event()
+            && versions.includes(&secret.name, version.number)
+        {
+            return record.at_ms.min(version.state_since_ms);
         }
     }
-    all.sort_by_key(|backup| backup.index);
-    all
+    version.state_since_ms
+}
+
+/// Parses the Raft index from the path of a scheduled backup, which ends with `-INDEX.age`.
+fn parse_raft_index(path: &str) -> Option<u64> {
+    let (_, index) = path.strip_suffix(".age")?.rsplit_once('-')?;
+    index.parse().ok()
+}
+
+/// All backups that are in the cluster's list of backups or in the audit log, oldest first. Each appears only once.
+fn recorded_backups(view: &ClusterView, records: &[&AuditRecord]) -> Vec<Containing> {
+    let mut backups: Vec<Containing> = records.iter().copied().filter_map(backup_from_audit_record).collect();
+
+    if let Some(monitoring) = &view.monitoring {
+        for backup in &monitoring.backups {
+            let listed_backup = Containing {
+                at_ms: backup.at_ms,
+                place: place(backup),
+                by: backup.by.clone(),
+                is_scheduled: backup.scheduled,
+                is_removed: false,
+                index: backup.index,
+            };
+            match find_same_backup(&mut backups, &listed_backup) {
+                Some(same_backup) => *same_backup = listed_backup,
+                None => backups.push(listed_backup),
+            }
+        }
+    }
+
+    backups.sort_by_key(|backup| backup.index);
+    backups
+}
+
+/// The backup whose creation an audit record reports, if any. A scheduled backup is marked as removed, until the caller
+/// finds it in the cluster's list of backups.
+fn backup_from_audit_record(record: &AuditRecord) -> Option<Containing> {
+    if record.outcome != "ok" {
+        return None;
+    }
+    match record.event() {
+        Some(Event::BackupWritten { path, hostname, .. }) => Some(Containing {
+            at_ms: record.at_ms,
+            place: format!("{path} on {hostname}"),
+            by: record.actor.clone(),
+            is_scheduled: true,
+            is_removed: true,
+            index: parse_raft_index(path).unwrap_or(record.index),
+        }),
+        _ if record.action == "backup.read" => Some(Containing {
+            at_ms: record.at_ms,
+            place: String::new(),
+            by: record.actor.clone(),
+            is_scheduled: false,
+            is_removed: false,
+            index: record.index,
+        }),
+        _ => None,
+    }
+}
+
+/// Finds the entry of `backups` that describes the same backup as `listed_backup`.
+fn find_same_backup<'a>(backups: &'a mut [Containing], listed_backup: &Containing) -> Option<&'a mut Containing> {
+    if listed_backup.is_scheduled {
+        return backups.iter_mut().find(|backup| backup.place == listed_backup.place);
+    }
+
+    // The audit record of a manual backup has no location, but is written just before the state is captured.
+    let earlier = backups.iter_mut().filter(|backup| !backup.is_scheduled && backup.index <= listed_backup.index);
+    let latest = earlier.max_by_key(|backup| backup.index)?;
+    if latest.place.is_empty() && latest.by == listed_backup.by { Some(latest) } else { None }
 }

@@ -1,76 +1,96 @@
-//! Says how far an old database account, or a key with a retire hook, is withdrawn, and what has to happen next.
-//! Errors, findings and the steps of a leak all use these words.
+//! Describes how far the withdrawal of a credential has come, and what has to happen next. A credential is a database
+//! account, or a key with a retire hook. Errors, findings and leak reports all use these texts.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Credential, CredentialFailure, CredentialStage, CredentialUseEnd, Secret};
 
-/// The secret's credentials, oldest first. Managers of an earlier release list only the keys that wait for the hook.
+use crate::secrets::matches_version;
+
+/// The secret's credentials, oldest first. Managers of earlier releases report only the keys that wait for the retire
+/// hook, so those keys are converted to credentials and appended.
+// RENAME: of_secret
 pub fn of(secret: &Secret) -> Vec<Credential> {
-    let mut all = secret.credentials.clone();
-    let Some(hook) = &secret.retire_hook else { return all };
-    for pending in &hook.pending {
-        if secret.credentials.iter().any(|known| known.version == pending.number && is_key(known)) {
+    let mut credentials = secret.credentials.clone();
+    let Some(hook) = &secret.retire_hook else { return credentials };
+
+    for pending_key in &hook.pending {
+        if secret.credentials.iter().any(|existing| existing.version == pending_key.number && is_key(existing)) {
             continue;
         }
-        let failure = CredentialFailure { error: pending.error.clone(), ..CredentialFailure::default() };
-        all.push(Credential {
+        let failure = if pending_key.error.is_empty() {
+            None
+        } else {
+            Some(CredentialFailure { error: pending_key.error.clone(), ..CredentialFailure::default() })
+        };
+        credentials.push(Credential {
             secret_id: secret.id.clone(),
             secret_name: secret.name.clone(),
-            version: pending.number,
+            version: pending_key.number,
             hook: hook.name.clone(),
             stage: CredentialStage::InUse.into(),
-            failure: (!pending.error.is_empty()).then_some(failure),
+            failure,
             ..Credential::default()
         });
     }
-    all
+    credentials
 }
 
-/// Those that should stop working and have a step left.
+/// The credentials of the secret's earlier versions whose withdrawal has not finished.
+// RENAME: pending_withdrawals
 pub fn unfinished(secret: &Secret) -> Vec<Credential> {
-    let mut all = of(secret);
-    all.retain(|credential| is_open(credential) && credential.version != secret.current);
-    all
+    let mut credentials = of(secret);
+    credentials.retain(|credential| is_open(credential) && credential.version != secret.current);
+    credentials
 }
 
-/// The same for one version, or for all with 0. The secret may be removed.
+/// The credentials of one version, or of all versions if `version` is 0, whose withdrawal has not finished. This also
+/// works for a secret that was removed.
+// RENAME: pending_withdrawals_of_version
 pub fn unfinished_in(view: &ClusterView, secret_id: &str, version: u32) -> Vec<Credential> {
-    let mut all = match view.secrets.get(secret_id) {
+    let mut credentials = match view.secrets.get(secret_id) {
         Some(secret) => unfinished(secret),
-        None => of_removed(view).filter(|credential| credential.secret_id == secret_id).cloned().collect(),
+        None => of_removed_secrets(view).filter(|credential| credential.secret_id == secret_id).cloned().collect(),
     };
-    all.retain(|credential| version == 0 || credential.version == version);
-    all
+    credentials.retain(|credential| matches_version(version, credential.version));
+    credentials
 }
 
-pub fn of_removed(view: &ClusterView) -> impl Iterator<Item = &Credential> {
-    view.cluster.iter().flat_map(|cluster| &cluster.removed_credentials)
+/// The credentials of removed secrets. The cluster keeps them until their withdrawal has finished.
+pub fn of_removed_secrets(view: &ClusterView) -> impl Iterator<Item = &Credential> {
+    match &view.cluster {
+        Some(cluster) => cluster.removed_credentials.iter(),
+        None => [].iter(),
+    }
 }
 
+/// Whether the credential is a key that a retire hook withdraws, and not a database account.
 pub fn is_key(credential: &Credential) -> bool {
     credential.accounts.is_empty()
 }
 
+/// Whether the credential has been neither closed nor written off.
 pub fn is_open(credential: &Credential) -> bool {
     credential.stage() < CredentialStage::Closed
 }
 
-/// Whether new logins or requests are still accepted.
+/// Whether the database or provider still accepts new logins or requests with this credential.
+// RENAME: still_works
 pub fn works(credential: &Credential) -> bool {
     credential.stage() < CredentialStage::Disabled
 }
 
-/// Whether the next step will not succeed within seconds.
+/// Whether the withdrawal will not continue within seconds, because a step has failed or the credential stays in use.
+// RENAME: is_blocked
 pub fn is_held_up(credential: &Credential) -> bool {
-    credential.failure.is_some() || credential.uses.iter().any(|reason| reason.end() != CredentialUseEnd::Soon)
+    credential.failure.is_some() || credential.uses.iter().any(|usage| usage.end() != CredentialUseEnd::Soon)
 }
 
-/// Whether the current version has the same key or account, and nothing has failed. That is no problem by itself.
+/// Whether the current version uses the same key or account, and no step has failed. This is not a problem by itself.
 pub fn is_current_again(credential: &Credential) -> bool {
-    credential.failure.is_none() && credential.uses.iter().any(|reason| reason.end() == CredentialUseEnd::NextRotation)
+    credential.failure.is_none() && credential.uses.iter().any(|usage| usage.end() == CredentialUseEnd::NextRotation)
 }
 
-/// `the account app_1 of db v1 can still log in`.
+/// Describes the state of an open credential, such as `the account app_1 of db v1 can still log in`.
 pub fn summary(credential: &Credential) -> String {
     let version = format!("{} v{}", credential.secret_name, credential.version);
     if is_key(credential) {
@@ -81,23 +101,28 @@ pub fn summary(credential: &Credential) -> String {
     format!("the {noun} {} of {version} {state}", credential.accounts.join(" and "))
 }
 
-/// Why the next step has not been done.
+/// Explains why the next step of the withdrawal has not been done.
+// RENAME: delay_reason
 pub fn reason(credential: &Credential) -> String {
-    let mut parts: Vec<String> = credential.uses.iter().map(|reason| reason.text.clone()).collect();
+    let mut reasons: Vec<String> = credential.uses.iter().map(|usage| usage.text.clone()).collect();
     match &credential.failure {
-        Some(failure) if is_key(credential) => parts.push(format!("hook {}: {}", credential.hook, failure.error)),
-        Some(failure) => parts.push(failure.error.clone()),
-        None if parts.is_empty() => parts.push("the leader has not finished this step".to_owned()),
+        Some(failure) if is_key(credential) => reasons.push(format!("hook {}: {}", credential.hook, failure.error)),
+        Some(failure) => reasons.push(failure.error.clone()),
+        None if reasons.is_empty() => reasons.push("the leader has not finished this step".to_owned()),
         None => {}
     }
-    parts.join("; ")
+    reasons.join("; ")
 }
 
+/// Describes the state of an open credential, followed by the reason why its withdrawal has not continued.
+// RENAME: describe_problem
 pub fn problem(credential: &Credential) -> String {
     format!("{}: {}", summary(credential), reason(credential))
 }
 
-/// The statement with which an admin can do the failed step. Empty if there is none, or if it would now hit programs.
+/// The SQL statement with which an admin can do the failed step by hand. Empty if there is none, or if programs still
+/// use the credential and the statement would break them.
+// RENAME: manual_sql
 pub fn sql(credential: &Credential) -> &str {
     match &credential.failure {
         Some(failure) if credential.uses.is_empty() => &failure.sql,
@@ -105,24 +130,29 @@ pub fn sql(credential: &Credential) -> &str {
     }
 }
 
-/// The command that ends the wait, or tries the step again. It never withdraws a credential that is in use, unless its
-/// programs cannot be restarted by wardroom. Empty if there is nothing to do.
+/// The command that unblocks the withdrawal or retries its failed step. Empty if there is nothing to do. The command
+/// never withdraws a credential that is in use, unless wardroom cannot restart the programs that use it.
+// RENAME: fix_command
 pub fn command(credential: &Credential) -> String {
+    if let Some(usage) = credential.uses.first() {
+        return usage.command.clone();
+    }
+    if credential.failure.is_none() {
+        return String::new();
+    }
+
     let name = &credential.secret_name;
-    match credential.uses.first() {
-        Some(reason) => reason.command.clone(),
-        None if credential.failure.is_none() => String::new(),
-        None if is_key(credential) && !credential.revoked => {
-            format!("wardroom secret update --retire-hook {} {name}", credential.hook)
-        }
-        None => format!("wardroom secret revoke {name}@{}", credential.version),
+    if is_key(credential) && !credential.revoked {
+        format!("wardroom secret update --retire-hook {} {name}", credential.hook)
+    } else {
+        format!("wardroom secret revoke {name}@{}", credential.version)
     }
 }
 
-/// What the user can do, as the end of an error.
+/// Tells the user what happens next and what they can do. The text is appended to an error message.
 pub fn next_steps(credential: &Credential) -> String {
-    if let Some(reason) = credential.uses.first() {
-        return format!("wardroom continues once that has ended; next step: `{}`", reason.command);
+    if let Some(usage) = credential.uses.first() {
+        return format!("wardroom continues once that has ended; next step: `{}`", usage.command);
     }
     let retry = "wardroom keeps trying, and `wardroom status` reports it until then";
     match sql(credential) {

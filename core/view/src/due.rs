@@ -1,227 +1,309 @@
-//! Lists what ends or is renewed at a known time: values with an end or a maximum age, certificates, tokens,
-//! logins and backups.
+//! Lists everything that expires or is renewed at a known time: values with an expiry date or a maximum age,
+//! certificates, tokens, the credentials of sources, and backups.
 
-use wardroom_api::v1::{OperatorRole, Role, Secret, VersionState};
+use wardroom_api::v1::{Operator, OperatorRole, Role, Secret, VersionState};
 use wardroom_api::{ClusterView, Word};
 
 use crate::about::About;
 use crate::sources::{self, Source};
 use crate::{Capabilities, format, members, secrets, time};
 
-/// Of the secrets that need a person, and of the others, only so many are listed: those that are due first.
-const SECRETS_LISTED: usize = 200;
-/// What needs a person within this time is a warning.
+/// The calendar lists at most this many manually renewed secrets, and as many automatically renewed ones.
+const MAX_LISTED_SECRETS: usize = 200;
+/// An item that a person must renew causes a warning this long before it is due.
+// RENAME: WARNING_PERIOD_MS
 pub const SOON_MS: i64 = 14 * time::DAY;
 
+/// An item of the calendar: something that expires or is renewed at a known time.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: DueItem
 pub struct Due {
+    /// Identifies the item within the calendar, such as `secret/ID`.
     pub key: String,
     pub name: String,
     pub at_ms: i64,
     pub renewal: Renewal,
-    /// What happens then, such as `the token expires`.
+    /// What happens at that time, such as `the token expires`.
+    // RENAME: description
     pub what: String,
-    /// A shorter form of `what`, for a place that already shows when it happens.
+    /// A shorter description, for screens that already show the time.
+    // RENAME: short_description
     pub short_what: Option<&'static str>,
-    /// The command that renews it now. May be empty.
+    /// The command that renews the item immediately. Empty if there is none.
     pub command: String,
     pub about: About,
 }
 
+/// How an item of the calendar is renewed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
+    // RENAME: Manual
     ByPerson,
-    /// With the time between two renewals; 0 if it is not fixed.
     Automatic {
+        /// The time between two renewals, or 0 if it varies.
         every_ms: i64,
     },
 }
 
 #[derive(Debug, Default)]
 pub struct Calendar {
-    /// What needs a person first, each group by time.
+    /// The items that a person must renew come first, then the automatic ones. Each group is sorted by time.
     pub items: Vec<Due>,
-    /// The secrets that are due after all that are listed.
+    /// The number of secrets that are omitted from `items`, because too many others are due before them.
+    // RENAME: omitted_secrets
     pub later: usize,
-    /// The secrets with a value for which no date is known.
+    /// The number of secrets that have a value, but no due date.
+    // RENAME: undated_secrets
     pub undated: usize,
 }
 
-/// When the current value of a secret ends or reaches its maximum age, whichever is first, and who renews it.
+/// When the secret's current value expires or reaches its maximum age, whichever is first, and how it is renewed.
+// RENAME: secret_due_date
 pub fn of_secret(secret: &Secret) -> Option<(i64, Renewal)> {
-    let end = secrets::ends_at_ms(secret).map(|at_ms| (at_ms, Renewal::ByPerson));
-    by_age(secret).into_iter().chain(end).min_by_key(|(at_ms, _)| *at_ms)
+    match (max_age_due_date(secret), secrets::ends_at_ms(secret)) {
+        (Some((due_ms, renewal)), Some(expires_ms)) if due_ms <= expires_ms => Some((due_ms, renewal)),
+        (_, Some(expires_ms)) => Some((expires_ms, Renewal::ByPerson)),
+        (due_date, None) => due_date,
+    }
 }
 
-/// Whether the secret's schedule replaces the current value before it ends. After a failure that is only a hope.
+/// Whether the secret's schedule will replace the current value before it expires. A schedule whose last attempt
+/// failed is not relied on.
 pub fn is_replaced_in_time(secret: &Secret) -> bool {
     let was_rolled_back = secret.versions.last().is_some_and(|newest| newest.state() == VersionState::Failed);
     let has_failed = was_rolled_back || !secret.schedule_error.is_empty();
     !has_failed && of_secret(secret).is_some_and(|(_, renewal)| renewal != Renewal::ByPerson)
 }
 
-/// `certificate` or `value`.
-pub fn kind_of_value(secret: &Secret) -> &'static str {
+/// The noun for the secret's current value in messages: `certificate` or `value`.
+pub fn value_noun(secret: &Secret) -> &'static str {
     let is_certificate = secret.current_version().is_some_and(|version| !version.certificate_names.is_empty());
     if is_certificate { "certificate" } else { "value" }
 }
 
-/// A value that is copied from a source changes when the source changes it.
-fn by_age(secret: &Secret) -> Option<(i64, Renewal)> {
-    let age_ms = i64::try_from(secret.max_age_ms).ok().filter(|age_ms| *age_ms > 0)?;
-    let at_ms = secrets::too_old_from_ms(secret)?;
-    let is_copied = sources::followed(secret).is_some_and(|follow| follow.every_ms > 0);
-    let is_automatic = secret.schedule.is_some() && !is_copied;
-    if is_automatic {
-        return Some((secrets::scheduled_at_ms(secret)?, Renewal::Automatic { every_ms: age_ms }));
+/// When the secret must be rotated because of its maximum age, and how. Returns `None` if it has no maximum age.
+fn max_age_due_date(secret: &Secret) -> Option<(i64, Renewal)> {
+    let max_age_ms = i64::try_from(secret.max_age_ms).ok()?;
+    if max_age_ms == 0 {
+        return None;
     }
-    Some((at_ms, Renewal::ByPerson))
+    let too_old_ms = secrets::too_old_from_ms(secret)?;
+
+    // A schedule that only copies the value from a source does not renew it. A person must change it at the source.
+    let is_copied = sources::followed(secret).is_some_and(|follow| follow.every_ms > 0);
+    if secret.schedule.is_some() && !is_copied {
+        return Some((secrets::scheduled_at_ms(secret)?, Renewal::Automatic { every_ms: max_age_ms }));
+    }
+    Some((too_old_ms, Renewal::ByPerson))
 }
 
-/// The id of a secret that has a value, and what [`of_secret`] says about it.
+/// The id of a secret that has a value, with its due time and kind of renewal if it has a due date.
 pub type SecretDate<'a> = (&'a String, Option<(i64, Renewal)>);
 
+/// Builds the calendar of everything that is due in the cluster.
 pub fn calendar(view: &ClusterView) -> Calendar {
-    let with_value = view.secrets.iter().filter(|(_, secret)| secret.current > 0);
-    calendar_with(view, with_value.map(|(id, secret)| (id, of_secret(secret))))
+    let secrets_with_value = view.secrets.iter().filter(|(_, secret)| secret.current > 0);
+    calendar_with(view, secrets_with_value.map(|(id, secret)| (id, of_secret(secret))))
 }
 
-/// The same for a caller that keeps the dates of the secrets.
+/// Like [`calendar`], for a caller that has already computed the due dates of the secrets.
+// RENAME: calendar_with_dates
 pub fn calendar_with<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a>>) -> Calendar {
     let mut calendar = Calendar::default();
     add_secrets(view, dates, &mut calendar);
-    calendar
-        .items
-        .extend(of_operators(view).chain(of_sources(view)).chain(of_tokens(view)).chain(of_certificates(view)));
-    calendar.items.extend(of_backups(view));
-    calendar.items.sort_by_cached_key(|due| (due.renewal != Renewal::ByPerson, due.at_ms, due.key.clone()));
+
+    let items = &mut calendar.items;
+    items.extend(view.operators.values().filter_map(operator_expiry));
+    items.extend(Source::all(view).iter().filter_map(source_credentials_expiry));
+    items.extend([Role::Worker, Role::Manager].into_iter().filter_map(|role| join_token_expiry(view, role)));
+    if let Some(item) = root_certificate_expiry(view) {
+        items.push(item);
+    }
+    if let Some(item) = node_certificates_expiry(view) {
+        items.push(item);
+    }
+    if let Some(item) = of_backups(view) {
+        items.push(item);
+    }
+
+    items.sort_by_cached_key(|item| (item.renewal != Renewal::ByPerson, item.at_ms, item.key.clone()));
     calendar
 }
 
+/// A secret that has a due date. Only those that are listed become items, because an item is costly to build.
+struct DatedSecret<'a> {
+    id: &'a String,
+    at_ms: i64,
+    renewal: Renewal,
+}
+
+/// Adds the secrets that are due first to the calendar, and counts the others.
 fn add_secrets<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a>>, calendar: &mut Calendar) {
-    let mut by_person = Vec::new();
+    let mut manual = Vec::new();
     let mut automatic = Vec::new();
     for (id, date) in dates {
         match date {
-            Some((at_ms, Renewal::ByPerson)) => by_person.push((at_ms, Renewal::ByPerson, id)),
-            Some((at_ms, renewal)) => automatic.push((at_ms, renewal, id)),
+            Some((at_ms, renewal @ Renewal::ByPerson)) => manual.push(DatedSecret { id, at_ms, renewal }),
+            Some((at_ms, renewal)) => automatic.push(DatedSecret { id, at_ms, renewal }),
             None => calendar.undated += 1,
         }
     }
-    for mut group in [by_person, automatic] {
-        if group.len() > SECRETS_LISTED {
-            group.select_nth_unstable_by_key(SECRETS_LISTED, |(at_ms, _, id)| (*at_ms, *id));
-            calendar.later += group.len() - SECRETS_LISTED;
-            group.truncate(SECRETS_LISTED);
+
+    for mut group in [manual, automatic] {
+        if group.len() > MAX_LISTED_SECRETS {
+            group.select_nth_unstable_by_key(MAX_LISTED_SECRETS, |dated| (dated.at_ms, dated.id));
+            calendar.later += group.len() - MAX_LISTED_SECRETS;
+            group.truncate(MAX_LISTED_SECRETS);
         }
-        let listed = group.into_iter().filter_map(|(at_ms, renewal, id)| Some((at_ms, renewal, view.secrets.get(id)?)));
-        calendar.items.extend(listed.map(|(at_ms, renewal, secret)| Due {
-            key: format!("secret/{}", secret.id),
-            name: secret.name.clone(),
-            at_ms,
-            renewal,
-            what: match (renewal, sources::source_of(secret)) {
-                _ if secrets::ends_at_ms(secret) == Some(at_ms) => format!("the {} expires", kind_of_value(secret)),
-                (Renewal::ByPerson, _) => format!("v{} reaches its maximum age", secret.current),
-                (Renewal::Automatic { every_ms }, _) if !secret.rotate_hours.is_empty() => {
-                    format!("{}, only {}", time::every(every_ms), secret.rotate_hours)
-                }
-                (Renewal::Automatic { every_ms }, Some(source)) => format!("{}, by {source}", time::every(every_ms)),
-                (Renewal::Automatic { every_ms }, None) => time::every(every_ms),
-            },
-            short_what: None,
-            command: format!("wardroom secret rotate {}", secret.name),
-            about: About::Secret(secret.id.clone()),
-        }));
+        for DatedSecret { id, at_ms, renewal } in group {
+            if let Some(secret) = view.secrets.get(id) {
+                calendar.items.push(secret_item(secret, at_ms, renewal));
+            }
+        }
     }
 }
 
-fn by_person(key: String, name: String, at_ms: i64, what: &str, about: About) -> Due {
+fn secret_item(secret: &Secret, at_ms: i64, renewal: Renewal) -> Due {
     Due {
-        key,
-        name,
+        key: format!("secret/{}", secret.id),
+        name: secret.name.clone(),
         at_ms,
+        renewal,
+        what: describe_secret_event(secret, at_ms, renewal),
+        short_what: None,
+        command: format!("wardroom secret rotate {}", secret.name),
+        about: About::Secret(secret.id.clone()),
+    }
+}
+
+/// Describes what happens to the secret at `at_ms`: its value expires, gets too old, or is rotated on schedule.
+fn describe_secret_event(secret: &Secret, at_ms: i64, renewal: Renewal) -> String {
+    if secrets::ends_at_ms(secret) == Some(at_ms) {
+        return format!("the {} expires", value_noun(secret));
+    }
+    let Renewal::Automatic { every_ms } = renewal else {
+        return format!("v{} reaches its maximum age", secret.current);
+    };
+
+    let interval = time::every(every_ms);
+    if !secret.rotate_hours.is_empty() {
+        format!("{interval}, only {}", secret.rotate_hours)
+    } else if let Some(source) = sources::source_of(secret) {
+        format!("{interval}, by {source}")
+    } else {
+        interval
+    }
+}
+
+/// The expiry of an operator's certificate or a runner's token, if it has one.
+fn operator_expiry(operator: &Operator) -> Option<Due> {
+    let (_, expires_ms) = members::operator_lifetime(operator);
+    if expires_ms <= 0 {
+        return None;
+    }
+    let what = if operator.role() == OperatorRole::Runner { "the token expires" } else { "the certificate expires" };
+    Some(Due {
+        key: format!("operator/{}", operator.id),
+        name: format!("{} {}", members::operator_role(operator), operator.name),
+        at_ms: expires_ms,
         renewal: Renewal::ByPerson,
         what: what.to_owned(),
         short_what: None,
-        command: String::new(),
-        about,
+        command: format!("wardroom operator renew {}", operator.name),
+        about: About::Operators,
+    })
+}
+
+fn source_credentials_expiry(source: &Source<'_>) -> Option<Due> {
+    let name = source.name();
+    let at_ms = source.credentials_expire_at_ms()?;
+    Some(Due {
+        key: format!("source/{name}"),
+        name: format!("source {name}"),
+        at_ms,
+        renewal: Renewal::ByPerson,
+        what: "the credentials expire".to_owned(),
+        short_what: None,
+        command: source.replace_credentials_command(),
+        about: About::Sources,
+    })
+}
+
+fn join_token_expiry(view: &ClusterView, role: Role) -> Option<Due> {
+    let at_ms = members::join_token(view, role)?.expires_at_ms;
+    if at_ms <= 0 {
+        return None;
     }
-}
-
-fn of_operators(view: &ClusterView) -> impl Iterator<Item = Due> {
-    view.operators.values().filter_map(|operator| {
-        let (_, ends_ms) = members::operator_lifetime(operator);
-        let what =
-            if operator.role() == OperatorRole::Runner { "the token expires" } else { "the certificate expires" };
-        let name = format!("{} {}", members::operator_role(operator), operator.name);
-        let due = by_person(format!("operator/{}", operator.id), name, ends_ms, what, About::Operators);
-        (ends_ms > 0).then(|| Due { command: format!("wardroom operator renew {}", operator.name), ..due })
+    let role_name = role.word();
+    Some(Due {
+        key: format!("token/{role_name}"),
+        name: format!("{role_name} token"),
+        at_ms,
+        renewal: Renewal::ByPerson,
+        what: "the join token expires".to_owned(),
+        short_what: None,
+        command: format!("wardroom swarm join-token --rotate {role_name}"),
+        about: About::Keys,
     })
 }
 
-fn of_sources(view: &ClusterView) -> impl Iterator<Item = Due> {
-    Source::all(view).into_iter().filter_map(|source| {
-        let name = source.name();
-        let at_ms = source.credentials_expire_at_ms()?;
-        let due = by_person(
-            format!("source/{name}"),
-            format!("source {name}"),
-            at_ms,
-            "the credentials expire",
-            About::Sources,
-        );
-        Some(Due { command: source.new_login_command(), ..due })
-    })
-}
-
-fn of_tokens(view: &ClusterView) -> impl Iterator<Item = Due> {
-    [Role::Worker, Role::Manager].into_iter().filter_map(|role| {
-        let at_ms = Some(members::join_token(view, role)?.expires_at_ms).filter(|at_ms| *at_ms > 0)?;
-        let word = role.word();
-        let due =
-            by_person(format!("token/{word}"), format!("{word} token"), at_ms, "the join token expires", About::Keys);
-        Some(Due { command: format!("wardroom swarm join-token --rotate {word}"), ..due })
-    })
-}
-
-/// The next scheduled backup.
+/// The next scheduled backup, or `None` if backups are not scheduled.
+// RENAME: next_backup
 pub fn of_backups(view: &ClusterView) -> Option<Due> {
     let monitoring = view.monitoring.as_ref()?;
     let schedule = monitoring.backup_schedule.as_ref()?;
     let every_ms = i64::try_from(schedule.every_ms).ok()?;
-    let last = monitoring.backups.iter().rfind(|backup| backup.scheduled);
+    let at_ms = match monitoring.backups.iter().rfind(|backup| backup.scheduled) {
+        Some(last_backup) => last_backup.at_ms.saturating_add(every_ms),
+        None => schedule.since_ms,
+    };
+    let failure_note = if schedule.error.is_empty() { "" } else { "; the last backup failed" };
     Some(Due {
         key: "backup".to_owned(),
         name: "backup".to_owned(),
-        at_ms: last.map_or(schedule.since_ms, |last| last.at_ms.saturating_add(every_ms)),
+        at_ms,
         renewal: Renewal::Automatic { every_ms },
-        what: time::every(every_ms) + if schedule.error.is_empty() { "" } else { "; the last backup failed" },
+        what: time::every(every_ms) + failure_note,
         short_what: None,
         command: "wardroom backup create".to_owned(),
         about: About::Backups,
     })
 }
 
-fn of_certificates(view: &ClusterView) -> impl Iterator<Item = Due> {
-    let root_ends_ms = view.cluster.as_ref().map(|cluster| cluster.root_not_after_ms).filter(|at_ms| *at_ms > 0);
-    let root = root_ends_ms.map(|at_ms| Due {
+fn root_certificate_expiry(view: &ClusterView) -> Option<Due> {
+    let at_ms = view.cluster.as_ref()?.root_not_after_ms;
+    if at_ms <= 0 {
+        return None;
+    }
+    Some(Due {
+        key: "root".to_owned(),
+        name: "root certificate".to_owned(),
+        at_ms,
+        renewal: Renewal::ByPerson,
+        what: "it expires".to_owned(),
+        short_what: None,
         command: "wardroom swarm ca --rotate".to_owned(),
-        ..by_person("root".to_owned(), "root certificate".to_owned(), at_ms, "it expires", About::Keys)
-    });
-    let nodes = || view.nodes.values().filter(|node| !node.has_left() && !node.runner);
-    let first_ms = nodes().map(|node| node.certificate_not_after_ms).filter(|at_ms| *at_ms > 0).min();
-    let of_nodes = first_ms.filter(|_| Capabilities::of(view).reports_certificate_expiry).map(|at_ms| Due {
+        about: About::Keys,
+    })
+}
+
+/// One item for the certificates of all nodes, which is due when the first of them expires.
+fn node_certificates_expiry(view: &ClusterView) -> Option<Due> {
+    if !Capabilities::of(view).reports_certificate_expiry {
+        return None;
+    }
+    let expiry_times = members::permanent_nodes(view).map(|node| node.certificate_not_after_ms);
+    let at_ms = expiry_times.filter(|at_ms| *at_ms > 0).min()?;
+    Some(Due {
         key: "nodes".to_owned(),
-        name: format::count(nodes().count(), "node certificate"),
+        name: format::count(members::permanent_nodes(view).count(), "node certificate"),
         at_ms,
         renewal: Renewal::Automatic { every_ms: 0 },
         what: "each node renews its certificate before it expires".to_owned(),
         short_what: Some("each node renews its certificate"),
         command: String::new(),
         about: About::Keys,
-    });
-    root.into_iter().chain(of_nodes)
+    })
 }
 
 #[cfg(test)]
@@ -263,7 +345,7 @@ mod tests {
     fn of_many_secrets_the_first_to_be_due_are_listed() {
         let secrets = (1..=500).map(|number| secret(&format!("s{number}"), 1_000 - number, None)).collect();
         let calendar = calendar(&ClusterView { secrets, ..ClusterView::default() });
-        assert_eq!((calendar.items.len(), calendar.later), (SECRETS_LISTED, 300));
+        assert_eq!((calendar.items.len(), calendar.later), (MAX_LISTED_SECRETS, 300));
         assert_eq!((calendar.items[0].name.as_str(), calendar.items[199].name.as_str()), ("s500", "s301"));
     }
 }

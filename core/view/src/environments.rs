@@ -11,7 +11,7 @@ pub struct Variable<'a> {
     pub name: &'a str,
 }
 
-/// The variable that a secret `ENVIRONMENT.NAME` with the label is.
+/// Returns the variable that the secret stands for, if it has the environment label and is named `ENVIRONMENT.NAME`.
 pub fn variable(secret: &Secret) -> Option<Variable<'_>> {
     let environment = secret.labels.get(LABEL)?;
     let name = secret.name.strip_prefix(environment.as_str())?.strip_prefix('.')?;

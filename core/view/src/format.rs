@@ -1,23 +1,24 @@
-//! Formats states, roles, sizes and counts for the console. Every enum value has the same word on all screens.
+//! Formats names, states, sizes and counts, so that the console and the command line show the same text for them.
 
 use wardroom_api::plural::plural;
 use wardroom_api::v1::{Node, OnChange, Service, Task, TaskState};
 use wardroom_api::{ClusterView, Word};
 
-/// The problem of a task: its error, the reason why it has no node, or its health check.
+/// What is wrong with a task, if anything: its error, the reason why it failed or has no node, or its health check.
 pub fn task_problem(task: &Task) -> Option<&str> {
-    let has_failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
-    let has_no_node = task.node_id.is_empty() && is_active(task);
     if !task.error.is_empty() {
         return Some(&task.error);
     }
+    let has_failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
+    let has_no_node = task.node_id.is_empty() && is_active(task);
     if (has_failed || has_no_node) && !task.message.is_empty() {
         return Some(&task.message);
     }
-    (!is_well(&task.health)).then_some(&task.health)
+    if is_well(&task.health) { None } else { Some(&task.health) }
 }
 
-/// Whether the result of a health check is no problem.
+/// Whether a task's health shows no problem. A task without a health check has an empty health.
+// RENAME: is_health_ok
 pub fn is_well(health: &str) -> bool {
     matches!(health, "" | "starting" | "healthy")
 }
@@ -27,24 +28,28 @@ pub fn is_active(task: &Task) -> bool {
     task.desired() <= TaskState::Running && task.state() <= TaskState::Running
 }
 
+/// The name of a grant's `on-change` setting. An unspecified setting is shown as the default, `auto`.
+// RENAME: on_change_label
 pub fn on_change(on_change: OnChange) -> &'static str {
     if on_change == OnChange::Unspecified { OnChange::Auto.word() } else { on_change.word() }
 }
 
-/// The image's name without the digest behind its tag.
+/// Removes the digest from an image reference that also has a tag: `nginx:1@sha256:…` becomes `nginx:1`.
 pub fn image_name(image: &str) -> &str {
-    match image.split_once('@') {
-        Some((name, _)) if name.rsplit('/').next().is_some_and(|last| last.contains(':')) => name,
-        _ => image,
+    let Some((name, _digest)) = image.split_once('@') else { return image };
+    let has_tag = name.rsplit('/').next().is_some_and(|last_component| last_component.contains(':'));
+    if has_tag { name } else { image }
+}
+
+/// The service's name, or its id if it has no spec.
+pub fn service_name(service: &Service) -> &str {
+    match &service.spec {
+        Some(spec) => &spec.name,
+        None => &service.id,
     }
 }
 
-/// The name in the service's spec. Without a spec, the id.
-pub fn service_name(service: &Service) -> &str {
-    service.spec.as_ref().map_or(service.id.as_str(), |spec| spec.name.as_str())
-}
-
-/// `32 bytes`, `3.9 KiB`, `1.2 MiB`.
+/// Formats a size, such as `32 bytes`, `3.9 KiB` or `1.2 MiB`.
 pub fn size(bytes: u64) -> String {
     match bytes {
         1 => "1 byte".to_owned(),
@@ -54,33 +59,39 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// `0440`, in the format of chmod.
+/// Formats permission bits in octal, such as `0440`.
 pub fn mode(bits: u32) -> String {
     format!("{bits:04o}")
 }
 
-/// `tier=1 app=shop`, `-` for none.
+/// Formats labels as `tier=1 app=shop`, or as `-` if there are none.
 pub fn labels<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
-    let words: Vec<String> = labels
+    let pairs: Vec<String> = labels
         .into_iter()
         .map(|(key, value)| if value.is_empty() { key.clone() } else { format!("{key}={value}") })
         .collect();
-    if words.is_empty() { "-".to_owned() } else { words.join(" ") }
+    if pairs.is_empty() { "-".to_owned() } else { pairs.join(" ") }
 }
 
-/// Replaces node ids in a text, such as `worker:<id>` and `edge.<id>`, by hostnames.
+/// Replaces the node ids in a text, such as `worker:<id>` or `edge.<id>`, with hostnames.
 pub fn with_hostnames(view: &ClusterView, text: &str) -> String {
-    let within_id = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
-    let mut named = String::with_capacity(text.len());
-    for part in text.split_inclusive(|character| !within_id(character)) {
-        let id = part.trim_end_matches(|character| !within_id(character));
-        named.push_str(view.hostname(id));
-        named.push_str(&part[id.len()..]);
+    let mut result = String::with_capacity(text.len());
+    for part in text.split_inclusive(is_id_separator) {
+        let word = part.trim_end_matches(is_id_separator);
+        // A word that is not the id of a node is returned unchanged.
+        result.push_str(view.hostname(word));
+        result.push_str(&part[word.len()..]);
     }
-    named
+    result
 }
 
-/// `no loss`, `1 loss`, `2 losses`.
+/// Whether the character cannot be part of a node id.
+fn is_id_separator(character: char) -> bool {
+    !character.is_ascii_alphanumeric() && !matches!(character, '-' | '_')
+}
+
+/// Formats a number of failures: `no failures`, `1 failure` or `2 failures`.
+// RENAME: failure_count
 pub fn losses(number: usize) -> String {
     match number {
         0 => "no failures".to_owned(),
@@ -89,44 +100,55 @@ pub fn losses(number: usize) -> String {
     }
 }
 
-/// `2,592`.
+/// Formats a number with thousands separators, such as `2,592`.
 pub fn number(number: impl TryInto<u64>) -> String {
     let digits = number.try_into().unwrap_or(u64::MAX).to_string();
     let groups = digits.as_bytes().rchunks(3).rev().map(|group| String::from_utf8_lossy(group));
     groups.collect::<Vec<_>>().join(",")
 }
 
-/// The hostname, with the id if another node has the same name, also one that has left.
+/// The node's hostname. The id is added if another node has the same hostname, even a node that has left the cluster.
 pub fn node_name(view: &ClusterView, node: &Node) -> String {
-    let mut others = view.nodes.values().filter(|other| other.id != node.id);
-    if others.any(|other| other.hostname.eq_ignore_ascii_case(&node.hostname)) {
+    let mut other_nodes = view.nodes.values().filter(|other| other.id != node.id);
+    if other_nodes.any(|other| other.hostname.eq_ignore_ascii_case(&node.hostname)) {
         format!("{} (id {})", node.hostname, node.id)
     } else {
         node.hostname.clone()
     }
 }
 
-/// `1 task`, `3,000 tasks`.
+/// Formats a number followed by a noun in the singular or plural, such as `1 task` or `3,000 tasks`.
 pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
     let number = number.try_into().unwrap_or(u64::MAX);
     format!("{} {}", self::number(number), plural(number, noun))
 }
 
-/// The length in bytes of the beginning that all names have in common, up to a separator.
+/// The length in bytes of the longest prefix that all names share and that ends with a separator, such as `prod_`.
+/// Screens omit this prefix to save space.
+// RENAME: common_prefix_len
 pub fn common_start<'a>(names: impl IntoIterator<Item = &'a str>) -> usize {
     let mut names = names.into_iter();
-    let Some(first) = names.next() else { return 0 };
-    let mut common = first;
-    for name in names {
-        let same = common.char_indices().zip(name.chars()).find(|((_, a), b)| a != b).map(|((at, _), _)| at);
-        common = &common[..same.unwrap_or(common.len().min(name.len()))];
-    }
-    if common.len() == first.len() {
-        // One name, or equal names: nothing can be left out.
+    let Some(first_name) = names.next() else { return 0 };
+    let prefix = names.fold(first_name, shared_prefix);
+    if prefix.len() == first_name.len() {
+        // The whole first name is shared, as with a single name or equal names, so nothing is omitted.
         return 0;
     }
-    let end = common.char_indices().rfind(|(_, character)| !character.is_alphanumeric());
-    end.map_or(0, |(at, separator)| at + separator.len_utf8())
+
+    match prefix.char_indices().rfind(|(_, character)| !character.is_alphanumeric()) {
+        Some((offset, separator)) => offset + separator.len_utf8(),
+        None => 0,
+    }
+}
+
+/// The longest prefix of `left` that `right` also starts with.
+fn shared_prefix<'a>(left: &'a str, right: &str) -> &'a str {
+    for ((offset, left_char), right_char) in left.char_indices().zip(right.chars()) {
+        if left_char != right_char {
+            return &left[..offset];
+        }
+    }
+    &left[..left.len().min(right.len())]
 }
 
 #[cfg(test)]

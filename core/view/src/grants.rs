@@ -1,5 +1,4 @@
-//! Finds the secret version that a grant means, and counts the tasks that have proved it. [`Tasks`] indexes the tasks
-//! of all visible rows at once, because a search through all tasks for each row would be slow.
+//! Finds the secret version that a grant refers to, and counts the tasks to which that version was delivered.
 
 use std::collections::BTreeMap;
 
@@ -8,49 +7,74 @@ use wardroom_api::v1::{Grant, Secret, SecretFile, Service, Task};
 
 use crate::{format, secrets};
 
-/// The active tasks of some services.
+/// The active tasks of some services, by service id. A screen builds this once for all its visible rows, because
+/// searching all tasks for each row would be slow.
+// RENAME: ActiveTasks
 pub struct Tasks<'a>(BTreeMap<&'a str, Vec<&'a Task>>);
 
 impl<'a> Tasks<'a> {
-    /// Collects the tasks in one pass.
-    pub fn of(view: &'a ClusterView, wanted: impl Fn(&str) -> bool) -> Self {
-        let mut found: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
-        let active = view.tasks.values().filter(|task| format::is_active(task));
-        for task in active.filter(|task| wanted(&task.service_id)) {
-            found.entry(&task.service_id).or_default().push(task);
+    /// Collects the active tasks of the services whose id `includes_service` accepts.
+    // RENAME: collect
+    pub fn of(view: &'a ClusterView, includes_service: impl Fn(&str) -> bool) -> Self {
+        let mut by_service: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
+        for task in view.tasks.values() {
+            if format::is_active(task) && includes_service(&task.service_id) {
+                by_service.entry(&task.service_id).or_default().push(task);
+            }
         }
-        Self(found)
+        Self(by_service)
     }
 
     pub fn of_service(&self, service_id: &str) -> &[&'a Task] {
-        self.0.get(service_id).map_or(&[], Vec::as_slice)
+        match self.0.get(service_id) {
+            Some(tasks) => tasks,
+            None => &[],
+        }
     }
 }
 
-/// A service's grants by secret, because a row of the matrix needs many of them.
+/// The grants of a service. A service without a spec has none.
+pub(crate) fn of_service(service: &Service) -> &[Grant] {
+    match &service.spec {
+        Some(spec) => &spec.grants,
+        None => &[],
+    }
+}
+
+/// Groups the grants of a service by secret id, for callers that look up many secrets.
 pub fn by_secret(service: &Service) -> BTreeMap<&str, Vec<&Grant>> {
-    let mut found: BTreeMap<&str, Vec<&Grant>> = BTreeMap::new();
-    for grant in service.spec.iter().flat_map(|spec| &spec.grants) {
-        found.entry(&grant.secret_id).or_default().push(grant);
+    let mut grants: BTreeMap<&str, Vec<&Grant>> = BTreeMap::new();
+    for grant in of_service(service) {
+        grants.entry(&grant.secret_id).or_default().push(grant);
     }
-    found
+    grants
 }
 
-/// The version that the grant means now; 0 for none.
+/// The version that the grant delivers: the pinned one, or else the current one. Returns 0 if there is neither.
+// RENAME: effective_version
 pub fn version(secret: &Secret, grant: &Grant) -> u32 {
     if grant.pinned == 0 { secret.current } else { grant.pinned }
 }
 
-/// How many of these tasks have that version in the grant's file, confirmed by their workers.
+/// Counts the tasks whose worker has verified that the grant's file contains `version`.
+// RENAME: count_verified_tasks
 pub fn verified(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> usize {
-    let is_wanted =
-        |file: &SecretFile| (&file.secret_id, &file.target, file.version) == (&grant.secret_id, &grant.target, version);
-    let has_it =
-        |task: &&&Task| task.files.iter().any(|file| is_wanted(file) && secrets::is_verified(view, task, file));
-    tasks.iter().filter(has_it).count()
+    tasks.iter().filter(|task| has_verified_file(view, task, grant, version)).count()
 }
 
-/// Whether there are tasks, and all of them have the confirmed version.
+fn has_verified_file(view: &ClusterView, task: &Task, grant: &Grant, version: u32) -> bool {
+    task.files
+        .iter()
+        .any(|file| is_file_of(grant, file) && file.version == version && secrets::is_verified(view, task, file))
+}
+
+/// Whether a task has this file because of `grant`, in any version.
+pub(crate) fn is_file_of(grant: &Grant, file: &SecretFile) -> bool {
+    file.secret_id == grant.secret_id && file.target == grant.target
+}
+
+/// Whether there is at least one task, and the delivery of `version` is verified for all of them.
+// RENAME: is_verified_in_all_tasks
 pub fn is_settled(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> bool {
     !tasks.is_empty() && verified(view, tasks, grant, version) == tasks.len()
 }

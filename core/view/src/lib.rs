@@ -1,5 +1,6 @@
-//! Pure functions over a client's view of the cluster: states, counts, and what needs attention. The console and the
-//! command line both use them, so that they show the same. They use no clock, no connection and no terminal.
+//! Derives states, counts and findings from a client's view of the cluster. The console and the command line both use
+//! these functions, so that they show the same results. The functions are pure: they use no clock, no connection and no
+//! terminal.
 
 mod about;
 pub mod access;

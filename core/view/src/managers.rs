@@ -1,4 +1,4 @@
-//! Determines which managers lead, answer or lag behind, and whether they have a quorum.
+//! Determines which manager is the leader, which are unreachable or lag behind, and whether they have a quorum.
 
 use std::collections::BTreeMap;
 
@@ -7,146 +7,176 @@ use wardroom_api::v1::{Election, ManagerStatus, Node, Role};
 
 use crate::order::natural_order;
 
-/// A manager that is this many entries behind the leader needs attention.
+/// A manager that is this many log entries behind the leader is reported.
+// RENAME: LAG_WARNING_ENTRIES
 pub const LAG_NOTED: u64 = 100;
 
-/// A manager as the screens show it. The status is missing until the manager has reported one.
+/// A manager's node, together with its state in Raft.
 #[derive(Clone, Copy, Debug)]
 pub struct Manager<'a> {
     pub node: &'a Node,
+    /// The manager's latest status, or `None` until it has sent one.
     pub status: Option<&'a ManagerStatus>,
-    /// Why the manager does not respond.
+    /// Why the manager is unreachable, if it is.
+    // RENAME: unreachable_reason
     pub lost: Option<&'a str>,
-    /// Log entries behind the leader.
+    /// The number of log entries by which the manager is behind the leader.
     pub lag: u64,
-    /// Whether it answers but accepts no log entries, as when its disk hangs.
+    /// Whether the manager is reachable but accepts no log entries, for example because its disk hangs.
     pub is_stalled: bool,
-    /// Whether the manager has no vote yet, because it still copies the log or is about to.
+    /// Whether the manager has no vote yet, because it is still copying the log or is about to.
+    // RENAME: is_learner
     pub learns: bool,
     has_quorum: bool,
 }
 
 impl Manager<'_> {
+    // RENAME: is_reachable
     pub fn answers(&self) -> bool {
         self.lost.is_none() && self.status.is_some()
     }
 
-    /// Whether it answers, but too few others do.
+    /// Whether this manager is reachable, but too few others are to form a quorum.
     pub fn lacks_quorum(&self) -> bool {
         self.answers() && !self.has_quorum
     }
 
+    // RENAME: is_leader
     pub fn leads(&self) -> bool {
         self.has_quorum && self.lost.is_none() && self.status.is_some_and(|status| status.role == "leader")
     }
 }
 
-/// The managers and the nodes that are becoming one, by hostname. They keep their places when the leader changes.
+/// The managers and the nodes that are becoming managers. They are sorted by hostname, so that their order does not
+/// change with the leader.
 pub fn managers(view: &ClusterView) -> Vec<Manager<'_>> {
     let leader = view.leader();
     let has_quorum = !view.has_lost_quorum();
-    let mut found: Vec<Manager<'_>> = view
-        .nodes
-        .values()
-        .filter(|node| node.role() == Role::Manager || learns(view, node))
-        .map(|node| {
-            let status = view.managers.get(&node.id);
-            let matched = leader
-                .filter(|leader| leader.node_id != node.id)
-                .and_then(|leader| leader.followers.iter().find(|follower| follower.node_id == node.id))
-                .map(|follower| follower.matched)
-                // A new leader does not know the progress of the others yet.
-                .filter(|matched| *matched > 0);
-            let last = leader.map_or(0, |leader| leader.last_index);
-            let has = matched.or(status.map(|status| status.last_index)).unwrap_or(last);
-            let unreachable = view.lost_managers.get(&node.id).map(String::as_str);
-            Manager {
-                node,
-                status,
-                lost: unreachable,
-                lag: last.saturating_sub(has),
-                is_stalled: unreachable.is_none()
-                    && !learns(view, node)
-                    && leader.is_some_and(|it| it.stalled.contains(&node.id)),
-                learns: learns(view, node),
-                has_quorum,
-            }
-        })
-        .collect();
-    found.sort_by(|a, b| natural_order(&a.node.hostname, &b.node.hostname));
-    found
+
+    let mut managers = Vec::new();
+    for node in view.nodes.values() {
+        let is_learner = learns(view, node);
+        if node.role() != Role::Manager && !is_learner {
+            continue;
+        }
+        let status = view.managers.get(&node.id);
+        let unreachable_reason = view.lost_managers.get(&node.id).map(String::as_str);
+        let is_stalled_for_leader = leader.is_some_and(|leader| leader.stalled.contains(&node.id));
+        managers.push(Manager {
+            node,
+            status,
+            lost: unreachable_reason,
+            lag: entries_behind(leader, &node.id, status),
+            is_stalled: unreachable_reason.is_none() && !is_learner && is_stalled_for_leader,
+            learns: is_learner,
+            has_quorum,
+        });
+    }
+    managers.sort_by(|a, b| natural_order(&a.node.hostname, &b.node.hostname));
+    managers
 }
 
-/// Whether a node is becoming a manager. Its certificate may already be a manager's. Until it reports its own status,
-/// the leader's list of followers decides.
+/// The number of the leader's log entries that a manager does not have, or 0 if that is unknown. The leader's record
+/// of the manager's progress is preferred over the manager's own `status`.
+fn entries_behind(leader: Option<&ManagerStatus>, node_id: &str, status: Option<&ManagerStatus>) -> u64 {
+    let Some(leader) = leader else { return 0 };
+    // A new leader does not know the progress of its followers yet, and reports 0 for them.
+    if leader.node_id != node_id
+        && let Some(follower) = leader.followers.iter().find(|follower| follower.node_id == node_id)
+        && follower.matched > 0
+    {
+        return leader.last_index.saturating_sub(follower.matched);
+    }
+    match status {
+        Some(status) => leader.last_index.saturating_sub(status.last_index),
+        None => 0,
+    }
+}
+
+/// Whether a node is becoming a manager and has no vote yet. It may already have a manager's certificate. Until the
+/// node sends its own status, it counts as a learner if the leader does not list it as a follower.
+// RENAME: is_learner
 pub fn learns(view: &ClusterView, node: &Node) -> bool {
     if node.desired_role() != Role::Manager {
         return false;
     }
-    match view.managers.get(&node.id) {
-        // Every manager reports this role before its first contact with the cluster.
-        Some(status) => status.role == "learner" && status.term > 0,
-        None if view.lost_managers.contains_key(&node.id) => false,
-        None => view.leader().is_some_and(|leader| {
-            let gets_the_log = leader.followers.iter().any(|follower| follower.node_id == node.id);
-            leader.node_id != node.id && !gets_the_log
-        }),
+    if let Some(status) = view.managers.get(&node.id) {
+        // Every manager reports the role "learner" in term 0, before its first contact with the cluster.
+        return status.role == "learner" && status.term > 0;
     }
+    if view.lost_managers.contains_key(&node.id) {
+        return false;
+    }
+
+    let Some(leader) = view.leader() else { return false };
+    let is_follower = leader.followers.iter().any(|follower| follower.node_id == node.id);
+    leader.node_id != node.id && !is_follower
 }
 
-/// The elections that any manager knows, oldest first. A manager that was restarted knows the current leader only since
-/// then, so the earliest time counts. Each manager measures the time without a leader by itself. The winner's figure
-/// counts, because it is known as soon as there is a leader, and else the longest.
+/// Merges the elections that the managers have seen into one list, oldest first.
 pub fn elections(view: &ClusterView) -> Vec<Election> {
     let mut by_term: BTreeMap<u64, Election> = BTreeMap::new();
     for election in view.managers.values().flat_map(|status| &status.elections) {
-        let known = by_term.entry(election.term).or_insert_with(|| election.clone());
-        known.at_ms = known.at_ms.min(election.at_ms);
-        known.gap_ms = known.gap_ms.max(election.gap_ms);
+        let merged = by_term.entry(election.term).or_insert_with(|| election.clone());
+        // A restarted manager dates the current term from its own restart, so the earliest time is the right one.
+        merged.at_ms = merged.at_ms.min(election.at_ms);
+        merged.gap_ms = merged.gap_ms.max(election.gap_ms);
     }
+
+    // Each manager measures the time without a leader by itself. The winner's measurement is preferred over the longest
+    // one, because it is available as soon as there is a leader.
     for status in view.managers.values() {
-        for won in status.elections.iter().filter(|it| it.leader == status.node_id && it.gap_ms > 0) {
-            by_term.entry(won.term).and_modify(|known| known.gap_ms = won.gap_ms);
+        for election in &status.elections {
+            if election.leader == status.node_id && election.gap_ms > 0 {
+                by_term.entry(election.term).and_modify(|merged| merged.gap_ms = election.gap_ms);
+            }
         }
     }
     by_term.into_values().collect()
 }
 
-/// The numbers of managers that vote and that respond, and whether they have a quorum.
+/// Counts the voting managers by their state, to decide whether they have a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quorum {
+    // RENAME: voters
     pub members: usize,
+    // RENAME: reachable
     pub answering: usize,
-    /// Those that answer, but accept no log entries.
+    /// The number of reachable voters that accept no log entries.
     pub stalled: usize,
-    /// Managers without a known state, because the client has just connected.
+    /// The number of voters whose state is not known yet, because the client has just connected.
+    // RENAME: unknown
     pub unheard: usize,
     pub has_leader: bool,
 }
 
 impl Quorum {
     pub fn of(view: &ClusterView) -> Self {
-        let mut managers = managers(view);
-        managers.retain(|manager| !manager.learns);
-        let answering = managers.iter().filter(|manager| manager.answers()).count();
-        let stalled = managers.iter().filter(|manager| manager.answers() && manager.is_stalled).count();
-        let unheard = managers.iter().filter(|manager| manager.lost.is_none() && manager.status.is_none());
+        let mut voters = managers(view);
+        voters.retain(|manager| !manager.learns);
         Self {
-            members: managers.len(),
-            answering,
-            stalled,
-            unheard: unheard.count(),
+            members: voters.len(),
+            answering: voters.iter().filter(|voter| voter.answers()).count(),
+            stalled: voters.iter().filter(|voter| voter.answers() && voter.is_stalled).count(),
+            unheard: voters.iter().filter(|voter| voter.lost.is_none() && voter.status.is_none()).count(),
             has_leader: view.leader().is_some(),
         }
     }
 
+    /// Whether there is a leader and a majority of the voters is reachable. A voter whose state is not known yet is
+    /// assumed to be reachable, and may be the leader.
+    // RENAME: is_met
     pub fn holds(self) -> bool {
-        (self.has_leader || self.unheard > 0) && (self.answering + self.unheard) * 2 > self.members
+        let may_have_leader = self.has_leader || self.unheard > 0;
+        let may_have_majority = (self.answering + self.unheard) * 2 > self.members;
+        may_have_leader && may_have_majority
     }
 
-    /// How many more managers may fail.
+    /// How many more managers can fail before the quorum is lost.
+    // RENAME: tolerated_failures
     pub fn tolerates(self) -> usize {
-        self.answering.saturating_sub(self.stalled + self.members / 2 + 1)
+        let majority = self.members / 2 + 1;
+        self.answering.saturating_sub(self.stalled + majority)
     }
 }
 

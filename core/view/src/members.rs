@@ -1,21 +1,29 @@
-//! Finds nodes that change role, certificates from older roots, and facts about join tokens.
+//! Answers questions about nodes, operators and join tokens, such as a node's role and whether it is reachable.
 
 use wardroom_api::v1::{JoinTokenInfo, Node, NodeState, Operator, OperatorRole, Role, Task, TaskState};
 use wardroom_api::{ClusterView, Word};
 
 use crate::managers;
 
-/// The workers that belong to the cluster. Runners come and go with their programs.
+/// The nodes that belong to the cluster. This leaves out nodes that have left, and runners, which exist only as long as
+/// their programs.
+pub(crate) fn permanent_nodes(view: &ClusterView) -> impl Iterator<Item = &Node> {
+    view.nodes.values().filter(|node| !node.has_left() && !node.runner)
+}
+
+/// The workers that belong to the cluster, without runners and without nodes that have left.
 pub fn workers(view: &ClusterView) -> impl Iterator<Item = &Node> {
-    view.nodes.values().filter(|node| node.role() == Role::Worker && !node.has_left() && !node.runner)
+    permanent_nodes(view).filter(|node| node.role() == Role::Worker)
 }
 
 /// Whether the node is being promoted or demoted.
+// RENAME: is_changing_role
 pub fn is_changing(node: &Node) -> bool {
     node.desired_role() != node.role()
 }
 
-/// `worker`, `runner`, or `worker -> manager` during a promotion.
+/// Describes the node's role, such as `worker`, `runner`, or `worker -> manager` during a promotion.
+// RENAME: role_label
 pub fn role_words(node: &Node, arrow: &str) -> String {
     let role = if node.runner { "runner" } else { node.role().word() };
     if is_changing(node) { format!("{role} {arrow} {}", node.desired_role().word()) } else { role.to_owned() }
@@ -24,36 +32,48 @@ pub fn role_words(node: &Node, arrow: &str) -> String {
 /// A node's status among the managers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RaftStatus {
-    /// It is no manager, and is not becoming one.
+    /// The node is not a manager, and is not becoming one.
     Worker,
     Leader,
     Voter,
     Learner,
-    /// It is becoming a manager, and is no learner yet.
+    /// The node is becoming a manager, but is not a learner yet.
     Waiting,
     Unreachable,
     Unknown,
 }
 
+// RENAME: raft_status
 pub fn manager_status(view: &ClusterView, node: &Node) -> RaftStatus {
-    let status = view.managers.get(&node.id);
-    let unreachable = view.lost_managers.contains_key(&node.id);
     let is_manager = node.role() == Role::Manager;
+    if !is_manager && node.desired_role() != Role::Manager {
+        return RaftStatus::Worker;
+    }
+    let is_unreachable = view.lost_managers.contains_key(&node.id);
+    if is_manager && is_unreachable {
+        return RaftStatus::Unreachable;
+    }
+
+    let status = view.managers.get(&node.id);
+    if !is_unreachable && status.is_some_and(|status| status.role == "learner") {
+        return RaftStatus::Learner;
+    }
+    if !is_manager {
+        return RaftStatus::Waiting;
+    }
     match status {
-        _ if !is_manager && node.desired_role() != Role::Manager => RaftStatus::Worker,
-        _ if unreachable && is_manager => RaftStatus::Unreachable,
-        Some(status) if status.role == "learner" && !unreachable => RaftStatus::Learner,
-        Some(status) if status.role == "leader" && is_manager && !view.has_lost_quorum() => RaftStatus::Leader,
-        Some(_) if is_manager => RaftStatus::Voter,
-        None if is_manager && !managers::learns(view, node) => RaftStatus::Unknown,
-        _ => RaftStatus::Waiting,
+        Some(status) if status.role == "leader" && !view.has_lost_quorum() => RaftStatus::Leader,
+        Some(_) => RaftStatus::Voter,
+        None if managers::learns(view, node) => RaftStatus::Waiting,
+        None => RaftStatus::Unknown,
     }
 }
 
-/// Whether the issuer is a root that is being replaced. Unknown issuers do not count.
+/// Whether `issuer` is the fingerprint of a root other than the current one. Returns false if either is unknown.
+// RENAME: is_old_root
 pub fn is_under_older_root(view: &ClusterView, issuer: &str) -> bool {
-    let current = view.cluster.as_ref().map_or("", |cluster| &cluster.root_fingerprint);
-    !issuer.is_empty() && !current.is_empty() && issuer != current
+    let Some(cluster) = &view.cluster else { return false };
+    !issuer.is_empty() && !cluster.root_fingerprint.is_empty() && issuer != cluster.root_fingerprint
 }
 
 pub fn is_down(node: &Node) -> bool {
@@ -61,36 +81,41 @@ pub fn is_down(node: &Node) -> bool {
 }
 
 /// Whether the task has not ended and its node is down, so that nobody knows whether it still runs.
+// RENAME: is_task_unreachable
 pub fn is_unreachable(view: &ClusterView, task: &Task) -> bool {
     task.state() <= TaskState::Running && view.nodes.get(&task.node_id).is_some_and(is_down)
 }
 
-/// Whether the task is known to run.
+/// Whether the task was last reported as running, and its node is not down.
+// RENAME: is_task_running
 pub fn is_running(view: &ClusterView, task: &Task) -> bool {
     task.state() == TaskState::Running && !is_unreachable(view, task)
 }
 
-/// Whether the node is a runner that does not answer. The cluster removes it soon.
+/// Whether the node is a runner that is down. The cluster removes such a node soon.
+// RENAME: is_unreachable_runner
 pub fn is_lost_runner(node: &Node) -> bool {
     node.runner && is_down(node)
 }
 
-/// Whether the node does not answer, as a manager or as a worker.
+/// Whether the node is unreachable, either as a manager or as a worker.
 pub fn is_node_unreachable(view: &ClusterView, node: &Node) -> bool {
     is_down(node) || view.lost_managers.contains_key(&node.id)
 }
 
-/// The known facts about the join token for a role.
+/// The age, expiry date and usage of the join token for a role. The token itself is never part of a view.
 pub fn join_token(view: &ClusterView, role: Role) -> Option<&JoinTokenInfo> {
     let cluster = view.cluster.as_ref()?;
-    cluster.join_tokens.iter().find(|facts| facts.role() == role)
+    cluster.join_tokens.iter().find(|token| token.role() == role)
 }
 
+// RENAME: operator_role_label
 pub fn operator_role(operator: &Operator) -> &'static str {
     operator.role().word()
 }
 
-/// How the operator proves who it is.
+/// Describes how the operator authenticates, such as `a certificate` or `Unix user ada`.
+// RENAME: authentication_method
 pub fn comes_in_with(operator: &Operator) -> String {
     match &operator.identity {
         Some(identity) => format!("a job at {}", identity.issuer.trim_start_matches("https://")),
@@ -100,7 +125,7 @@ pub fn comes_in_with(operator: &Operator) -> String {
     }
 }
 
-/// From when until when the operator's certificate is valid, or the token of a runner.
+/// Returns the start and the end of the period in which the operator's certificate, or a runner's token, is valid.
 pub fn operator_lifetime(operator: &Operator) -> (i64, i64) {
     match operator.role() {
         OperatorRole::Runner => (operator.created_at_ms, operator.ends_at_ms),
@@ -123,7 +148,7 @@ mod tests {
         Node { id: "n".into(), role: role.into(), desired_role: desired.into(), ..Default::default() }
     }
 
-    fn heard(role: &str) -> ClusterView {
+    fn view_with_status(role: &str) -> ClusterView {
         let mut view = ClusterView::default();
         let status = ManagerStatus { node_id: "n".into(), role: role.into(), ..Default::default() };
         view.managers.insert("n".into(), status);
@@ -150,14 +175,14 @@ mod tests {
     fn the_manager_status_follows_the_managers_reports() {
         let manager = node(Role::Manager, Role::Manager);
         let promoted = node(Role::Worker, Role::Manager);
-        assert_eq!(manager_status(&heard("leader"), &manager), RaftStatus::Leader);
-        assert_eq!(manager_status(&heard("follower"), &manager), RaftStatus::Voter);
-        assert_eq!(manager_status(&heard("learner"), &manager), RaftStatus::Learner);
+        assert_eq!(manager_status(&view_with_status("leader"), &manager), RaftStatus::Leader);
+        assert_eq!(manager_status(&view_with_status("follower"), &manager), RaftStatus::Voter);
+        assert_eq!(manager_status(&view_with_status("learner"), &manager), RaftStatus::Learner);
         assert_eq!(manager_status(&ClusterView::default(), &manager), RaftStatus::Unknown);
-        assert_eq!(manager_status(&heard("learner"), &promoted), RaftStatus::Learner);
+        assert_eq!(manager_status(&view_with_status("learner"), &promoted), RaftStatus::Learner);
         assert_eq!(manager_status(&ClusterView::default(), &promoted), RaftStatus::Waiting);
-        assert_eq!(manager_status(&heard("leader"), &node(Role::Worker, Role::Worker)), RaftStatus::Worker);
-        let mut unreachable = heard("follower");
+        assert_eq!(manager_status(&view_with_status("leader"), &node(Role::Worker, Role::Worker)), RaftStatus::Worker);
+        let mut unreachable = view_with_status("follower");
         unreachable.lost_managers.insert("n".into(), "no answer".into());
         assert_eq!(manager_status(&unreachable, &manager), RaftStatus::Unreachable);
     }

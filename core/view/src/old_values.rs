@@ -1,94 +1,122 @@
-//! Finds old values that a rotation should have erased and that still exist, and what would keep the next one.
+//! Finds old values that a rotation should have erased but that still exist, and the obstacles to erasing a value.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Rotation, RotationPhase, Secret, Task, UpdateState, UpdateStatus};
+use wardroom_api::v1::{Rotation, RotationPhase, Secret, Service, Task};
 
-use crate::{credentials, format, members, rotations, secrets, service_status};
+use crate::{credentials, format, grants, members, rotations, secrets, service_status};
 
-/// How long the erasure may take after its rotation is done, before the old value is reported.
-const ERASING_MS: i64 = 30_000;
-/// More services than this are counted.
-const NAMED: usize = 3;
+/// How long the erasure may take after a successful rotation before the old value is reported.
+const ERASURE_GRACE_MS: i64 = 30_000;
+/// If more services than this are failing, a list of obstacles counts them instead of naming them.
+const MAX_NAMED_SERVICES: usize = 3;
 
-/// The ended rotations of a secret whose old value should be erased and still exists: one for each value, the newest.
-pub fn kept<'a>(view: &ClusterView, rotations: impl IntoIterator<Item = &'a Rotation>) -> Vec<&'a Rotation> {
-    let mut newest: BTreeMap<u32, &Rotation> = BTreeMap::new();
-    let ended = rotations.into_iter().filter(|it| it.erases_old && it.from > 0 && !rotations::is_running(it));
-    for rotation in ended.filter(|it| stored_version(view, it).is_some()) {
-        let known = newest.entry(rotation.from).or_insert(rotation);
-        if rotation.to > known.to {
-            *known = rotation;
+/// The finished rotations of a secret that should have erased an old value which the managers still store. If several
+/// rotations started from the same version, only the newest is returned.
+pub fn rotations_with_unerased_value<'a>(view: &'a ClusterView, secret_id: &str) -> Vec<&'a Rotation> {
+    let mut newest_by_old_version: BTreeMap<u32, &Rotation> = BTreeMap::new();
+    for rotation in view.rotations.of(secret_id) {
+        let should_have_erased = rotation.erases_old && rotation.from > 0 && !rotations::is_running(rotation);
+        if !should_have_erased || version_with_old_value(view, rotation).is_none() {
+            continue;
+        }
+        let newest = newest_by_old_version.entry(rotation.from).or_insert(rotation);
+        if rotation.to > newest.to {
+            *newest = rotation;
         }
     }
-    newest.into_values().collect()
+    newest_by_old_version.into_values().collect()
 }
 
-/// The newest version before the rotation in which the managers still store the value that it has replaced.
-pub fn stored_version(view: &ClusterView, rotation: &Rotation) -> Option<u32> {
+/// The newest version from before the rotation in which the managers still store the value that the rotation replaced.
+pub fn version_with_old_value(view: &ClusterView, rotation: &Rotation) -> Option<u32> {
     let secret = view.secrets.get(&rotation.secret_id)?;
-    let same = secret.versions_with_value_of(secret.version(rotation.from)?).map(|version| version.number);
-    same.rev().find(|number| *number < rotation.to && secrets::is_encrypted(view, &secret.id, *number))
+    let old_version = secret.version(rotation.from)?;
+    let numbers = secret.versions_with_value_of(old_version).map(|version| version.number);
+    numbers.rev().find(|number| *number < rotation.to && secrets::is_encrypted(view, &secret.id, *number))
 }
 
-/// From when on it is a problem that the old value of an ended rotation still exists. Until then, it may just be being
-/// erased.
+/// The time from which the old value of a finished rotation is reported if it still exists. After a successful
+/// rotation, the erasure gets a grace period. After any other, the value is reported at once.
 pub fn reported_from_ms(rotation: &Rotation) -> i64 {
-    if rotation.phase() == RotationPhase::Done { rotation.finished_at_ms.saturating_add(ERASING_MS) } else { 0 }
+    if rotation.phase() == RotationPhase::Done { rotation.finished_at_ms.saturating_add(ERASURE_GRACE_MS) } else { 0 }
 }
 
-/// Why the old value of an ended rotation still exists. `None` while that is no problem.
-pub fn reason(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<String> {
+/// Explains why the old value of a finished rotation still exists. Returns `None` if the managers no longer store the
+/// value, or during the grace period for its erasure.
+pub fn why_not_erased(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<String> {
     if now_ms < reported_from_ms(rotation) {
         return None;
     }
-    let from = stored_version(view, rotation)?;
-    let to = rotation.to;
+    let old_version = version_with_old_value(view, rotation)?;
+    let new_version = rotation.to;
     let cause = rotations::cause(rotation);
-    let because = if cause.is_empty() { String::new() } else { format!(": {cause}") };
+    let cause_suffix = if cause.is_empty() { String::new() } else { format!(": {cause}") };
+
     match rotation.phase() {
         RotationPhase::RolledBack => {
-            Some(format!("services use v{from} again, because v{to} was rolled back{because}"))
+            Some(format!("services use v{old_version} again, because v{new_version} was rolled back{cause_suffix}"))
         }
         RotationPhase::Done => {
             let secret = view.secrets.get(&rotation.secret_id)?;
-            Some(match obstacles(view, secret, from, now_ms).as_slice() {
-                [] => format!("v{from} has not been erased yet"),
-                several => format!("v{from} is kept until {}", all(several)),
+            Some(match obstacles(view, secret, old_version, now_ms).as_slice() {
+                [] => format!("v{old_version} has not been erased yet"),
+                obstacles => format!("v{old_version} is kept until {}", all(obstacles)),
             })
         }
-        _ => Some(format!("v{from} was not erased, because the rotation to v{to} failed{because}")),
-    }
-}
-
-/// What keeps the current values of these secrets, if they are rotated with the order to erase them: `v1 is kept until
-/// api runs`. `None` if nothing does.
-pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<String> {
-    let current = secrets.iter().filter(|secret| secret.current > 0);
-    let kept = current.filter_map(|secret| {
-        let same = secret.versions_with_value_of(secret.current_version()?).rev().filter(|it| it.has_value());
-        // The change also waits for what earlier rotations should have erased.
-        let earlier = kept(view, view.rotations.of(&secret.id)).into_iter().filter_map(|it| stored_version(view, it));
-        let numbers = same.map(|it| it.number).chain(earlier);
-        numbers.map(|number| (number, obstacles(view, secret, number, now_ms))).find(|(_, until)| !until.is_empty())
-    });
-    let kept: Vec<(u32, Vec<Obstacle>)> = kept.collect();
-    let until = all(kept.iter().flat_map(|(_, until)| until));
-    match (kept.as_slice(), secrets.len()) {
-        ([], _) => None,
-        ([(version, _)], 1) => Some(format!("v{version} is kept until {until}")),
-        (several, all) => {
-            let several = format::number(several.len());
-            let all = format::number(all);
-            Some(format!("{several} of {all} old values are kept until {until}"))
+        _ => {
+            Some(format!("v{old_version} was not erased, because the rotation to v{new_version} failed{cause_suffix}"))
         }
     }
 }
 
-/// What keeps a version of a secret from being erased. Each has the name of a service, node, hook or account, and
-/// `Display` writes what has to happen, as the end of "until".
+/// Predicts what would delay the erasure of the old values if these secrets were rotated now, such as `v1 is kept until
+/// api is running`. Returns `None` if nothing would.
+pub fn predict_erasure_delay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<String> {
+    let blocked_versions: Vec<BlockedVersion> = secrets
+        .iter()
+        .filter(|secret| secret.current > 0)
+        .filter_map(|secret| first_blocked_version(view, secret, now_ms))
+        .collect();
+    let first = blocked_versions.first()?;
+
+    let conditions = all(blocked_versions.iter().flat_map(|version| &version.obstacles));
+    if secrets.len() == 1 {
+        return Some(format!("v{} is kept until {conditions}", first.number));
+    }
+    let blocked_count = format::number(blocked_versions.len());
+    let total = format::number(secrets.len());
+    Some(format!("{blocked_count} of {total} old values are kept until {conditions}"))
+}
+
+/// A version that cannot be erased yet, with the reasons.
+struct BlockedVersion {
+    number: u32,
+    obstacles: Vec<Obstacle>,
+}
+
+/// Among the versions that a rotation of the secret would have to erase, finds the first that has obstacles.
+fn first_blocked_version(view: &ClusterView, secret: &Secret, now_ms: i64) -> Option<BlockedVersion> {
+    let with_current_value = secret
+        .versions_with_value_of(secret.current_version()?)
+        .rev()
+        .filter(|version| version.has_value())
+        .map(|version| version.number);
+    // A rotation also waits for the values that earlier rotations should have erased.
+    let from_earlier_rotations = rotations_with_unerased_value(view, &secret.id)
+        .into_iter()
+        .filter_map(|rotation| version_with_old_value(view, rotation));
+
+    with_current_value
+        .chain(from_earlier_rotations)
+        .map(|number| BlockedVersion { number, obstacles: obstacles(view, secret, number, now_ms) })
+        .find(|version| !version.obstacles.is_empty())
+}
+
+/// Something that prevents the erasure of a version. Each variant holds the name of a service, node, hook or account.
+/// `Display` writes the condition that removes the obstacle, to complete the sentence "v1 is kept until …".
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     FailingService(String),
@@ -112,52 +140,71 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// Joins obstacles. Many services that have to run are counted.
+/// Joins the conditions that remove the obstacles with "and". Many failing services are counted instead of named.
+// RENAME: describe_obstacles
 pub fn all<'a>(obstacles: impl IntoIterator<Item = &'a Obstacle>) -> String {
     let obstacles: BTreeSet<&Obstacle> = obstacles.into_iter().collect();
-    let failing = obstacles.iter().filter(|it| matches!(it, Obstacle::FailingService(_))).count();
-    let mut texts: Vec<String> = obstacles.iter().map(ToString::to_string).collect();
-    if failing > NAMED {
-        // They sort first.
-        texts.splice(..failing, [format!("{} services are running", format::number(failing))]);
+    let failing_count = obstacles.iter().filter(|obstacle| matches!(obstacle, Obstacle::FailingService(_))).count();
+    let mut conditions: Vec<String> = obstacles.iter().map(ToString::to_string).collect();
+    if failing_count > MAX_NAMED_SERVICES {
+        // The failing services are at the start, because `FailingService` is the first variant.
+        conditions.splice(..failing_count, [format!("{} services are running", format::number(failing_count))]);
     }
-    texts.join(" and ")
+    conditions.join(" and ")
 }
 
+/// Finds the services, nodes and credentials that prevent the erasure of one version of the secret.
 pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64) -> Vec<Obstacle> {
-    let mut found = Vec::new();
-    for service in view.services_granted(&secret.id) {
-        let name = format::service_name(service);
-        let mut grants = service.spec.iter().flat_map(|spec| &spec.grants).filter(|it| it.secret_id == secret.id);
-        if grants.any(|grant| grant.pinned == version) {
-            found.push(Obstacle::PinnedBy(name.to_owned()));
-            continue;
-        }
-        let tasks: Vec<&Task> = view.tasks_of_service(&service.id).collect();
-        let update = service.update_status.as_ref().map(UpdateStatus::state);
-        if service_status::fails_now(view, service, &tasks, now_ms).is_some() {
-            found.push(Obstacle::FailingService(name.to_owned()));
-        } else if matches!(update, Some(UpdateState::Paused | UpdateState::RollbackPaused)) {
-            found.push(Obstacle::PausedUpdate(name.to_owned()));
+    let mut obstacles: Vec<Obstacle> = view
+        .services_granted(&secret.id)
+        .filter_map(|service| service_obstacle(view, service, &secret.id, version, now_ms))
+        .collect();
+
+    for node in view.nodes.values() {
+        if members::is_down(node) && node_has_version(view, &node.id, &secret.id, version) {
+            obstacles.push(Obstacle::UnreachableNode(format::node_name(view, node)));
         }
     }
-    let holds = |node_id: &str| {
-        let mut held = secrets::file_records_on(view, node_id);
-        held.any(|it| it.secret_id == secret.id && it.version == version && secrets::is_in_memory(it))
-    };
-    let unreachable = view.nodes.values().filter(|node| members::is_down(node) && holds(&node.id));
-    found.extend(unreachable.map(|node| Obstacle::UnreachableNode(format::node_name(view, node))));
+
     for credential in credentials::unfinished(secret) {
         if credential.version != version || !credentials::works(&credential) {
             continue;
         }
         if !credentials::is_key(&credential) {
-            found.push(Obstacle::EnabledAccount(credential.accounts.join(" and ")));
+            obstacles.push(Obstacle::EnabledAccount(credential.accounts.join(" and ")));
         } else if credential.failure.is_some() {
-            found.push(Obstacle::FailingRetireHook(credential.hook));
+            obstacles.push(Obstacle::FailingRetireHook(credential.hook));
         }
     }
-    found
+    obstacles
+}
+
+/// Why the service cannot move off this version of the secret: it pins the version, fails, or has a paused update.
+fn service_obstacle(
+    view: &ClusterView,
+    service: &Service,
+    secret_id: &str,
+    version: u32,
+    now_ms: i64,
+) -> Option<Obstacle> {
+    let name = format::service_name(service);
+    if grants::of_service(service).iter().any(|grant| grant.secret_id == secret_id && grant.pinned == version) {
+        return Some(Obstacle::PinnedBy(name.to_owned()));
+    }
+
+    let tasks: Vec<&Task> = view.tasks_of_service(&service.id).collect();
+    if service_status::current_failure_reason(view, service, &tasks, now_ms).is_some() {
+        return Some(Obstacle::FailingService(name.to_owned()));
+    }
+    if service_status::is_update_paused(service) {
+        return Some(Obstacle::PausedUpdate(name.to_owned()));
+    }
+    None
+}
+
+fn node_has_version(view: &ClusterView, node_id: &str, secret_id: &str, version: u32) -> bool {
+    secrets::file_records_on(view, node_id)
+        .any(|file| file.secret_id == secret_id && file.version == version && secrets::is_in_memory(file))
 }
 
 #[cfg(test)]
@@ -209,23 +256,23 @@ mod tests {
         testing::view().with(secret).with(testing::service("s", spec)).with(task).with(rotation).build()
     }
 
-    /// What is said about the secret, and the command that helps.
-    fn said(view: &ClusterView, now_ms: i64) -> Vec<(Severity, String, String)> {
-        let found = attention(view, now_ms).into_iter().filter(|entry| entry.text().contains("db"));
-        found.map(|entry| (entry.severity, entry.text(), entry.command)).collect()
+    /// The severity, text and command of each finding about the secret.
+    fn findings_about_db(view: &ClusterView, now_ms: i64) -> Vec<(Severity, String, String)> {
+        let findings = attention(view, now_ms).into_iter().filter(|entry| entry.text().contains("db"));
+        findings.map(|entry| (entry.severity, entry.text(), entry.command)).collect()
     }
 
     #[test]
     fn an_old_value_is_reported_until_it_is_gone() {
-        let failed = said(&view(RotationPhase::Failed, VersionState::Superseded), NOW);
+        let failed = findings_about_db(&view(RotationPhase::Failed, VersionState::Superseded), NOW);
         let text = "the old value of db still exists: v1 was not erased, because the rotation to v2 failed: \
                     failure of task api.1: exit code 1";
         assert_eq!(failed, [(Severity::Failure, text.to_owned(), "wardroom secret revoke db@1".to_owned())]);
-        let back = said(&view(RotationPhase::RolledBack, VersionState::Current), NOW);
+        let back = findings_about_db(&view(RotationPhase::RolledBack, VersionState::Current), NOW);
         assert_eq!((back.len(), back[0].0), (1, Severity::Failure));
         assert!(back[0].1.contains("services use v1 again"), "{back:?}");
         assert_eq!(back[0].2, "wardroom secret rotate --erase-old db");
-        assert_eq!(said(&view(RotationPhase::Failed, VersionState::Destroyed), NOW), []);
+        assert_eq!(findings_about_db(&view(RotationPhase::Failed, VersionState::Destroyed), NOW), []);
     }
 
     #[test]
@@ -243,8 +290,8 @@ mod tests {
     #[test]
     fn workers_have_some_time_to_erase_a_value() {
         let done = view(RotationPhase::Done, VersionState::Superseded);
-        assert_eq!(said(&done, NOW), []);
-        let later = said(&done, NOW + ERASING_MS);
+        assert_eq!(findings_about_db(&done, NOW), []);
+        let later = findings_about_db(&done, NOW + ERASURE_GRACE_MS);
         assert!(later[0].1.ends_with("v1 is kept until api is running"), "{later:?}");
     }
 }

@@ -2,38 +2,41 @@
 
 use std::cmp::Ordering;
 
-/// Compares names with their numbers as numbers. Only identical names are equal.
+/// Compares two names, treating each run of digits as a number. Only identical names compare as equal.
 pub fn natural_order(left: &str, right: &str) -> Ordering {
-    let mut a = left.as_bytes();
-    let mut b = right.as_bytes();
-    while let ([first_a, rest_a @ ..], [first_b, rest_b @ ..]) = (a, b) {
-        if first_a.is_ascii_digit() && first_b.is_ascii_digit() {
-            let (number_a, rest_a) = split_number(a);
-            let (number_b, rest_b) = split_number(b);
-            let order = number_a.len().cmp(&number_b.len()).then(number_a.cmp(number_b));
+    let mut left_bytes = left.as_bytes();
+    let mut right_bytes = right.as_bytes();
+    while let ([left_first, left_tail @ ..], [right_first, right_tail @ ..]) = (left_bytes, right_bytes) {
+        if left_first.is_ascii_digit() && right_first.is_ascii_digit() {
+            let (left_number, left_tail) = split_number(left_bytes);
+            let (right_number, right_tail) = split_number(right_bytes);
+            // Without leading zeros, the number with more digits is the larger one.
+            let order = left_number.len().cmp(&right_number.len()).then(left_number.cmp(right_number));
             if order.is_ne() {
                 return order;
             }
-            a = rest_a;
-            b = rest_b;
-        } else if first_a == first_b {
-            a = rest_a;
-            b = rest_b;
+            left_bytes = left_tail;
+            right_bytes = right_tail;
+        } else if left_first == right_first {
+            left_bytes = left_tail;
+            right_bytes = right_tail;
         } else {
-            return first_a.cmp(first_b);
+            return left_first.cmp(right_first);
         }
     }
-    a.len().cmp(&b.len()).then_with(|| left.cmp(right))
+    // The name that ended first is smaller. Names that differ only in leading zeros are compared as plain text.
+    left_bytes.len().cmp(&right_bytes.len()).then_with(|| left.cmp(right))
 }
 
-/// The digits at the start, without leading zeros, and the text after them.
+/// Splits the text into its leading digits, without leading zeros, and the text after them.
 fn split_number(text: &[u8]) -> (&[u8], &[u8]) {
     let zeros = text.iter().take_while(|byte| **byte == b'0').count();
     let text = &text[zeros..];
-    text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count())
+    let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    text.split_at(digits)
 }
 
-/// A name as a sort key, or as a part of one.
+/// Wraps a name so that it sorts in natural order, for use in a sort key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Natural<S>(pub S);
 

@@ -1,4 +1,4 @@
-//! Finds the version of a secret that a task's program has read last.
+//! Finds the version of a secret that a task's program has read most recently.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +7,48 @@ use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, ServiceSp
 
 use crate::secrets;
 
-/// The values that the task's program uses: the version that it has read last from each file, also inside a
-/// template.
-pub fn used<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
-    let mut last: BTreeMap<&str, &FileRecord> = BTreeMap::new();
-    let hook = view.services.get(&task.service_id).and_then(|it| it.spec.as_ref()?.run.as_ref()?.reload.as_ref());
-    // Such a unit is stopped before a file is erased, so it keeps nothing that it has read before.
-    let is_restarted = hook.is_some_and(|hook| hook.restarted_unit().is_some());
-    let is_kept = |file_record: &FileRecord| !is_restarted || file_record.state() != FileRecordState::Erased;
-    let file_records = secrets::file_records_of(view, task).chain(secrets::insertions_of(view, task));
-    for read in file_records.filter(|it| it.reading() == Reading::Read && is_kept(it)) {
-        let known = last.entry(&read.target).or_insert(read);
-        if read.read_at_ms >= known.read_at_ms {
-            *known = read;
+/// The values that the task's program is using. For each file, and for each value inside a template, this is the record
+/// of the version that the program has read most recently.
+pub fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
+    // A systemd unit that wardroom restarts is stopped before a file is erased, so it no longer has that file's value.
+    let forgets_erased_values = restarts_unit_on_reload(view, task);
+
+    let mut latest_by_target: BTreeMap<&str, &FileRecord> = BTreeMap::new();
+    for file in secrets::file_records_of(view, task).chain(secrets::insertions_of(view, task)) {
+        let is_forgotten = forgets_erased_values && file.state() == FileRecordState::Erased;
+        if file.reading() != Reading::Read || is_forgotten {
+            continue;
+        }
+        let latest = latest_by_target.entry(&file.target).or_insert(file);
+        if file.read_at_ms >= latest.read_at_ms {
+            *latest = file;
         }
     }
-    last.into_values().collect()
+    latest_by_target.into_values().collect()
 }
 
-/// The version that the task's program has read last from `target`.
+/// Whether the reload hook of the task's service restarts a systemd unit.
+fn restarts_unit_on_reload(view: &ClusterView, task: &Task) -> bool {
+    if let Some(service) = view.services.get(&task.service_id)
+        && let Some(spec) = &service.spec
+        && let Some(run) = &spec.run
+        && let Some(hook) = &run.reload
+    {
+        return hook.restarted_unit().is_some();
+    }
+    false
+}
+
+/// The record of the version that the task's program has read most recently from the file `target`.
 pub fn version_in_use<'a>(view: &'a ClusterView, task: &Task, target: &str) -> Option<&'a FileRecord> {
-    used(view, task).into_iter().find(|read| read.target == target)
+    values_in_use(view, task).into_iter().find(|file| file.target == target)
 }
 
-/// The command that makes the programs of a service read a secret again. wardroom does not start those that only use
-/// its files.
-pub(super) fn renewal(spec: &ServiceSpec, secret: &str) -> String {
+/// The command that restarts the service's programs, so that they read the secret again. wardroom does not run the
+/// programs of a service with the files executor, so for such a service the command only lists who has the secret.
+pub(super) fn reread_command(spec: &ServiceSpec, secret_name: &str) -> String {
     match spec.executor() {
-        Executor::Files => format!("wardroom secret holders {secret}"),
+        Executor::Files => format!("wardroom secret holders {secret_name}"),
         _ => format!("wardroom service update --force {}", spec.name),
     }
 }
@@ -80,18 +94,18 @@ mod tests {
         testing::view().with(task).with(service).with(secret).with_all(file_records).build()
     }
 
-    fn said(view: &ClusterView, now_ms: i64) -> Vec<String> {
-        let found = attention(view, now_ms).into_iter();
-        found.filter(|entry| entry.name.starts_with("earlier-value/")).map(|entry| entry.text()).collect()
+    fn earlier_value_findings(view: &ClusterView, now_ms: i64) -> Vec<String> {
+        let findings = attention(view, now_ms).into_iter();
+        findings.filter(|entry| entry.name.starts_with("earlier-value/")).map(|entry| entry.text()).collect()
     }
 
     #[test]
     fn a_program_that_still_uses_the_old_value_is_reported() {
         let text =
             "service web still uses an earlier value of db_password: web.1 read it before the rotation, but not since";
-        assert_eq!(said(&view(false), ROTATED + 60_000), [text]);
-        assert_eq!(said(&view(true), ROTATED + 60_000), [""; 0]);
-        assert_eq!(said(&view(false), ROTATED + 59_000), [""; 0], "it has time to read the new one");
+        assert_eq!(earlier_value_findings(&view(false), ROTATED + 60_000), [text]);
+        assert_eq!(earlier_value_findings(&view(true), ROTATED + 60_000), [""; 0]);
+        assert_eq!(earlier_value_findings(&view(false), ROTATED + 59_000), [""; 0], "it has time to read the new one");
     }
 
     #[test]
@@ -100,11 +114,11 @@ mod tests {
         for task in view.tasks.values_mut() {
             task.files.clear();
         }
-        assert!(said(&view, ROTATED)[0].contains("still uses db_password, although v1 was revoked"));
+        assert!(earlier_value_findings(&view, ROTATED)[0].contains("still uses db_password, although v1 was revoked"));
         for spec in view.services.values_mut().flat_map(|service| &mut service.spec) {
             spec.grants.clear();
         }
-        assert!(said(&view, ROTATED)[0].contains("although the grant was removed"));
+        assert!(earlier_value_findings(&view, ROTATED)[0].contains("although the grant was removed"));
     }
 
     #[test]
@@ -118,7 +132,7 @@ mod tests {
             });
         }
         let days_later = ROTATED + 2 * 24 * 60 * 60 * 1000;
-        assert_eq!(said(&view, days_later).len(), 1);
+        assert_eq!(earlier_value_findings(&view, days_later).len(), 1);
         let reports_update = |now_ms| attention(&view, now_ms).iter().any(|entry| entry.name.starts_with("update/"));
         assert!(reports_update(ROTATED + 60_000));
         assert!(!reports_update(days_later));

@@ -1,4 +1,4 @@
-//! Counts the tasks of a rotation that have proved the new version, and says how a failed rotation ended.
+//! Determines the progress of a rotation, what blocks it, and why it failed.
 
 use std::collections::BTreeSet;
 
@@ -7,15 +7,21 @@ use wardroom_api::{ClusterView, RotationMessage};
 
 use crate::{Capabilities, format, members};
 
+/// Whether the rotation has not finished yet. A paused rotation counts as running.
 pub fn is_running(rotation: &Rotation) -> bool {
     matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying | RotationPhase::RollingBack)
+}
+
+/// Whether the latest rotation of the secret has not finished yet.
+pub(crate) fn is_secret_rotating(view: &ClusterView, secret_id: &str) -> bool {
+    view.rotation_of_secret(secret_id).is_some_and(is_running)
 }
 
 pub fn is_paused(rotation: &Rotation) -> bool {
     rotation.paused && is_running(rotation)
 }
 
-/// The service whose paused update keeps the rotation from going on, as the leader's message says.
+/// The name of the service whose paused update blocks the rotation, according to the leader's message.
 pub fn blocking_service(rotation: &Rotation) -> Option<&str> {
     if rotation.phase() != RotationPhase::Rolling {
         return None;
@@ -26,7 +32,8 @@ pub fn blocking_service(rotation: &Rotation) -> Option<&str> {
     }
 }
 
-/// Why the rotation cannot continue in a Docker Swarm until somebody acts.
+/// Why the rotation cannot continue in a Docker Swarm until an operator acts, or `None` if it is not blocked there.
+// RENAME: swarm_block_reason
 pub fn blocked_in_swarm(rotation: &Rotation) -> Option<&str> {
     match RotationMessage::parse(&rotation.message) {
         Some(RotationMessage::SwarmBlocked { cause }) if is_running(rotation) => Some(cause),
@@ -34,71 +41,92 @@ pub fn blocked_in_swarm(rotation: &Rotation) -> Option<&str> {
     }
 }
 
-/// A node that is down and still has the version that the rotation is taking back.
+/// Finds a node that blocks the rollback of a rotation, because it is down and has not erased the new version.
 pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&'a Node> {
     if rotation.phase() != RotationPhase::RollingBack || !Capabilities::of(view).confirms_erasures {
         return None;
     }
-    let erasure_pending =
-        view.file_records_of_secret(&rotation.secret_id).filter(|it| it.erasure_pending && it.version == rotation.to);
-    erasure_pending.filter_map(|file_record| view.nodes.get(&file_record.node_id)).find(|node| members::is_down(node))
+    view.file_records_of_secret(&rotation.secret_id)
+        .filter(|file| file.erasure_pending && file.version == rotation.to)
+        .filter_map(|file| view.nodes.get(&file.node_id))
+        .find(|node| members::is_down(node))
 }
 
-/// The numbers of tasks, of those that have the confirmed new version, and of those that have also stayed healthy with
-/// it.
+/// The tasks of a rotation as the leader counts them, summed over all services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+// RENAME: TaskCounts
 pub struct Count {
     pub tasks: u64,
+    /// The number of tasks for which the delivery of the new version is verified.
     pub verified: u64,
+    /// The number of tasks that have also stayed healthy with the new version.
     pub settled: u64,
 }
 
+// RENAME: task_counts
 pub fn count(rotation: &Rotation) -> Count {
-    let sum = |number: fn(&RotationProgress) -> u32| rotation.services.iter().map(|it| u64::from(number(it))).sum();
-    Count { tasks: sum(|it| it.tasks), verified: sum(|it| it.verified), settled: sum(|it| it.settled) }
+    let mut counts = Count::default();
+    for service in &rotation.services {
+        counts.tasks += u64::from(service.tasks);
+        counts.verified += u64::from(service.verified);
+        counts.settled += u64::from(service.settled);
+    }
+    counts
 }
 
-/// The tasks that a rotation is done with, of a total that does not change while tasks are replaced.
+/// The progress of a rotation as it is shown to users. The total stays the same while tasks are being replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
+    /// The number of tasks that the rotation has finished with.
     pub done: u64,
-    /// The other tasks that have the new file. They are replaced unless their programs read it.
+    /// The number of tasks that have the new file, but will be replaced unless their programs read it.
     pub monitored: u64,
     pub tasks: u64,
 }
 
+/// The progress of a rotation, summed over all its services.
 pub fn progress(view: &ClusterView, rotation: &Rotation) -> Progress {
-    let mut all = Progress::default();
-    for part in &rotation.services {
-        let Progress { done, monitored, tasks } = service_progress(view, rotation, part);
-        all.done += done;
-        all.monitored += monitored;
-        all.tasks += tasks;
+    let mut total = Progress::default();
+    for report in &rotation.services {
+        let Progress { done, monitored, tasks } = service_progress(view, rotation, report);
+        total.done += done;
+        total.monitored += monitored;
+        total.tasks += tasks;
     }
-    all
+    total
 }
 
-/// The leader counts the tasks that exist at the moment, and those that have the file even if they will be replaced.
-pub fn service_progress(view: &ClusterView, rotation: &Rotation, part: &RotationProgress) -> Progress {
-    let spec = view.services.get(&part.service_id).and_then(|service| service.spec.as_ref());
-    let Some(spec) = spec.filter(|spec| is_running(rotation) && !spec.one_off) else {
-        return Progress { done: part.verified.into(), monitored: 0, tasks: part.tasks.into() };
+/// Converts the leader's `report` about one service into the progress that is shown to users. The leader's own numbers
+/// can go down, because it counts only the tasks that currently exist, including those that it will still replace.
+pub fn service_progress(view: &ClusterView, rotation: &Rotation, report: &RotationProgress) -> Progress {
+    let spec = view.services.get(&report.service_id).and_then(|service| service.spec.as_ref());
+    let spec = match spec {
+        Some(spec) if is_running(rotation) && !spec.one_off => spec,
+        _ => return Progress { done: report.verified.into(), monitored: 0, tasks: report.tasks.into() },
     };
+
     let tasks = if spec.global {
-        let concerned = view
-            .tasks_of_service(&part.service_id)
-            .filter(|task| task.state() <= TaskState::Running || task.state_since_ms >= rotation.started_at_ms);
-        let nodes: BTreeSet<&String> = concerned.map(|task| &task.node_id).collect();
-        (nodes.len() as u64).max(part.tasks.into())
+        count_nodes_in_rotation(view, rotation, &report.service_id).max(report.tasks.into())
     } else {
         spec.replicas.into()
     };
-    let delivered = u64::from(part.verified).min(tasks);
-    let done = if may_replace_tasks(view, rotation, spec) { u64::from(part.settled).min(tasks) } else { delivered };
+    let delivered = u64::from(report.verified).min(tasks);
+    let done = if may_replace_tasks(view, rotation, spec) { u64::from(report.settled).min(tasks) } else { delivered };
     Progress { done, monitored: delivered.saturating_sub(done), tasks }
 }
 
-/// Whether the rotation may still replace tasks of this service that have the new file already.
+/// Counts the nodes on which the service has a task now, or had one at any time since the rotation started.
+fn count_nodes_in_rotation(view: &ClusterView, rotation: &Rotation, service_id: &str) -> u64 {
+    let node_ids: BTreeSet<&String> = view
+        .tasks_of_service(service_id)
+        .filter(|task| task.state() <= TaskState::Running || task.state_since_ms >= rotation.started_at_ms)
+        .map(|task| &task.node_id)
+        .collect();
+    node_ids.len() as u64
+}
+
+/// Whether the rotation may still replace tasks of this service that already have the new file. It does that under
+/// `on-change=auto` if a program does not read the new file.
 pub fn may_replace_tasks(view: &ClusterView, rotation: &Rotation, spec: &ServiceSpec) -> bool {
     if spec.one_off || rotation.phase() != RotationPhase::Rolling || !Capabilities::of(view).changes_files_in_place {
         return false;
@@ -107,7 +135,9 @@ pub fn may_replace_tasks(view: &ClusterView, rotation: &Rotation, spec: &Service
     grants.any(|grant| matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified))
 }
 
-/// Why the rotation failed, such as `failure of task web.1: exit code 3`. Empty if nothing has failed.
+/// Why the rotation failed, such as `failure of task web.1: exit code 3`. If the rotation's message does not report a
+/// failure, the whole message is returned.
+// RENAME: failure_cause
 pub fn cause(rotation: &Rotation) -> &str {
     match RotationMessage::parse(&rotation.message) {
         Some(RotationMessage::RolledBack { cause } | RotationMessage::Failed { cause }) => cause,
@@ -115,13 +145,17 @@ pub fn cause(rotation: &Rotation) -> &str {
     }
 }
 
-/// What a rotation that went back has left: `all 3 tasks are back on v1`.
+/// Describes the result of a rollback, such as `all 3 tasks are back on v1`. Returns `None` if there was no rollback.
+// RENAME: describe_rollback
 pub fn way_back(rotation: &Rotation) -> Option<String> {
-    let all = match count(rotation).tasks {
+    if rotation.phase() != RotationPhase::RolledBack {
+        return None;
+    }
+    let subject = match count(rotation).tasks {
         1 => "its task is".to_owned(),
         tasks => format!("all {} are", format::count(tasks, "task")),
     };
-    (rotation.phase() == RotationPhase::RolledBack).then(|| format!("{all} back on v{}", rotation.from))
+    Some(format!("{subject} back on v{}", rotation.from))
 }
 
 #[cfg(test)]
@@ -139,7 +173,7 @@ mod tests {
         let (rolling, verifying) = (RotationPhase::Rolling, RotationPhase::Verifying);
         let reports =
             [(rolling, 6, 6, 0), (rolling, 3, 3, 0), (rolling, 6, 6, 3), (rolling, 3, 3, 3), (verifying, 6, 6, 3)];
-        let shown = reports.map(|(phase, tasks, verified, settled)| {
+        let displayed = reports.map(|(phase, tasks, verified, settled)| {
             let part =
                 RotationProgress { service_id: "s".into(), tasks, verified, settled, ..RotationProgress::default() };
             let rotation =
@@ -147,7 +181,7 @@ mod tests {
             let Progress { done, monitored, tasks } = progress(&view, &rotation);
             (done, monitored, tasks)
         });
-        assert_eq!(shown, [(0, 6, 6), (0, 3, 6), (3, 3, 6), (3, 0, 6), (6, 0, 6)]);
+        assert_eq!(displayed, [(0, 6, 6), (0, 3, 6), (3, 3, 6), (3, 0, 6), (6, 0, 6)]);
     }
 
     #[test]

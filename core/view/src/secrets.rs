@@ -1,4 +1,4 @@
-//! Determines the state of a secret, and which tasks have proved its current version.
+//! Answers questions about a secret: its state and age, which of its versions are stored, and which tasks have them.
 
 use wardroom_api::v1::schedule::Source;
 use wardroom_api::v1::{
@@ -6,24 +6,34 @@ use wardroom_api::v1::{
 };
 use wardroom_api::{ClusterView, Grouped};
 
-use crate::{Backend, Capabilities, format, time};
+use crate::{Backend, Capabilities, format, grants, time};
+
+/// The version number that stands for all versions of a secret, as it does in the API. Real numbers start at 1.
+pub(crate) const ALL_VERSIONS: u32 = 0;
+
+/// Whether `requested` is the version `number` itself, or stands for all versions.
+pub(crate) fn matches_version(requested: u32, number: u32) -> bool {
+    requested == ALL_VERSIONS || requested == number
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecretState {
-    /// A value should be gone and still exists: workers have not confirmed its erasure, or a rotation could not erase
-    /// it.
+    /// A value should be gone but still exists, because workers have not confirmed its erasure or because a rotation
+    /// could not erase it.
     Erasing,
     /// The last rotation failed or was rolled back.
     Failed,
-    /// Older than its policy allows.
+    /// The current value is older than the secret's policy allows.
     Stale,
+    /// A rotation of the secret is in progress.
+    // RENAME: Rotating
     Rolling,
     /// A rotation of the secret is paused.
     Paused,
-    /// Granted to no service.
+    /// The secret is not granted to any service.
     Unused,
     Ok,
-    /// Without a current version, and with all erasures confirmed.
+    /// The secret has no current version, and all erasures are confirmed.
     Revoked,
 }
 
@@ -31,7 +41,8 @@ impl SecretState {
     pub const ALL: [Self; 8] =
         [Self::Erasing, Self::Failed, Self::Stale, Self::Rolling, Self::Paused, Self::Unused, Self::Ok, Self::Revoked];
 
-    /// The word for the filter of `wardroom secret ls`.
+    /// The name of the state in the filter of `wardroom secret ls`.
+    // RENAME: label
     pub fn word(self) -> &'static str {
         match self {
             Self::Erasing => "erasing",
@@ -45,6 +56,8 @@ impl SecretState {
         }
     }
 
+    /// Whether the secret has an unfinished rotation, which may be paused.
+    // RENAME: is_rotating
     pub fn is_rolling(self) -> bool {
         matches!(self, Self::Rolling | Self::Paused)
     }
@@ -54,35 +67,44 @@ impl SecretState {
     }
 }
 
-/// From when on the current version is older than the policy allows.
+/// The first moment at which the current version is older than the policy allows. Returns `None` if the secret has no
+/// maximum age or no current version.
 pub(crate) fn too_old_from_ms(secret: &Secret) -> Option<i64> {
-    let policy = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
-    let current = secret.current_version().filter(|_| policy > 0)?;
-    let aged_ms = current.created_at_ms.saturating_add(policy);
-    // The policy includes the wait for the secret's hours.
-    let allowed_ms = if secret.rotate_hours.is_empty() { aged_ms } else { aged_ms.max(secret.due_at_ms) };
-    Some(allowed_ms.saturating_add(1))
+    if secret.max_age_ms == 0 {
+        return None;
+    }
+    let max_age_ms = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
+    let mut allowed_until_ms = secret.current_version()?.created_at_ms.saturating_add(max_age_ms);
+    // A secret that may be rotated only during certain hours is not too old while it waits for them.
+    if !secret.rotate_hours.is_empty() {
+        allowed_until_ms = allowed_until_ms.max(secret.due_at_ms);
+    }
+    Some(allowed_until_ms.saturating_add(1))
 }
 
-/// From when on its age is a problem. A schedule starts its rotation only then, and gets some time for that.
+/// The time from which the secret is reported as too old. A schedule starts its rotation only when the maximum age is
+/// reached, so a secret with a working schedule gets a grace period.
 pub(crate) fn stale_from_ms(secret: &Secret) -> Option<i64> {
-    const START_MS: i64 = 30_000;
-    let is_about_to_rotate = secret.schedule.is_some() && secret.schedule_error.is_empty();
-    Some(too_old_from_ms(secret)?.saturating_add(if is_about_to_rotate { START_MS } else { 0 }))
+    const SCHEDULE_GRACE_MS: i64 = 30_000;
+    let has_working_schedule = secret.schedule.is_some() && secret.schedule_error.is_empty();
+    let grace_ms = if has_working_schedule { SCHEDULE_GRACE_MS } else { 0 };
+    Some(too_old_from_ms(secret)?.saturating_add(grace_ms))
 }
 
-/// When a schedule creates the next value. Managers of an earlier release do not say, and go by the maximum age.
+/// When the secret's schedule creates the next value. Managers of earlier releases do not report this time, so it is
+/// then derived from the maximum age.
 pub(crate) fn scheduled_at_ms(secret: &Secret) -> Option<i64> {
     if secret.due_at_ms > 0 { Some(secret.due_at_ms) } else { too_old_from_ms(secret) }
 }
 
-/// The source of the next value and when it is due; `None` without a schedule.
+/// Describes where the secret's next value comes from and when it is due. Returns `None` if it has no schedule.
+// RENAME: describe_next_value
 pub fn next_value(secret: &Secret, now_ms: i64) -> Option<String> {
-    let maker = match secret.schedule.as_ref()?.source.as_ref()? {
+    let origin = match secret.schedule.as_ref()?.source.as_ref()? {
         Source::Follow(follow) => {
-            let every = i64::try_from(follow.every_ms).unwrap_or(i64::MAX);
-            if every > 0 {
-                return Some(format!("synced from {}, checked {}", follow.from, time::every(every)));
+            let interval_ms = i64::try_from(follow.every_ms).unwrap_or(i64::MAX);
+            if interval_ms > 0 {
+                return Some(format!("synced from {}, checked {}", follow.from, time::every(interval_ms)));
             }
             follow.from.clone()
         }
@@ -95,152 +117,198 @@ pub fn next_value(secret: &Secret, now_ms: i64) -> Option<String> {
         Some(at_ms) if at_ms <= now_ms => "due now".to_owned(),
         Some(at_ms) => time::relative(now_ms, at_ms),
     };
-    Some(format!("next value: {maker}, {due}"))
+    Some(format!("next value: {origin}, {due}"))
 }
 
-/// The version to which a rollback returns unless another is named: the newest that was current, is kept, and has
-/// another value than the current one.
+/// The version to which a rollback returns by default: the newest superseded version whose value differs from the
+/// current one and has not been withdrawn.
 pub fn rollback_target(secret: &Secret) -> Option<&Version> {
-    let current = secret.current_version().map(Version::first_with_value);
-    let is_other = |version: &&Version| Some(version.first_with_value()) != current;
-    let is_withdrawn = |version: &Version| {
-        secret.versions_with_value_of(version).any(|same| same.number > version.number && !same.has_value())
-    };
-    let kept = secret.versions.iter().rev().filter(|version| version.state() == VersionState::Superseded);
-    kept.filter(is_other).find(|version| !is_withdrawn(version))
+    let current_value = secret.current_version().map(Version::first_with_value);
+    secret
+        .versions
+        .iter()
+        .rev()
+        .filter(|version| version.state() == VersionState::Superseded)
+        .filter(|version| Some(version.first_with_value()) != current_value)
+        .find(|version| !is_value_withdrawn(secret, version))
 }
 
-/// `v1, v3 and v5 to v9`, from ascending numbers.
+/// Whether a later version with the same value was revoked or destroyed.
+fn is_value_withdrawn(secret: &Secret, version: &Version) -> bool {
+    secret.versions_with_value_of(version).any(|other| other.number > version.number && !other.has_value())
+}
+
+/// Formats ascending version numbers, such as `v1, v3 and v5 to v9`. Four or more consecutive numbers become a range.
 pub fn version_names(numbers: impl IntoIterator<Item = u32>) -> String {
     let numbers: Vec<u32> = numbers.into_iter().collect();
     let mut names = Vec::new();
     for run in numbers.chunk_by(|number, next| number.checked_add(1) == Some(*next)) {
         match run {
             [first, _, _, .., last] => names.push(format!("v{first} to v{last}")),
-            few => names.extend(few.iter().map(|number| format!("v{number}"))),
+            short_run => names.extend(short_run.iter().map(|number| format!("v{number}"))),
         }
     }
     match names.split_last() {
-        Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
+        Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
         _ => names.concat(),
     }
 }
 
-/// The number that a rotation gives the next version. It skips the names of other secrets.
+/// The number that a rotation will give the secret's next version. A number is skipped if the version's name, such as
+/// `db_v2`, is already the name of another secret.
 pub fn next_version(view: &ClusterView, secret: &Secret) -> u32 {
-    next_version_by(view, secret, |name| view.secret_named(name).is_some())
+    next_version_with_lookup(view, secret, |name| view.secret_named(name).is_some())
 }
 
-/// The same for a caller that has an index of the names.
-pub fn next_version_by(view: &ClusterView, secret: &Secret, has_secret: impl Fn(&str) -> bool) -> u32 {
-    let next = secret.versions.last().map_or(1, |newest| newest.number + 1);
-    // A Docker Swarm continues the numbers of a name such as `db_v2`.
-    let numbered = secret.name.rsplit_once("_v").filter(|(_, number)| number.parse::<u32>().is_ok());
-    let base = numbered
-        .filter(|_| Capabilities::of(view).backend == Backend::DockerSwarm)
-        .map_or(secret.name.as_str(), |(base, _)| base);
-    let is_taken = |number: &u32| has_secret(&format!("{base}_v{number}"));
-    (next..u32::MAX).find(|number| !is_taken(number)).unwrap_or(next)
+/// Like [`next_version`], but calls `secret_exists` to find out whether a name is taken.
+pub fn next_version_with_lookup(view: &ClusterView, secret: &Secret, secret_exists: impl Fn(&str) -> bool) -> u32 {
+    let first_candidate = match secret.versions.last() {
+        Some(newest) => newest.number + 1,
+        None => 1,
+    };
+    let base_name = version_base_name(view, secret);
+    (first_candidate..u32::MAX)
+        .find(|number| !secret_exists(&format!("{base_name}_v{number}")))
+        .unwrap_or(first_candidate)
 }
 
-/// When the current version was created. Without one, when the secret was last changed.
+/// The name to which `_vN` is appended to name a version. On a Docker Swarm, a secret named `db_v2` continues as
+/// `db_v3`, so its base name is `db`.
+fn version_base_name<'a>(view: &ClusterView, secret: &'a Secret) -> &'a str {
+    if Capabilities::of(view).backend == Backend::DockerSwarm
+        && let Some((base_name, number)) = secret.name.rsplit_once("_v")
+        && number.parse::<u32>().is_ok()
+    {
+        return base_name;
+    }
+    &secret.name
+}
+
+/// When the current version was created. If there is none, this is when the secret was last changed.
+// RENAME: value_created_at_ms
 pub fn created_at_ms(secret: &Secret) -> i64 {
-    secret.current_version().map_or(secret.updated_at_ms, |version| version.created_at_ms)
+    match secret.current_version() {
+        Some(version) => version.created_at_ms,
+        None => secret.updated_at_ms,
+    }
 }
 
-/// Whether the task's worker has confirmed this version in this file.
+/// Whether the delivery of this file to the task is verified.
 pub fn is_verified(view: &ClusterView, task: &Task, file: &SecretFile) -> bool {
     file_record(view, task, file).is_some_and(is_proof)
 }
 
-/// The definition of "proved": the worker's digest of the file matches the sealed value, and the file was not revoked
-/// since. A Docker Swarm sends no digests, so its report counts, and [`verified`] returns another word.
+/// Whether the record shows a verified delivery: the file is present, its digest matches the stored value, and it is
+/// not waiting to be erased. A Docker Swarm sends no digests, so Docker's report that the file is present counts.
+// RENAME: is_verified_delivery
 pub fn is_proof(file_record: &FileRecord) -> bool {
     (file_record.verified || file_record.told)
         && !file_record.erasure_pending
         && file_record.state() == FileRecordState::Present
 }
 
-/// The word for a file for which [`is_proof`] is true.
+/// The label for a delivered file: `verified`, or only `present` on a cluster that cannot verify deliveries.
+// RENAME: verified_label
 pub fn verified(view: &ClusterView) -> &'static str {
     if Capabilities::of(view).verifies_deliveries { "verified" } else { "present" }
 }
 
-/// The words for a file for which [`is_proof`] is not true yet.
+/// The label for a file whose delivery has not been reported yet.
+// RENAME: not_verified_label
 pub fn not_verified(view: &ClusterView) -> &'static str {
     if Capabilities::of(view).verifies_deliveries { "not verified yet" } else { "not present yet" }
 }
 
-/// The last report of the task's worker about this version in this file.
+/// The file record for one file of a task, in the version that the task should have.
 pub fn file_record<'a>(view: &'a ClusterView, task: &Task, file: &SecretFile) -> Option<&'a FileRecord> {
     let SecretFile { secret_id, version, target, .. } = file;
     view.file_records.get(&format!("{}/{}/{secret_id}/{version}/{target}", task.node_id, task.id))
 }
 
+/// The records of the files that a node has or once had.
+// RENAME: file_records_of_node
 pub fn file_records_on<'a>(view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
-    below(&view.file_records, format!("{node_id}/"))
+    with_key_prefix(&view.file_records, format!("{node_id}/"))
 }
 
-/// The current and past holdings of a task.
+/// The records of the files that a task has or once had.
+// RENAME: file_records_of_task
 pub fn file_records_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
-    below(&view.file_records, format!("{}/{}/", task.node_id, task.id))
+    with_key_prefix(&view.file_records, format!("{}/{}/", task.node_id, task.id))
 }
 
-/// The current and past holdings of the values that the task's templates have inserted.
+/// The records of the values that the task's templates contain or once contained.
+// RENAME: insertions_of_task
 pub fn insertions_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
-    below(&view.insertions, format!("{}/{}/", task.node_id, task.id))
+    with_key_prefix(&view.insertions, format!("{}/{}/", task.node_id, task.id))
 }
 
-/// The holdings whose key has this prefix. Keys begin with the node, then the task.
-fn below(file_records: &Grouped<FileRecord>, prefix: String) -> impl Iterator<Item = &FileRecord> {
-    let from = file_records.range(prefix.clone()..);
-    from.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, file_record)| file_record)
+/// The file records whose key starts with `prefix`. Every key starts with `NODE_ID/TASK_ID/`.
+fn with_key_prefix(file_records: &Grouped<FileRecord>, prefix: String) -> impl Iterator<Item = &FileRecord> {
+    let from_prefix = file_records.range(prefix.clone()..);
+    from_prefix.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, file_record)| file_record)
 }
 
-/// Whether the file may be in memory. A failed holding may be one that could not be erased.
+/// Whether the worker may have the file in memory. A failed file counts, because what failed may be its erasure.
+// RENAME: may_be_in_memory
 pub fn is_in_memory(file_record: &FileRecord) -> bool {
     matches!(file_record.state(), FileRecordState::Present | FileRecordState::Failed)
         || (file_record.erasure_pending && file_record.state() != FileRecordState::Erased)
 }
 
-/// Whether the managers still have the value of that version.
-pub fn is_encrypted(view: &ClusterView, secret_id: &str, version: u32) -> bool {
-    let versions = view.secrets.get(secret_id).into_iter().flat_map(|secret| &secret.versions);
-    let mut known = versions.filter(|known| known.number == version);
-    // A Docker Swarm does not report keys, and also stores revoked versions.
-    known.any(|known| {
-        let is_kept = matches!(known.state(), VersionState::Current | VersionState::Superseded);
-        is_kept
-            || !known.key_check.is_empty()
-            || (!Capabilities::of(view).destroys_revoked_values && is_stored_by_docker(known))
+/// Whether the managers still store the value of version `number`.
+// RENAME: is_value_stored
+pub fn is_encrypted(view: &ClusterView, secret_id: &str, number: u32) -> bool {
+    let Some(secret) = view.secrets.get(secret_id) else { return false };
+    secret.versions.iter().any(|version| version.number == number && has_stored_value(view, version))
+}
+
+fn has_stored_value(view: &ClusterView, version: &Version) -> bool {
+    let is_usable = matches!(version.state(), VersionState::Current | VersionState::Superseded);
+    let has_data_key = !version.key_check.is_empty();
+    if is_usable || has_data_key {
+        return true;
+    }
+    // A Docker Swarm reports no data keys, and keeps storing a version after it is revoked.
+    !Capabilities::of(view).destroys_revoked_values && is_stored_by_docker(version)
+}
+
+/// Whether the service has at least one active task, and the grant's file is verified in all its active tasks.
+// RENAME: is_grant_delivered
+pub fn is_mounted(view: &ClusterView, service: &Service, grant: &Grant) -> bool {
+    let mut active_tasks = view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).peekable();
+    if active_tasks.peek().is_none() {
+        return false;
+    }
+    active_tasks.all(|task| {
+        let file = task.files.iter().find(|file| grants::is_file_of(grant, file));
+        file.is_some_and(|file| is_verified(view, task, file))
     })
 }
 
-/// Whether every active task of the service has confirmed the grant's file.
-pub fn is_mounted(view: &ClusterView, service: &Service, grant: &Grant) -> bool {
-    let mut tasks = view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).peekable();
-    tasks.peek().is_some()
-        && tasks.all(|task| {
-            let wanted =
-                task.files.iter().find(|file| file.secret_id == grant.secret_id && file.target == grant.target);
-            wanted.is_some_and(|file| is_verified(view, task, file))
-        })
-}
-
-/// The folder that stays for the files of a running task's service, if it has the files executor and its node has one.
+/// The stable directory in which a service with the files executor keeps its files on the task's node. Returns `None`
+/// for other services, for a task that is not running, and for a node that has no such directory.
+// RENAME: service_directory
 pub fn service_path(view: &ClusterView, task: &Task) -> Option<String> {
     let spec = view.services.get(&task.service_id)?.spec.as_ref()?;
-    let has_path = spec.executor() == Executor::Files && !spec.one_off && task.state() == TaskState::Running;
-    let path = view.nodes.get(&task.node_id).filter(|_| has_path)?.service_path(&spec.name)?;
+    if spec.executor() != Executor::Files || spec.one_off || task.state() != TaskState::Running {
+        return None;
+    }
+    let path = view.nodes.get(&task.node_id)?.service_path(&spec.name)?;
     Some(path.display().to_string())
 }
 
-/// Whether Docker's store has a version of a Docker Swarm. One that only containers still have has no creation time.
+/// Whether a version on a Docker Swarm is still in Docker's store. A version that remains only in containers has no
+/// creation time.
 pub fn is_stored_by_docker(version: &Version) -> bool {
     version.created_at_ms > 0 && version.state() != VersionState::Destroyed
 }
 
-/// When the current value stops working, if that is known.
+/// When the current value expires, if that is known.
+// RENAME: expires_at_ms
 pub fn ends_at_ms(secret: &Secret) -> Option<i64> {
-    secret.current_version().map(|version| version.ends_at_ms).filter(|at_ms| *at_ms != 0)
+    match secret.current_version()?.ends_at_ms {
+        0 => None,
+        at_ms => Some(at_ms),
+    }
 }

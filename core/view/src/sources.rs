@@ -1,4 +1,4 @@
-//! Describes a source: what its login's labels say, and what the managers have heard from it.
+//! Describes an external source of values: the labels on its credentials, and the results of the managers' checks.
 
 use wardroom_api::v1::schedule::Source as Schedule;
 use wardroom_api::v1::{Follow, Secret, SourceCheck, SourceStatus};
@@ -6,11 +6,13 @@ use wardroom_api::{ClusterView, SOURCE};
 
 use crate::order::natural_order;
 
-/// The labels with the facts about a source that operators can see.
+/// The label on a source's credentials that holds the kind of the source.
 pub const KIND_LABEL: &str = "kind";
+/// The label on a source's credentials that holds the address of the source.
 pub const ADDRESS_LABEL: &str = "at";
 
-/// The path at a source that provides the secret's value.
+/// The source and path from which the secret gets its values, or `None` if it does not follow a source.
+// RENAME: follow_settings
 pub fn followed(secret: &Secret) -> Option<&Follow> {
     match secret.schedule.as_ref()?.source.as_ref()? {
         Schedule::Follow(follow) => Some(follow),
@@ -19,44 +21,60 @@ pub fn followed(secret: &Secret) -> Option<&Follow> {
 }
 
 /// The name of the source that the secret follows.
+// RENAME: followed_source_name
 pub fn source_of(secret: &Secret) -> Option<&str> {
     followed(secret)?.from.split(':').next()
 }
 
-/// The name of the source whose login this secret is.
+/// The name of the source to which these credentials belong.
 pub fn name(credentials: &Secret) -> &str {
     credentials.name.strip_prefix(SOURCE).unwrap_or(&credentials.name)
 }
 
+/// An external source, with what the managers have found out about it.
 #[derive(Debug)]
 pub struct Source<'a> {
     pub credentials: &'a Secret,
-    /// Those of all managers since the login was stored, oldest first.
+    /// The checks by all managers since the credentials were stored, oldest first.
     pub checks: Vec<&'a SourceCheck>,
-    /// Only the leader renews logins.
-    of_leader: Option<&'a SourceStatus>,
+    /// The leader's status of the source. Only the leader renews credentials, so only it knows when they expire.
+    leader_status: Option<&'a SourceStatus>,
 }
 
 impl<'a> Source<'a> {
-    pub fn new_login_command(&self) -> String {
-        format!("wardroom source add --replace {} {}", self.name(), self.kind())
-    }
-
     pub fn new(view: &'a ClusterView, credentials: &'a Secret) -> Self {
-        let is_it = |status: &&SourceStatus| status.name.eq_ignore_ascii_case(name(credentials));
-        let stored_ms = credentials.current_version().map_or(0, |version| version.created_at_ms);
-        let statuses = view.managers.values().flat_map(|manager| &manager.sources).filter(is_it);
-        let checks = statuses.flat_map(|status| &status.checks).filter(|check| check.at_ms >= stored_ms);
-        let mut checks: Vec<&SourceCheck> = checks.collect();
+        let source_name = name(credentials);
+        let stored_at_ms = match credentials.current_version() {
+            Some(version) => version.created_at_ms,
+            None => 0,
+        };
+
+        let mut checks: Vec<&SourceCheck> = view
+            .managers
+            .values()
+            .flat_map(|manager| &manager.sources)
+            .filter(|status| status.name.eq_ignore_ascii_case(source_name))
+            .flat_map(|status| &status.checks)
+            .filter(|check| check.at_ms >= stored_at_ms)
+            .collect();
         checks.sort_by_key(|check| check.at_ms);
-        Self { credentials, checks, of_leader: view.leader().and_then(|leader| leader.sources.iter().find(is_it)) }
+
+        let leader_status = match view.leader() {
+            Some(leader) => leader.sources.iter().find(|status| status.name.eq_ignore_ascii_case(source_name)),
+            None => None,
+        };
+        Self { credentials, checks, leader_status }
     }
 
-    /// All sources, by name.
+    /// All sources, sorted by name.
     pub fn all(view: &'a ClusterView) -> Vec<Self> {
-        let mut all: Vec<Self> = view.sources.values().map(|credentials| Self::new(view, credentials)).collect();
-        all.sort_by(|a, b| natural_order(a.name(), b.name()));
-        all
+        let mut sources: Vec<Self> = view.sources.values().map(|credentials| Self::new(view, credentials)).collect();
+        sources.sort_by(|a, b| natural_order(a.name(), b.name()));
+        sources
+    }
+
+    pub fn replace_credentials_command(&self) -> String {
+        format!("wardroom source add --replace {} {}", self.name(), self.kind())
     }
 
     pub fn name(&self) -> &'a str {
@@ -64,32 +82,48 @@ impl<'a> Source<'a> {
     }
 
     pub fn kind(&self) -> &'a str {
-        self.credentials.labels.get(KIND_LABEL).map_or("", String::as_str)
+        self.label(KIND_LABEL)
     }
 
-    /// A CA and a program need none.
+    /// Whether the managers log in to this source. A certificate authority and a program need no credentials.
+    // RENAME: needs_credentials
     pub fn has_login(&self) -> bool {
         !matches!(self.kind(), "certificate" | "exec")
     }
 
     pub fn address(&self) -> &'a str {
-        self.credentials.labels.get(ADDRESS_LABEL).map_or("", String::as_str)
+        self.label(ADDRESS_LABEL)
     }
 
-    /// Why the source cannot be used now, without its name.
+    /// The value of a label on the credentials, or an empty string if the label is missing.
+    fn label(&self, key: &str) -> &'a str {
+        match self.credentials.labels.get(key) {
+            Some(value) => value,
+            None => "",
+        }
+    }
+
+    /// Why the source cannot be used: the leader cannot renew its credentials, or its last check failed. The text does
+    /// not repeat the name of the source.
     pub fn error(&self) -> Option<&'a str> {
-        let of_login = self.of_leader.map(|status| status.credentials_error.as_str());
-        let of_check = self.checks.last().map(|check| check.error.as_str());
-        let error = of_login.into_iter().chain(of_check).find(|error| !error.is_empty())?;
+        let error: &str = match self.leader_status {
+            Some(status) if !status.credentials_error.is_empty() => &status.credentials_error,
+            _ => &self.checks.last()?.error,
+        };
+        if error.is_empty() {
+            return None;
+        }
         Some(wardroom_api::cause_at_source(error).unwrap_or(error))
     }
 
-    /// The first of the checks that have failed since the last answer.
+    /// The time of the first failed check since the last successful one, or `None` if the last check succeeded.
     pub fn failing_since_ms(&self) -> Option<i64> {
-        self.checks.iter().rev().take_while(|check| !check.error.is_empty()).last().map(|check| check.at_ms)
+        let recent_failures = self.checks.iter().rev().take_while(|check| !check.error.is_empty());
+        recent_failures.last().map(|check| check.at_ms)
     }
 
     pub fn credentials_expire_at_ms(&self) -> Option<i64> {
-        self.of_leader.map(|status| status.credentials_expire_at_ms).filter(|at_ms| *at_ms > 0)
+        let at_ms = self.leader_status?.credentials_expire_at_ms;
+        if at_ms > 0 { Some(at_ms) } else { None }
     }
 }

@@ -1,42 +1,53 @@
-//! Keeps what the other objects say about each secret: which services may read it, its rotations, and its files in the
-//! workers' memory. A change costs as much as the secrets that it concerns, however many there are.
+//! Maintains an index of the state of every secret: which services are granted it, whether it is being rotated, and
+//! which of its files the workers have. The index is updated incrementally, so the cost of a change depends on the
+//! secrets that it affects, not on the size of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Change, FileRecord, FileRecordState, Kind, NodeState, RotationPhase, Secret, Service, VersionState, WatchMessage,
-    change, watch_message,
+    Change, FileRecord, FileRecordState, Kind, NodeState, ObjectKey, Rotation, RotationPhase, Secret, Service,
+    VersionState, WatchMessage, change, watch_message,
 };
 
 use crate::secrets::{self, SecretState};
-use crate::{old_values, rotations};
+use crate::{credentials, grants, old_values, rotations};
 
-/// Files in the memory of workers.
+/// Counts the secret files that workers have or should have, by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FileCounts {
-    /// Files whose bytes the worker has confirmed.
+    /// The number of files whose delivery is verified.
     pub verified: usize,
+    /// The number of files that are neither verified nor due for erasure.
     pub waiting: usize,
-    /// Files that should be erased already.
+    /// The number of files that should be erased, but whose erasure is not confirmed yet.
     pub erasure_pending: usize,
 }
 
 impl FileCounts {
-    /// One file. What is in use until the next version is proved is not being erased yet.
-    fn of(file_record: &FileRecord, is_in_use: bool) -> Self {
-        match () {
-            () if file_record.erasure_pending && !is_in_use => Self { erasure_pending: 1, ..Self::default() },
-            () if secrets::is_proof(file_record) => Self { verified: 1, ..Self::default() },
-            () => Self { waiting: 1, ..Self::default() },
+    /// Counts a single file. `is_still_needed` means that a rotation keeps the file in use until the next version is
+    /// verified, so that it does not count as a pending erasure yet.
+    fn single(file_record: &FileRecord, is_still_needed: bool) -> Self {
+        if file_record.erasure_pending && !is_still_needed {
+            Self { erasure_pending: 1, ..Self::default() }
+        } else if secrets::is_proof(file_record) {
+            Self { verified: 1, ..Self::default() }
+        } else {
+            Self { waiting: 1, ..Self::default() }
         }
     }
 
+    // RENAME: total
     pub fn sum(self) -> usize {
         self.verified + self.waiting + self.erasure_pending
     }
 
+    fn are_all_verified(self) -> bool {
+        self.verified == self.sum()
+    }
+
     #[must_use]
+    // RENAME: plus
     pub fn with(self, other: Self) -> Self {
         Self {
             verified: self.verified + other.verified,
@@ -46,6 +57,7 @@ impl FileCounts {
     }
 
     #[must_use]
+    // RENAME: minus
     pub fn without(self, other: Self) -> Self {
         Self {
             verified: self.verified - other.verified,
@@ -53,313 +65,439 @@ impl FileCounts {
             erasure_pending: self.erasure_pending - other.erasure_pending,
         }
     }
+
+    /// Subtracts `old` from these counts and adds `new`.
+    fn replace(&mut self, old: Self, new: Self) {
+        *self = self.with(new).without(old);
+    }
 }
 
-/// What the other objects say about one secret.
+/// What the index knows about one secret from the services, rotations and file records that refer to it.
 #[derive(Debug, Default)]
-struct RelatedObjects {
-    /// The names of the services that may read it.
-    readers: BTreeSet<String>,
+struct SecretEntry {
+    /// The names of the services that are granted the secret.
+    service_names: BTreeSet<String>,
     files: FileCounts,
-    by_node: Vec<(String, FileCounts)>,
-    /// The keys of the holdings whose erasure is not confirmed, and how each is counted.
-    erasure_pending: BTreeMap<String, FileCounts>,
-    /// Whether its rotation is paused, if one is under way.
-    rolling: Option<bool>,
-    /// From when on it is a problem that a value exists that should be gone.
-    owed_from_ms: Option<i64>,
+    files_by_node: Vec<(String, FileCounts)>,
+    /// The keys of the file records whose erasure is not confirmed, and how each of them is currently counted.
+    pending_erasures: BTreeMap<String, FileCounts>,
+    /// The secret's state while it has an unfinished rotation, which is either rotating or paused.
+    rotation_state: Option<SecretState>,
+    /// The time from which the secret is in the state `Erasing`, if a value that should be gone still exists.
+    erasing_from_ms: Option<i64>,
 }
 
+/// Whether an object is being added to the index or removed from it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Operation {
+    Add,
+    Remove,
+}
+
+/// An index of the states of all secrets, and of the files that workers have.
 #[derive(Debug, Default)]
+// RENAME: SecretIndex
 pub struct States {
-    secrets: BTreeMap<String, RelatedObjects>,
-    by_node: BTreeMap<String, FileCounts>,
+    /// The entry of each secret that other objects refer to, by secret id.
+    entries: BTreeMap<String, SecretEntry>,
+    /// The files of all secrets, by node id.
+    files_by_node: BTreeMap<String, FileCounts>,
+    /// The files of all secrets on all nodes.
+    // RENAME: total_files
     pub all: FileCounts,
-    /// The ids of the secrets in each state, of those with a file that is not proved, of those with a value that a
-    /// rotation should have erased, and of those whose scheduled rotation did not begin.
+    /// The ids of the secrets in each state.
     by_state: BTreeMap<SecretState, BTreeSet<String>>,
+    /// The ids of the secrets that have a file which is not verified.
+    // RENAME: with_unverified_files
     pub unproved: BTreeSet<String>,
+    /// The ids of the secrets that still have a value which a rotation should have erased.
     pub(crate) with_old_value: BTreeSet<String>,
-    pub(crate) not_begun: BTreeSet<String>,
-    /// The secrets with old values that wait for their retire hook.
-    pub(crate) withdrawing: BTreeSet<String>,
-    /// When the current value of a secret ends, by its id, and the same ordered by time.
-    end_of: BTreeMap<String, i64>,
-    ends: BTreeSet<(i64, String)>,
-    /// When a state changes by itself, because a secret gets too old.
-    due: BTreeSet<(i64, String)>,
-    /// The secrets that messages have concerned since the last [`Self::refresh`].
-    changed: BTreeSet<String>,
-    /// Those of them that the view did not have.
+    /// The ids of the secrets whose scheduled rotation failed to start.
+    pub(crate) with_schedule_error: BTreeSet<String>,
+    /// The ids of the secrets that have an old credential whose withdrawal has not finished.
+    pub(crate) with_pending_withdrawal: BTreeSet<String>,
+    /// When the current value of each secret expires, by secret id.
+    expiry_by_secret: BTreeMap<String, i64>,
+    /// The same expiry times with their secret ids, ordered by time.
+    expiries: BTreeSet<(i64, String)>,
+    /// The times at which a secret's state changes without any message, for example because the secret gets too old.
+    timers: BTreeSet<(i64, String)>,
+    /// The ids of the secrets that messages have affected since the last [`Self::refresh`].
+    changed_secrets: BTreeSet<String>,
+    /// The ids of the secrets that a message has added to the view. The caller clears this set.
+    // RENAME: added_secrets
     pub new: BTreeSet<String>,
 }
 
 impl States {
+    /// Builds the index from all objects of the view.
+    // RENAME: build
     pub fn of(view: &ClusterView, now_ms: i64) -> Self {
-        let mut states = Self::default();
-        view.services.values().for_each(|service| states.service(service, true));
-        view.file_records.iter().for_each(|(key, file_record)| states.file_record(key, file_record, true));
-        let erasure_pending = states.secrets.iter().filter(|(_, it)| !it.erasure_pending.is_empty()).map(|(id, _)| id);
-        let rotated = view.rotations.values().map(|rotation| &rotation.secret_id);
-        let to_settle: BTreeSet<String> = erasure_pending.chain(rotated).cloned().collect();
-        for id in to_settle {
-            states.settle(view, &id);
+        let mut index = Self::default();
+        for service in view.services.values() {
+            index.update_grants(service, Operation::Add);
         }
-        view.secrets.values().for_each(|secret| states.place(secret, now_ms));
-        states
+        for (key, file_record) in view.file_records.iter() {
+            index.update_file_record(key, file_record, Operation::Add);
+        }
+
+        let erasing_ids =
+            index.entries.iter().filter(|(_, entry)| !entry.pending_erasures.is_empty()).map(|(id, _)| id);
+        let rotated_ids = view.rotations.values().map(|rotation| &rotation.secret_id);
+        let secret_ids: BTreeSet<String> = erasing_ids.chain(rotated_ids).cloned().collect();
+        for secret_id in secret_ids {
+            index.update_rotation_and_erasures(view, &secret_id);
+        }
+
+        for secret in view.secrets.values() {
+            index.classify(secret, now_ms);
+        }
+        index
     }
 
-    /// Applies a message to the view, and follows the objects that it changes. Returns false if it changed nothing.
+    /// Applies a watch message to the view, and updates the index for the objects that the message changes. Returns
+    /// false if the view ignored the message. Call [`Self::refresh`] afterwards to update the secrets' states.
+    // RENAME: apply_message
     pub fn take(&mut self, view: &mut ClusterView, message: WatchMessage, now_ms: i64) -> bool {
-        let changes = match &message.body {
-            Some(watch_message::Body::Changes(changes)) => &changes.changes[..],
+        let changes: &[Change] = match &message.body {
+            Some(watch_message::Body::Changes(changes)) => &changes.changes,
             _ => &[],
         };
-        let key = |change: &Change| match change.action.as_ref()? {
-            change::Action::Put(object) => object.key(),
-            change::Action::Removed(key) => Some(key.clone()),
-        };
-        let objects = changes.iter().filter_map(key).map(|key| (key.kind(), key.id)).collect();
-        let is_whole = matches!(message.body, Some(watch_message::Body::Snapshot(_)));
-        self.note(view, &objects, false);
-        let moved = view.take(message);
-        if is_whole {
+        let changed_objects = changes.iter().filter_map(changed_object_key).map(|key| (key.kind(), key.id)).collect();
+        let is_snapshot = matches!(message.body, Some(watch_message::Body::Snapshot(_)));
+
+        // Each changed object is removed from the index in its old form, and added again in its new form.
+        self.update_objects(view, &changed_objects, Operation::Remove);
+        let was_applied = view.take(message);
+        if is_snapshot {
             *self = Self::of(view, now_ms);
         } else {
-            self.note(view, &objects, true);
+            self.update_objects(view, &changed_objects, Operation::Add);
         }
-        moved
+        was_applied
     }
 
-    /// Takes away what these objects say before they change, and adds it afterwards.
-    fn note(&mut self, view: &ClusterView, objects: &BTreeSet<(Kind, String)>, exists: bool) {
+    /// Adds these objects of the view to the index, or removes them from it, and marks their secrets as changed.
+    fn update_objects(&mut self, view: &ClusterView, objects: &BTreeSet<(Kind, String)>, operation: Operation) {
         for (kind, id) in objects {
             match kind {
                 Kind::Secret => {
-                    self.changed.insert(id.clone());
-                    self.new.extend((!exists && !view.secrets.contains_key(id)).then(|| id.clone()));
+                    self.changed_secrets.insert(id.clone());
+                    // Removal comes before the message is applied, so a secret that is missing at that point is new.
+                    if operation == Operation::Remove && !view.secrets.contains_key(id) {
+                        self.new.insert(id.clone());
+                    }
                 }
                 Kind::Service => {
                     let Some(service) = view.services.get(id) else { continue };
-                    self.service(service, exists);
-                    let grants = service.spec.iter().flat_map(|spec| &spec.grants);
-                    self.changed.extend(grants.map(|grant| grant.secret_id.clone()));
+                    self.update_grants(service, operation);
+                    let secret_ids = grants::of_service(service).iter().map(|grant| grant.secret_id.clone());
+                    self.changed_secrets.extend(secret_ids);
                 }
                 Kind::Rotation => {
-                    self.changed.extend(view.rotations.get(id).map(|rotation| rotation.secret_id.clone()));
+                    let Some(rotation) = view.rotations.get(id) else { continue };
+                    self.changed_secrets.insert(rotation.secret_id.clone());
                 }
                 Kind::FileRecord => {
                     let Some(file_record) = view.file_records.get(id) else { continue };
-                    self.file_record(id, file_record, exists);
-                    self.changed.insert(file_record.secret_id.clone());
+                    self.update_file_record(id, file_record, operation);
+                    self.changed_secrets.insert(file_record.secret_id.clone());
                 }
                 _ => {}
             }
         }
     }
 
-    fn about(&mut self, secret_id: &str) -> &mut RelatedObjects {
-        self.secrets.entry(secret_id.to_owned()).or_default()
+    /// The entry of a secret, which is created if it does not exist yet.
+    fn entry_mut(&mut self, secret_id: &str) -> &mut SecretEntry {
+        self.entries.entry(secret_id.to_owned()).or_default()
     }
 
-    fn service(&mut self, service: &Service, exists: bool) {
-        for (grant, spec) in service.spec.iter().flat_map(|spec| spec.grants.iter().map(move |grant| (grant, spec))) {
-            set(&mut self.about(&grant.secret_id).readers, &spec.name, exists);
-        }
-    }
-
-    fn file_record(&mut self, key: &str, file_record: &FileRecord, exists: bool) {
-        let none = FileCounts::default();
-        let one = FileCounts::of(file_record, false);
-        match (file_record.erasure_pending, exists) {
-            (false, _) if file_record.state() == FileRecordState::Erased => {}
-            (false, true) => self.count(file_record, none, one),
-            (false, false) => self.count(file_record, one, none),
-            (true, true) => {
-                self.about(&file_record.secret_id).erasure_pending.insert(key.to_owned(), one);
-                self.count(file_record, none, one);
-            }
-            (true, false) => {
-                let counted = self.about(&file_record.secret_id).erasure_pending.remove(key);
-                self.count(file_record, counted.unwrap_or_default(), none);
-            }
+    /// Adds the service's name to the entry of each secret that it is granted, or removes the name.
+    fn update_grants(&mut self, service: &Service, operation: Operation) {
+        let Some(spec) = &service.spec else { return };
+        for grant in &spec.grants {
+            let service_names = &mut self.entry_mut(&grant.secret_id).service_names;
+            set_membership(service_names, &spec.name, operation == Operation::Add);
         }
     }
 
-    /// Replaces one file in the counts of its secret and its node.
-    fn count(&mut self, file_record: &FileRecord, before: FileCounts, now: FileCounts) {
-        let id = &file_record.secret_id;
-        let node = &file_record.node_id;
-        let about = self.secrets.entry(id.clone()).or_default();
-        let was_verified = about.files.verified == about.files.sum();
-        let of_secret = about.by_node.iter_mut().find(|(known, _)| known == node).map(|(_, counts)| counts);
-        match (of_secret, self.by_node.get_mut(node)) {
-            (Some(of_secret), Some(of_node)) => {
-                for counts in [of_secret, of_node] {
-                    *counts = counts.with(now).without(before);
-                }
-            }
-            (None, Some(of_node)) => {
-                *of_node = of_node.with(now).without(before);
-                about.by_node.push((node.clone(), now));
-            }
-            _ => {
-                self.by_node.insert(node.clone(), now);
-                about.by_node.push((node.clone(), now));
-            }
-        }
-        for counts in [&mut about.files, &mut self.all] {
-            *counts = counts.with(now).without(before);
-        }
-        if now.sum() == 0 {
-            about.by_node.retain(|(_, counts)| counts.sum() > 0);
-        }
-        let is_verified = about.files.verified == about.files.sum();
-        if is_verified != was_verified {
-            set(&mut self.unproved, id, !is_verified);
-        }
-    }
-
-    /// Finds the rotation of a secret that is under way, and its values that should be gone.
-    fn settle(&mut self, view: &ClusterView, id: &str) {
-        let newest = view.rotation_of_secret(id);
-        if newest.is_none() && !self.secrets.contains_key(id) {
+    /// Adds a file to the counts, or removes it from them. A file whose erasure is confirmed is not counted.
+    fn update_file_record(&mut self, key: &str, file_record: &FileRecord, operation: Operation) {
+        if !file_record.erasure_pending && file_record.state() == FileRecordState::Erased {
             return;
         }
-        let about = self.secrets.entry(id.to_owned()).or_default();
-        let running = newest.filter(|it| rotations::is_running(it));
-        about.rolling = running.map(|it| it.paused);
-        let kept = old_values::kept(view, view.rotations.of(id));
-        // After a rollback the old value is in use again, so nothing waits for its erasure.
-        let current = view.secrets.get(id).map(|secret| secret.current);
-        let to_erase = kept.iter().filter(|it| it.phase() != RotationPhase::RolledBack || Some(it.from) != current);
-        let reported = to_erase.map(|rotation| old_values::reported_from_ms(rotation)).min();
-        about.owed_from_ms = if about.erasure_pending.is_empty() { reported } else { Some(0) };
-        set(&mut self.with_old_value, id, !kept.is_empty());
-        // This version is in use until the next one is proved, unless it was revoked.
-        let leaves = running.filter(|it| it.phase() != RotationPhase::RollingBack).map(|it| it.from);
-        let leaves = leaves.filter(|version| secrets::is_encrypted(view, id, *version));
-        let mut erasure_pending = std::mem::take(&mut about.erasure_pending);
-        for (key, counted) in &mut erasure_pending {
-            if let Some(file_record) = view.file_records.get(key) {
-                let now = FileCounts::of(file_record, leaves == Some(file_record.version));
-                self.count(file_record, std::mem::replace(counted, now), now);
+        let mut counts = FileCounts::single(file_record, false);
+        match operation {
+            Operation::Add => {
+                if file_record.erasure_pending {
+                    self.entry_mut(&file_record.secret_id).pending_erasures.insert(key.to_owned(), counts);
+                }
+                self.recount_file(file_record, FileCounts::default(), counts);
+            }
+            Operation::Remove => {
+                // A rotation may have changed how a pending erasure is counted, so subtract what was really counted.
+                if file_record.erasure_pending {
+                    counts = self.entry_mut(&file_record.secret_id).pending_erasures.remove(key).unwrap_or_default();
+                }
+                self.recount_file(file_record, counts, FileCounts::default());
             }
         }
-        self.about(id).erasure_pending = erasure_pending;
     }
 
-    /// Determines the states of the secrets that have changed, or whose time has come. Returns their ids.
+    /// Changes how one file is counted, from `old` to `new`, in the counts of its secret, its node and the cluster.
+    fn recount_file(&mut self, file_record: &FileRecord, old: FileCounts, new: FileCounts) {
+        let FileRecord { secret_id, node_id, .. } = file_record;
+        let entry = self.entries.entry(secret_id.clone()).or_default();
+        let were_all_verified = entry.files.are_all_verified();
+
+        self.all.replace(old, new);
+        match self.files_by_node.get_mut(node_id) {
+            Some(counts) => counts.replace(old, new),
+            None => {
+                self.files_by_node.insert(node_id.clone(), new);
+            }
+        }
+
+        entry.files.replace(old, new);
+        match entry.files_by_node.iter_mut().find(|(id, _)| id == node_id) {
+            Some((_, counts)) => counts.replace(old, new),
+            None => entry.files_by_node.push((node_id.clone(), new)),
+        }
+        if new.sum() == 0 {
+            entry.files_by_node.retain(|(_, counts)| counts.sum() > 0);
+        }
+
+        let are_all_verified = entry.files.are_all_verified();
+        if are_all_verified != were_all_verified {
+            set_membership(&mut self.unproved, secret_id, !are_all_verified);
+        }
+    }
+
+    /// Updates whether a secret is being rotated, and whether it still has values or files that should be erased.
+    fn update_rotation_and_erasures(&mut self, view: &ClusterView, secret_id: &str) {
+        let latest_rotation = view.rotation_of_secret(secret_id);
+        if latest_rotation.is_none() && !self.entries.contains_key(secret_id) {
+            return;
+        }
+        let unerased = old_values::rotations_with_unerased_value(view, secret_id);
+        set_membership(&mut self.with_old_value, secret_id, !unerased.is_empty());
+
+        let entry = self.entry_mut(secret_id);
+        entry.rotation_state = latest_rotation.and_then(state_during_rotation);
+        if entry.pending_erasures.is_empty() {
+            entry.erasing_from_ms = first_overdue_erasure_ms(view, secret_id, &unerased);
+            return;
+        }
+        entry.erasing_from_ms = Some(0);
+
+        // The map is moved out of the entry during the loop, because `recount_file` borrows the whole index.
+        let mut pending_erasures = std::mem::take(&mut entry.pending_erasures);
+        let needed_version = latest_rotation.and_then(|rotation| version_still_needed(view, rotation));
+        for (key, counts) in &mut pending_erasures {
+            let Some(file_record) = view.file_records.get(key) else { continue };
+            let new_counts = FileCounts::single(file_record, needed_version == Some(file_record.version));
+            self.recount_file(file_record, *counts, new_counts);
+            *counts = new_counts;
+        }
+        self.entry_mut(secret_id).pending_erasures = pending_erasures;
+    }
+
+    /// Recomputes the states of the secrets that messages have changed or whose timer has expired. Returns their ids.
     pub fn refresh(&mut self, view: &ClusterView, now_ms: i64) -> BTreeSet<String> {
-        let later = self.due.split_off(&(now_ms.saturating_add(1), String::new()));
-        let due = std::mem::replace(&mut self.due, later);
-        self.changed.extend(due.into_iter().map(|(_, id)| id));
-        let changed = std::mem::take(&mut self.changed);
-        for id in &changed {
-            self.settle(view, id);
-            self.by_state
-                .values_mut()
-                .chain([&mut self.not_begun, &mut self.withdrawing])
-                .for_each(|ids| _ = ids.remove(id));
-            if let Some(at_ms) = self.end_of.remove(id) {
-                self.ends.remove(&(at_ms, id.clone()));
-            }
-            if let Some(secret) = view.secrets.get(id) {
-                self.place(secret, now_ms);
+        let future_timers = self.timers.split_off(&(now_ms.saturating_add(1), String::new()));
+        let expired_timers = std::mem::replace(&mut self.timers, future_timers);
+        self.changed_secrets.extend(expired_timers.into_iter().map(|(_, secret_id)| secret_id));
+
+        let changed_secrets = std::mem::take(&mut self.changed_secrets);
+        for secret_id in &changed_secrets {
+            self.update_rotation_and_erasures(view, secret_id);
+            self.unclassify(secret_id);
+            if let Some(secret) = view.secrets.get(secret_id) {
+                self.classify(secret, now_ms);
             }
         }
-        changed
+        changed_secrets
     }
 
-    fn place(&mut self, secret: &Secret, now_ms: i64) {
+    /// Adds the secret to the set for its state and to the other sets that apply to it, and sets timers for the times
+    /// at which its state will change by itself.
+    fn classify(&mut self, secret: &Secret, now_ms: i64) {
         let id = &secret.id;
-        self.by_state.entry(self.state(secret, now_ms)).or_default().insert(id.clone());
+        let state = self.state(secret, now_ms);
+        self.by_state.entry(state).or_default().insert(id.clone());
         if !secret.schedule_error.is_empty() {
-            self.not_begun.insert(id.clone());
+            self.with_schedule_error.insert(id.clone());
         }
-        if !crate::credentials::unfinished(secret).is_empty() {
-            self.withdrawing.insert(id.clone());
+        if !credentials::unfinished(secret).is_empty() {
+            self.with_pending_withdrawal.insert(id.clone());
         }
         if let Some(at_ms) = secrets::ends_at_ms(secret) {
-            self.end_of.insert(id.clone(), at_ms);
-            self.ends.insert((at_ms, id.clone()));
+            self.expiry_by_secret.insert(id.clone(), at_ms);
+            self.expiries.insert((at_ms, id.clone()));
         }
-        let erasure_pending = self.secrets.get(id).and_then(|about| about.owed_from_ms);
-        let times = [erasure_pending, secrets::stale_from_ms(secret)];
-        self.due.extend(times.into_iter().flatten().filter(|at| *at > now_ms).map(|at| (at, id.clone())));
+
+        if let Some(entry) = self.entries.get(id)
+            && let Some(at_ms) = entry.erasing_from_ms
+            && at_ms > now_ms
+        {
+            self.timers.insert((at_ms, id.clone()));
+        }
+        if let Some(at_ms) = secrets::stale_from_ms(secret)
+            && at_ms > now_ms
+        {
+            self.timers.insert((at_ms, id.clone()));
+        }
     }
 
+    /// Removes the secret from the sets to which [`Self::classify`] added it. Its timers stay, because an outdated
+    /// timer only causes the state to be computed once more.
+    fn unclassify(&mut self, secret_id: &str) {
+        for ids in self.by_state.values_mut() {
+            ids.remove(secret_id);
+        }
+        self.with_schedule_error.remove(secret_id);
+        self.with_pending_withdrawal.remove(secret_id);
+        if let Some(at_ms) = self.expiry_by_secret.remove(secret_id) {
+            self.expiries.remove(&(at_ms, secret_id.to_owned()));
+        }
+    }
+
+    /// The state of the secret at `now_ms`. If several states apply, the first one that is checked here wins.
     pub fn state(&self, secret: &Secret, now_ms: i64) -> SecretState {
-        let about = self.secrets.get(&secret.id);
-        let newest = secret.versions.last().map(wardroom_api::v1::Version::state);
-        match about.and_then(|about| about.rolling) {
-            Some(true) => SecretState::Paused,
-            Some(false) => SecretState::Rolling,
-            None if about.and_then(|about| about.owed_from_ms).is_some_and(|from| from <= now_ms) => {
-                SecretState::Erasing
+        let entry = self.entries.get(&secret.id);
+        if let Some(entry) = entry {
+            if let Some(state) = entry.rotation_state {
+                return state;
             }
-            None if secret.current_version().is_none() => SecretState::Revoked,
-            None if newest == Some(VersionState::Failed) => SecretState::Failed,
-            None if secrets::stale_from_ms(secret).is_some_and(|from| from <= now_ms) => SecretState::Stale,
-            None if about.is_some_and(|about| !about.readers.is_empty()) => SecretState::Ok,
-            None => SecretState::Unused,
+            if entry.erasing_from_ms.is_some_and(|from_ms| from_ms <= now_ms) {
+                return SecretState::Erasing;
+            }
+        }
+
+        if secret.current_version().is_none() {
+            SecretState::Revoked
+        } else if secret.versions.last().is_some_and(|newest| newest.state() == VersionState::Failed) {
+            SecretState::Failed
+        } else if secrets::stale_from_ms(secret).is_some_and(|from_ms| from_ms <= now_ms) {
+            SecretState::Stale
+        } else if entry.is_some_and(|entry| !entry.service_names.is_empty()) {
+            SecretState::Ok
+        } else {
+            SecretState::Unused
         }
     }
 
     /// The ids of the secrets that had this state at the last [`Self::refresh`].
+    // RENAME: ids_in_state
     pub fn in_state(&self, state: SecretState) -> &BTreeSet<String> {
-        static NONE: BTreeSet<String> = BTreeSet::new();
-        self.by_state.get(&state).unwrap_or(&NONE)
+        static EMPTY: BTreeSet<String> = BTreeSet::new();
+        self.by_state.get(&state).unwrap_or(&EMPTY)
     }
 
-    /// When the current values end that end before this time, with the ids of their secrets, earliest first.
-    pub fn ending_before(&self, until_ms: i64) -> impl Iterator<Item = (i64, &str)> {
-        self.ends.iter().map(|(at_ms, id)| (*at_ms, id.as_str())).take_while(move |(at_ms, _)| *at_ms < until_ms)
+    /// The expiry time and id of each secret whose current value expires before `until_ms`, earliest first.
+    pub fn expiring_before(&self, until_ms: i64) -> impl Iterator<Item = (i64, &str)> {
+        self.expiries.iter().map(|(at_ms, id)| (*at_ms, id.as_str())).take_while(move |(at_ms, _)| *at_ms < until_ms)
     }
 
-    /// `api, web`; empty if no service may read the secret.
+    /// Lists the services that are granted the secret, such as `api, web`. Empty if there are none.
+    // RENAME: granted_service_names
     pub fn readers(&self, secret_id: &str) -> String {
-        let names = self.secrets.get(secret_id).into_iter().flat_map(|about| &about.readers);
-        names.map(String::as_str).collect::<Vec<_>>().join(", ")
+        let Some(entry) = self.entries.get(secret_id) else { return String::new() };
+        entry.service_names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
     }
 
+    /// Counts the files of one secret on all nodes.
+    // RENAME: files_of_secret
     pub fn files(&self, secret_id: &str) -> FileCounts {
-        self.secrets.get(secret_id).map(|about| about.files).unwrap_or_default()
+        self.entries.get(secret_id).map(|entry| entry.files).unwrap_or_default()
     }
 
+    /// Counts the files of one secret on one node.
+    // RENAME: files_of_secret_on_node
     pub fn files_on(&self, secret_id: &str, node_id: &str) -> FileCounts {
-        let nodes = self.secrets.get(secret_id).into_iter().flat_map(|about| &about.by_node);
-        nodes.into_iter().find(|(node, _)| node == node_id).map(|(_, counts)| *counts).unwrap_or_default()
+        let Some(entry) = self.entries.get(secret_id) else { return FileCounts::default() };
+        match entry.files_by_node.iter().find(|(id, _)| id == node_id) {
+            Some((_, counts)) => *counts,
+            None => FileCounts::default(),
+        }
     }
 
+    /// Counts the files of all secrets on one node.
     pub fn files_of_node(&self, node_id: &str) -> FileCounts {
-        self.by_node.get(node_id).copied().unwrap_or_default()
+        self.files_by_node.get(node_id).copied().unwrap_or_default()
     }
 
-    /// The files on nodes that do not answer. This is what they said last, and may be wrong by now.
+    /// Counts the files on the nodes that are not ready. This is what those nodes reported last, so it may be outdated.
+    // RENAME: files_on_unreachable_nodes
     pub fn unreachable(&self, view: &ClusterView) -> FileCounts {
-        let unreachable = view.nodes.values().filter(|node| node.state() != NodeState::Ready);
-        unreachable.fold(FileCounts::default(), |sum, node| sum.with(self.files_of_node(&node.id)))
+        let unreachable_nodes = view.nodes.values().filter(|node| node.state() != NodeState::Ready);
+        unreachable_nodes.fold(FileCounts::default(), |total, node| total.with(self.files_of_node(&node.id)))
     }
 
-    /// The erasures of a secret that its workers have not confirmed.
+    /// The files of a secret that should be erased, but whose erasure the workers have not confirmed. Files that a
+    /// running rotation still needs are left out.
     pub fn pending_erasures<'a>(
         &'a self,
         view: &'a ClusterView,
         secret_id: &str,
     ) -> impl Iterator<Item = &'a FileRecord> {
-        let erasure_pending = self.secrets.get(secret_id).into_iter().flat_map(|about| &about.erasure_pending);
-        erasure_pending
-            .filter(|(_, counted)| counted.erasure_pending > 0)
+        static EMPTY: BTreeMap<String, FileCounts> = BTreeMap::new();
+        let pending_erasures = match self.entries.get(secret_id) {
+            Some(entry) => &entry.pending_erasures,
+            None => &EMPTY,
+        };
+        pending_erasures
+            .iter()
+            .filter(|(_, counts)| counts.erasure_pending > 0)
             .filter_map(|(key, _)| view.file_records.get(key))
     }
 }
 
-fn set(ids: &mut BTreeSet<String>, id: &str, exists: bool) {
-    if !exists {
-        ids.remove(id);
-    } else if !ids.contains(id) {
-        ids.insert(id.to_owned());
+/// The key of the object that a change adds, replaces or removes.
+fn changed_object_key(change: &Change) -> Option<ObjectKey> {
+    match change.action.as_ref()? {
+        change::Action::Put(object) => object.key(),
+        change::Action::Removed(key) => Some(key.clone()),
+    }
+}
+
+/// The state that a rotation gives its secret, or `None` once the rotation has finished.
+fn state_during_rotation(rotation: &Rotation) -> Option<SecretState> {
+    if !rotations::is_running(rotation) {
+        return None;
+    }
+    Some(if rotation.paused { SecretState::Paused } else { SecretState::Rolling })
+}
+
+/// The earliest time at which one of the old values that the `unerased` rotations left behind is overdue for erasure.
+fn first_overdue_erasure_ms(view: &ClusterView, secret_id: &str, unerased: &[&Rotation]) -> Option<i64> {
+    let current_version = view.secrets.get(secret_id).map(|secret| secret.current);
+    unerased
+        .iter()
+        // After a rollback the old value is current again, so it is not waiting to be erased.
+        .filter(|rotation| rotation.phase() != RotationPhase::RolledBack || Some(rotation.from) != current_version)
+        .map(|rotation| old_values::reported_from_ms(rotation))
+        .min()
+}
+
+/// The old version that tasks keep using until the rotation has verified the new one. Returns `None` if the rotation
+/// has finished or is rolling back, or if the old version was revoked.
+fn version_still_needed(view: &ClusterView, rotation: &Rotation) -> Option<u32> {
+    let is_moving_forward = rotations::is_running(rotation) && rotation.phase() != RotationPhase::RollingBack;
+    if is_moving_forward && secrets::is_encrypted(view, &rotation.secret_id, rotation.from) {
+        Some(rotation.from)
+    } else {
+        None
+    }
+}
+
+/// Inserts `item` into the set if `is_member` is true, and removes it otherwise. Allocates only for a new item.
+fn set_membership(set: &mut BTreeSet<String>, item: &str, is_member: bool) {
+    if !is_member {
+        set.remove(item);
+    } else if !set.contains(item) {
+        set.insert(item.to_owned());
     }
 }
 
@@ -430,13 +568,17 @@ mod tests {
             let now_ms = i64::try_from(step / 100).unwrap_or(0);
             states.take(&mut view, WatchMessage { index: step, body }, now_ms);
             states.refresh(&view, now_ms);
-            let anew = States::of(&view, now_ms);
+            let rebuilt = States::of(&view, now_ms);
             states.by_state.retain(|_, ids| !ids.is_empty());
-            states.by_node.retain(|_, counts| counts.sum() > 0);
-            assert_eq!((&states.by_state, &states.by_node), (&anew.by_state, &anew.by_node), "{step}");
-            assert_eq!((&states.unproved, states.all), (&anew.unproved, anew.all), "{step}");
+            states.files_by_node.retain(|_, counts| counts.sum() > 0);
+            assert_eq!(
+                (&states.by_state, &states.files_by_node),
+                (&rebuilt.by_state, &rebuilt.files_by_node),
+                "{step}"
+            );
+            assert_eq!((&states.unproved, states.all), (&rebuilt.unproved, rebuilt.all), "{step}");
             for id in view.secrets.keys() {
-                assert_eq!((states.files(id), states.readers(id)), (anew.files(id), anew.readers(id)), "{step}");
+                assert_eq!((states.files(id), states.readers(id)), (rebuilt.files(id), rebuilt.readers(id)), "{step}");
             }
         }
     }

@@ -1,29 +1,33 @@
-//! Formats ages, durations and clock times for the console.
+//! Formats ages, durations and times of day. All times are Unix milliseconds, and all output is in UTC.
 
 use jiff::Timestamp;
 
 use crate::format;
 
-const MINUTE: i64 = 60_000;
-const HOUR: i64 = 60 * MINUTE;
-pub const DAY: i64 = 24 * HOUR;
+const MINUTE_MS: i64 = 60_000;
+const HOUR_MS: i64 = 60 * MINUTE_MS;
+// RENAME: DAY_MS
+pub const DAY: i64 = 24 * HOUR_MS;
 
-/// `<1m`, `59m`, `47h`, `14d`; `-` if `at_ms` is 0. A time in the future gives the shortest age.
+/// Formats the time since `at_ms`, such as `<1m`, `59m`, `47h` or `14d`. Returns `-` if `at_ms` is 0, and `<1m` if it
+/// is in the future.
 pub fn age(now_ms: i64, at_ms: i64) -> String {
     if at_ms == 0 { "-".to_owned() } else { span(now_ms.saturating_sub(at_ms)) }
 }
 
-/// A duration in the format of `age`.
+/// Formats a duration in one abbreviated unit, such as `<1m`, `59m`, `47h` or `14d`.
+// RENAME: short_duration
 pub fn span(length_ms: i64) -> String {
     match length_ms {
-        ..MINUTE => "<1m".to_owned(),
-        MINUTE..HOUR => format!("{}m", length_ms / MINUTE),
-        HOUR..172_800_000 => format!("{}h", length_ms / HOUR),
+        ..MINUTE_MS => "<1m".to_owned(),
+        MINUTE_MS..HOUR_MS => format!("{}m", length_ms / MINUTE_MS),
+        HOUR_MS..172_800_000 => format!("{}h", length_ms / HOUR_MS),
         _ => format!("{}d", length_ms / DAY),
     }
 }
 
-/// A short, exact duration: `85ms`, `1.2s`, `3m05s`.
+/// Formats a short duration exactly, such as `85ms`, `1.2s` or `3m05s`.
+// RENAME: precise_duration
 pub fn precise(length_ms: u64) -> String {
     match length_ms {
         0..1000 => format!("{length_ms}ms"),
@@ -32,115 +36,132 @@ pub fn precise(length_ms: u64) -> String {
     }
 }
 
-/// A running duration: `3 s`, and from a minute on in the format of `age`.
+/// Formats the elapsed time of something that is still running: `a moment`, then seconds such as `3 s`, then `1m`.
+// RENAME: elapsed
 pub fn counted(length_ms: i64) -> String {
     match length_ms {
         ..1000 => "a moment".to_owned(),
-        1000..MINUTE => format!("{} s", length_ms / 1000),
+        1000..MINUTE_MS => format!("{} s", length_ms / 1000),
         _ => span(length_ms),
     }
 }
 
-/// A duration in words: `89 days`, `20 years`, `3 hours`.
+/// Formats a duration in words, such as `3 hours`, `89 days` or `20 years`.
+// RENAME: long_duration
 pub fn long(length_ms: i64) -> String {
-    if length_ms < MINUTE {
+    if length_ms < MINUTE_MS {
         return "under a minute".to_owned();
     }
     let (number, unit) = in_largest_unit(length_ms);
     format::count(number, unit)
 }
 
-/// A length of at least one minute as a number of whole minutes, hours, days or years, with the name of that unit.
+/// Converts a duration of at least one minute to whole minutes, hours, days or years. Returns the number and the unit.
 fn in_largest_unit(length_ms: i64) -> (i64, &'static str) {
     let (unit_ms, unit) = match length_ms {
-        ..HOUR => (MINUTE, "minute"),
-        HOUR..DAY => (HOUR, "hour"),
+        ..HOUR_MS => (MINUTE_MS, "minute"),
+        HOUR_MS..DAY => (HOUR_MS, "hour"),
         _ if length_ms < 2 * 365 * DAY => (DAY, "day"),
         _ => (365 * DAY, "year"),
     };
     (length_ms / unit_ms, unit)
 }
 
-/// The remaining time in words.
+/// Formats the time until `until_ms` in words, such as `3 days`. Returns `expired` if it has passed, or `-` for 0.
+// RENAME: long_remaining
 pub fn long_left(now_ms: i64, until_ms: i64) -> String {
-    match until_ms {
-        0 => "-".to_owned(),
-        _ if until_ms <= now_ms => "expired".to_owned(),
-        _ => long(rounded(until_ms.saturating_sub(now_ms))),
+    if until_ms == 0 {
+        "-".to_owned()
+    } else if until_ms <= now_ms {
+        "expired".to_owned()
+    } else {
+        long(round_to_days(until_ms.saturating_sub(now_ms)))
     }
 }
 
-/// The remaining time, or `expired`.
+/// Formats the time until `until_ms`, such as `3d`. Returns `expired` if it has passed, and `-` if it is 0.
+// RENAME: short_remaining
 pub fn left(now_ms: i64, until_ms: i64) -> String {
-    match until_ms {
-        0 => "-".to_owned(),
-        _ if until_ms <= now_ms => "expired".to_owned(),
-        _ => span(until_ms.saturating_sub(now_ms)),
+    if until_ms == 0 {
+        "-".to_owned()
+    } else if until_ms <= now_ms {
+        "expired".to_owned()
+    } else {
+        span(until_ms.saturating_sub(now_ms))
     }
 }
 
-fn format(at_ms: i64, pattern: &str) -> String {
+/// Formats a time with a `strftime` pattern. Returns `-` if the time is 0 or out of range.
+fn format_utc(at_ms: i64, pattern: &str) -> String {
     if at_ms == 0 {
         return "-".to_owned();
     }
-    Timestamp::from_millisecond(at_ms).map_or_else(|_| "-".to_owned(), |at| at.strftime(pattern).to_string())
+    match Timestamp::from_millisecond(at_ms) {
+        Ok(timestamp) => timestamp.strftime(pattern).to_string(),
+        Err(_) => "-".to_owned(),
+    }
 }
 
-/// `12:04:11`, UTC.
+/// Formats the time of day with seconds, such as `12:04:11`.
 pub fn clock(at_ms: i64) -> String {
-    format(at_ms, "%H:%M:%S")
+    format_utc(at_ms, "%H:%M:%S")
 }
 
-/// `12:04`, UTC.
+/// Formats the time of day without seconds, such as `12:04`.
+// RENAME: hour_and_minute
 pub fn minute(at_ms: i64) -> String {
-    format(at_ms, "%H:%M")
+    format_utc(at_ms, "%H:%M")
 }
 
-/// `2026-11-28 03:10`, UTC.
+/// Formats the full date and time, such as `2026-11-28 03:10`.
+// RENAME: date_and_time
 pub fn date(at_ms: i64) -> String {
-    format(at_ms, "%Y-%m-%d %H:%M")
+    format_utc(at_ms, "%Y-%m-%d %H:%M")
 }
 
-/// `28 Nov`.
+/// Formats the day and month, such as `28 Nov`.
 pub fn day(at_ms: i64) -> String {
-    format(at_ms, "%-d %b")
+    format_utc(at_ms, "%-d %b")
 }
 
-/// `28 Nov 09:12`, UTC.
+/// Formats the day, month and time, such as `28 Nov 09:12`.
 pub fn day_and_minute(at_ms: i64) -> String {
-    format(at_ms, "%-d %b %H:%M")
+    format_utc(at_ms, "%-d %b %H:%M")
 }
 
-/// When the day of this time begins, in UTC.
+/// Rounds a time down to the start of its day, in UTC.
+// RENAME: start_of_day
 pub fn midnight(at_ms: i64) -> i64 {
     at_ms - at_ms.rem_euclid(DAY)
 }
 
-/// `Today`, `Yesterday` or `Thursday 24 Dec`, in UTC.
+/// Names the day of `at_ms`: `Today`, `Yesterday`, or a date such as `Thursday 24 Dec`.
 pub fn day_name(now_ms: i64, at_ms: i64) -> String {
     match midnight(now_ms) - midnight(at_ms) {
         0 => "Today".to_owned(),
         DAY => "Yesterday".to_owned(),
-        _ => format(at_ms, "%A %-d %b"),
+        _ => format_utc(at_ms, "%A %-d %b"),
     }
 }
 
-/// `in 2 days`, or `3 hours ago`.
+/// Formats a time relative to now, such as `in 2 days` or `3 hours ago`.
 pub fn relative(now_ms: i64, at_ms: i64) -> String {
-    match at_ms.saturating_sub(now_ms) {
-        ahead @ 1.. => format!("in {}", long(rounded(ahead))),
-        behind => format!("{} ago", long(behind.saturating_neg())),
+    let offset_ms = at_ms.saturating_sub(now_ms);
+    if offset_ms > 0 {
+        format!("in {}", long(round_to_days(offset_ms)))
+    } else {
+        format!("{} ago", long(offset_ms.saturating_neg()))
     }
 }
 
-/// Rounds a time of more than a day to whole days, so that 47 hours are not "1 day".
-fn rounded(length_ms: i64) -> i64 {
+/// Rounds a duration of more than a day to the nearest whole day, so that 47 hours are not shown as "1 day".
+fn round_to_days(length_ms: i64) -> i64 {
     if length_ms > DAY { midnight(length_ms.saturating_add(DAY / 2)) } else { length_ms }
 }
 
-/// `every 30 days`, `every day`, `every 20 seconds`.
+/// Formats an interval, such as `every 30 days`, `every day` or `every 20 seconds`.
 pub fn every(length_ms: i64) -> String {
-    if length_ms < MINUTE {
+    if length_ms < MINUTE_MS {
         return format!("every {}", format::count(length_ms / 1000, "second"));
     }
     match in_largest_unit(length_ms) {
@@ -149,16 +170,16 @@ pub fn every(length_ms: i64) -> String {
     }
 }
 
-/// The clock time, or the day if it was before today.
+/// Formats a recent time as the time of day, and an older one as its day. A time is recent if it is today or less than
+/// six hours ago, because shortly after midnight the time of day says more than yesterday's date.
 pub fn clock_or_day(now_ms: i64, at_ms: i64) -> String {
-    let is_today = at_ms >= now_ms - now_ms.rem_euclid(DAY);
-    // Soon after midnight, the time says more than yesterday's date.
-    if is_today || now_ms.saturating_sub(at_ms) < 6 * HOUR { clock(at_ms) } else { day(at_ms) }
+    let is_today = at_ms >= midnight(now_ms);
+    if is_today || now_ms.saturating_sub(at_ms) < 6 * HOUR_MS { clock(at_ms) } else { day(at_ms) }
 }
 
-/// When a displayed age or the clock in the header next changes.
+/// The start of the next minute, which is when the console must redraw its clock and the ages that it shows.
 pub fn next_minute(now_ms: i64) -> i64 {
-    now_ms - now_ms.rem_euclid(MINUTE) + MINUTE
+    now_ms - now_ms.rem_euclid(MINUTE_MS) + MINUTE_MS
 }
 
 #[cfg(test)]
@@ -171,9 +192,9 @@ mod tests {
         for (ago, word) in [
             (0, "<1m"),
             (59_999, "<1m"),
-            (MINUTE, "1m"),
-            (HOUR, "1h"),
-            (47 * HOUR, "47h"),
+            (MINUTE_MS, "1m"),
+            (HOUR_MS, "1h"),
+            (47 * HOUR_MS, "47h"),
             (3 * DAY, "3d"),
             (-5, "<1m"),
         ] {
@@ -186,7 +207,7 @@ mod tests {
 
     #[test]
     fn durations_use_the_largest_unit_that_fits() {
-        let shorter = [(30_000, "under a minute"), (MINUTE, "1 minute"), (90 * MINUTE, "1 hour"), (DAY, "1 day")];
+        let shorter = [(30_000, "under a minute"), (MINUTE_MS, "1 minute"), (90 * MINUTE_MS, "1 hour"), (DAY, "1 day")];
         let longer = [(89 * DAY, "89 days"), (400 * DAY, "400 days"), (7300 * DAY, "20 years")];
         for (length, word) in shorter.into_iter().chain(longer) {
             assert_eq!(long(length), word);

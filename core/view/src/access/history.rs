@@ -1,4 +1,4 @@
-//! Answers who could read a value at any time in its life, from the managers' history of access.
+//! Determines who could read a value at any time during its lifetime, from the access history that the managers keep.
 
 use std::collections::BTreeMap;
 
@@ -6,147 +6,218 @@ use wardroom_api::teams::owns;
 use wardroom_api::v1::{AccessHistory, AccessPeriod, FormerOperator, OperatorRole, Secret, SharePeriod};
 use wardroom_api::{ClusterView, SOURCE, patterns};
 
-use super::{ByRole, Way, by_role};
+use super::{RoleAccess, Way, access_by_role};
 use crate::time;
 
-/// A time that includes both of its ends.
+/// A period of time that includes both its start and its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: TimeSpan
 pub struct Span {
     pub from_ms: i64,
-    /// `i64::MAX` if it has no end.
+    /// `i64::MAX` if the period has no end.
     pub until_ms: i64,
 }
 
 impl Span {
+    /// The period that starts at `from_ms` and has no end.
     pub fn since(from_ms: i64) -> Self {
         Self { from_ms, until_ms: i64::MAX }
     }
 
-    /// In the API, 0 stands for no end.
-    fn of(from_ms: i64, until_ms: i64) -> Self {
+    /// Converts a period from the API, where an `until_ms` of 0 means that it has no end.
+    fn from_api(from_ms: i64, until_ms: i64) -> Self {
         if until_ms == 0 { Self::since(from_ms) } else { Self { from_ms, until_ms } }
     }
 
-    /// When the period was in force. A certificate or token that ends later than now may still be renewed.
+    /// The time during which an operator really had the access of `period`. The expiry of its certificate or token ends
+    /// the access only once it has passed, because until then it may still be renewed.
     pub(crate) fn of_period(period: &AccessPeriod, now_ms: i64) -> Self {
-        let span = Self::of(period.from_ms, period.until_ms);
+        let span = Self::from_api(period.from_ms, period.until_ms);
         let has_expired = period.expires_ms != 0 && period.expires_ms <= now_ms;
         if has_expired { Self { until_ms: span.until_ms.min(period.expires_ms), ..span } } else { span }
     }
 
-    pub(crate) fn common(self, other: Self) -> Option<Self> {
-        let both = Self { from_ms: self.from_ms.max(other.from_ms), until_ms: self.until_ms.min(other.until_ms) };
-        (both.from_ms <= both.until_ms).then_some(both)
+    /// The time that both periods have in common, or `None` if they do not overlap.
+    pub(crate) fn overlap(self, other: Self) -> Option<Self> {
+        let from_ms = self.from_ms.max(other.from_ms);
+        let until_ms = self.until_ms.min(other.until_ms);
+        if from_ms <= until_ms { Some(Self { from_ms, until_ms }) } else { None }
     }
 
+    /// The end of the period, or `None` if it has no end.
     pub fn end_ms(self) -> Option<i64> {
-        (self.until_ms != i64::MAX).then_some(self.until_ms)
+        if self.until_ms == i64::MAX { None } else { Some(self.until_ms) }
     }
 }
 
-/// The shares of a history, by the name of their secret.
+/// The periods during which secrets were shared with teams through their services, by the name of the secret.
 pub struct Shares<'a>(BTreeMap<&'a str, Vec<&'a SharePeriod>>);
 
 impl<'a> Shares<'a> {
+    // RENAME: from_history
     pub fn of(history: Option<&'a AccessHistory>) -> Self {
-        let mut shares: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-        for share in history.iter().flat_map(|history| &history.shares) {
-            shares.entry(&share.secret).or_default().push(share);
-        }
-        Self(shares)
-    }
-
-    /// When and how the operator of that period could read the secret with this name during `time`.
-    pub(crate) fn reads(&self, period: &'a AccessPeriod, secret: &str, time: Span) -> Vec<(Span, Way<'a>)> {
-        let team = match by_role(period.role(), period.team.as_ref(), &period.secrets, secret) {
-            ByRole::Decided(None) => return Vec::new(),
-            ByRole::Decided(Some(way)) => return vec![(time, way)],
-            ByRole::LikeTeam(team) => team,
-        };
-        if owns(&team.patterns, secret) {
-            return vec![(time, Way::Team(&team.name))];
-        }
-        let mut reads = Vec::new();
-        for share in self.0.get(secret).into_iter().flatten().filter(|share| share.team == team.name) {
-            if let Some(shared) = Span::of(share.from_ms, share.until_ms).common(time) {
-                reads.push((shared, Way::Shared(vec![&share.service])));
+        let mut by_secret: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        if let Some(history) = history {
+            for share in &history.shares {
+                by_secret.entry(&share.secret).or_default().push(share);
             }
         }
-        reads
+        Self(by_secret)
+    }
+
+    /// Lists the parts of `span` during which the operator of `period` could read the secret, each with the reason.
+    pub(crate) fn readable_spans(
+        &self,
+        period: &'a AccessPeriod,
+        secret_name: &str,
+        span: Span,
+    ) -> Vec<(Span, Way<'a>)> {
+        let team = match access_by_role(period.role(), period.team.as_ref(), &period.secrets, secret_name) {
+            RoleAccess::Denied => return Vec::new(),
+            RoleAccess::Allowed(reason) => return vec![(span, reason)],
+            RoleAccess::DependsOnTeam(team) => team,
+        };
+        if owns(&team.patterns, secret_name) {
+            return vec![(span, Way::Team(&team.name))];
+        }
+
+        let Some(shares) = self.0.get(secret_name) else { return Vec::new() };
+        let mut spans = Vec::new();
+        for share in shares.iter().filter(|share| share.team == team.name) {
+            if let Some(shared_span) = Span::from_api(share.from_ms, share.until_ms).overlap(span) {
+                spans.push((shared_span, Way::Shared(vec![&share.service])));
+            }
+        }
+        spans
     }
 }
 
-/// An operator who could read a value. Role, team and reason are those of the last time at which it could.
+/// An operator who could read a value. The role, team and reason are those of the last time that it had access.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reader {
     pub name: String,
-    /// Unspecified if that is not on record.
+    /// `Unspecified` if the role was not recorded.
     pub role: OperatorRole,
     pub team: String,
+    /// Why the operator had access, such as `team shop owns it`.
+    // RENAME: reason
     pub why: String,
-    /// From the first time to the last.
+    /// The period from the operator's first access to its last. There may have been gaps in between.
+    // RENAME: span
     pub time: Span,
     /// Whether the access ended while the value still existed.
     pub is_former: bool,
 }
 
 impl Reader {
-    /// `ada`, `runner ci`, or `ben (until 3 Nov 09:12)`.
+    /// Describes the reader, such as `ada`, `runner ci`, or `ben (until 3 Nov 09:12)`.
     pub fn text(&self) -> String {
-        let kind = if self.role == OperatorRole::Runner { "runner " } else { "" };
+        let prefix = if self.role == OperatorRole::Runner { "runner " } else { "" };
         if self.is_former {
-            return format!("{kind}{} (until {})", self.name, time::day_and_minute(self.time.until_ms));
+            return format!("{prefix}{} (until {})", self.name, time::day_and_minute(self.time.until_ms));
         }
-        format!("{kind}{}", self.name)
+        format!("{prefix}{}", self.name)
     }
 }
 
+/// The cluster's access history, or `None` if its managers do not keep one yet.
 pub fn history(view: &ClusterView) -> Option<&AccessHistory> {
     view.teams.as_ref()?.history.as_ref()
 }
 
-/// The operators that were noted when they were removed or moved. This record is older than the history.
+/// The operators that were removed or moved to another team. The managers kept this list before they kept an access
+/// history, so it covers the time before the history starts.
 pub fn former_operators(view: &ClusterView) -> &[FormerOperator] {
-    view.monitoring.as_ref().map_or(&[], |monitoring| &monitoring.former_operators)
+    match &view.monitoring {
+        Some(monitoring) => &monitoring.former_operators,
+        None => &[],
+    }
 }
 
+/// Whether a former operator could read the secret at the time when it lost its access.
 pub(crate) fn could_read(former: &FormerOperator, secret: &Secret) -> bool {
-    let matches = patterns::any_matches(&former.patterns, &secret.name) && !secret.name.starts_with(SOURCE);
-    matches || former.shared_ids.contains(&secret.id)
+    let matches_pattern = patterns::any_matches(&former.patterns, &secret.name) && !secret.name.starts_with(SOURCE);
+    matches_pattern || former.shared_ids.contains(&secret.id)
 }
 
-/// The operators who could read the secret at any time of `life`, sorted by name.
-pub fn readers(view: &ClusterView, secret: &Secret, life: Span, now_ms: i64) -> Vec<Reader> {
-    let mut found = Vec::new();
-    let mut add = |name: &str, role, team: &str, why, time: Span| {
-        let is_former = time.until_ms < life.until_ms;
-        found.push(Reader { name: name.to_owned(), role, team: team.to_owned(), why, time, is_former });
+/// The operators who could read the secret at any time during the `lifetime` of a value, sorted by name.
+// RENAME: readers_during
+pub fn readers(view: &ClusterView, secret: &Secret, lifetime: Span, now_ms: i64) -> Vec<Reader> {
+    let mut readers = match history(view) {
+        Some(history) => readers_in_history(history, secret, lifetime, now_ms),
+        None => current_readers(view, secret, lifetime),
     };
-    let history = history(view);
-    let shares = Shares::of(history);
-    for period in history.iter().flat_map(|history| &history.operators) {
-        let Some(time) = Span::of_period(period, now_ms).common(life) else { continue };
-        let team = period.team.as_ref().map_or("", |team| &team.name);
-        for (time, way) in shares.reads(period, &secret.name, time) {
-            add(&period.name, period.role(), team, way.reason(), time);
+    readers.extend(readers_before_history(view, secret, lifetime));
+    merge_by_name(readers)
+}
+
+/// One reader for each period of the history in which an operator could read the secret during `lifetime`.
+fn readers_in_history(history: &AccessHistory, secret: &Secret, lifetime: Span, now_ms: i64) -> Vec<Reader> {
+    let shares = Shares::of(Some(history));
+    let mut readers = Vec::new();
+    for period in &history.operators {
+        let Some(period_span) = Span::of_period(period, now_ms).overlap(lifetime) else { continue };
+        for (span, reason) in shares.readable_spans(period, &secret.name, period_span) {
+            readers.push(Reader {
+                name: period.name.clone(),
+                role: period.role(),
+                team: period.team.as_ref().map(|team| team.name.clone()).unwrap_or_default(),
+                why: reason.reason(),
+                time: span,
+                is_former: span.until_ms < lifetime.until_ms,
+            });
         }
     }
-    if history.is_none() {
-        for (operator, way) in super::readers(view, secret) {
-            if let Some(time) = Span::since(operator.created_at_ms).common(life) {
-                add(&operator.name, operator.role(), &operator.team, way.reason(), time);
-            }
-        }
+    readers
+}
+
+/// The operators who can read the secret now, for a cluster without an access history. Each is assumed to have had
+/// access since it was added.
+fn current_readers(view: &ClusterView, secret: &Secret, lifetime: Span) -> Vec<Reader> {
+    let mut readers = Vec::new();
+    for (operator, reason) in super::readers(view, secret) {
+        let Some(span) = Span::since(operator.created_at_ms).overlap(lifetime) else { continue };
+        readers.push(Reader {
+            name: operator.name.clone(),
+            role: operator.role(),
+            team: operator.team.clone(),
+            why: reason.reason(),
+            time: span,
+            is_former: false,
+        });
     }
-    let complete_since_ms = history.map_or(i64::MAX, |history| history.complete_since_ms);
+    readers
+}
+
+/// The former operators who could read the secret during `lifetime`, and lost access before the history is complete.
+fn readers_before_history(view: &ClusterView, secret: &Secret, lifetime: Span) -> Vec<Reader> {
+    let complete_since_ms = match history(view) {
+        Some(history) => history.complete_since_ms,
+        None => i64::MAX,
+    };
+    let mut readers = Vec::new();
     for former in former_operators(view).iter().filter(|former| former.removed_at_ms <= complete_since_ms) {
-        if let Some(time) = Span::of(0, former.removed_at_ms).common(life).filter(|_| could_read(former, secret)) {
-            add(&former.name, OperatorRole::Unspecified, "", "was removed, or moved to another team".to_owned(), time);
+        if let Some(span) = Span::from_api(0, former.removed_at_ms).overlap(lifetime)
+            && could_read(former, secret)
+        {
+            readers.push(Reader {
+                name: former.name.clone(),
+                role: OperatorRole::Unspecified,
+                team: String::new(),
+                why: "was removed, or moved to another team".to_owned(),
+                time: span,
+                is_former: span.until_ms < lifetime.until_ms,
+            });
         }
     }
-    found.sort_by_key(|reader| reader.time.until_ms);
+    readers
+}
+
+/// Merges the readers that have the same name. The one whose access ended last is kept, with the earliest start time.
+fn merge_by_name(mut readers: Vec<Reader>) -> Vec<Reader> {
+    readers.sort_by_key(|reader| reader.time.until_ms);
     let mut by_name: BTreeMap<String, Reader> = BTreeMap::new();
-    for mut reader in found {
+    for mut reader in readers {
         if let Some(earlier) = by_name.get(&reader.name) {
             reader.time.from_ms = reader.time.from_ms.min(earlier.time.from_ms);
         }
@@ -155,14 +226,18 @@ pub fn readers(view: &ClusterView, secret: &Secret, life: Span, now_ms: i64) -> 
     by_name.into_values().collect()
 }
 
-/// Says why [`readers`] may lack some for a value that was created at that time.
+/// A warning that the list of readers may be incomplete for a value that was created at `created_at_ms`. Returns `None`
+/// if the history covers the value's whole lifetime.
+// RENAME: incomplete_history_warning
 pub fn gap(view: &ClusterView, created_at_ms: i64) -> Option<String> {
-    match history(view) {
-        None => Some("The access history is incomplete until all managers are upgraded.".to_owned()),
-        Some(history) if history.complete_since_ms != 0 && history.complete_since_ms >= created_at_ms => Some(format!(
-            "The access history is complete only since {}. Operators who had access before then may be missing.",
-            time::day_and_minute(history.complete_since_ms)
-        )),
-        Some(_) => None,
+    let Some(history) = history(view) else {
+        return Some("The access history is incomplete until all managers are upgraded.".to_owned());
+    };
+    if history.complete_since_ms == 0 || history.complete_since_ms < created_at_ms {
+        return None;
     }
+    Some(format!(
+        "The access history is complete only since {}. Operators who had access before then may be missing.",
+        time::day_and_minute(history.complete_since_ms)
+    ))
 }

@@ -1,29 +1,34 @@
-//! Decides who can read a value, and by which way. For teams, managers enforce the same rule,
-//! `wardroom_api::teams::access`.
+//! Determines who can read a value, and why. The rule for teams is `wardroom_api::teams::access`, which the managers
+//! enforce too.
 
 pub mod history;
 
 use std::collections::BTreeSet;
 
 use wardroom_api::teams::{NODE_LABEL, TeamAccess, access, owns};
-use wardroom_api::v1::{Node, Operator, OperatorRole, Secret, Service, Team, UpdateState};
+use wardroom_api::v1::{Operator, OperatorRole, Secret, Service, Team, UpdateState, UpdateStatus};
 use wardroom_api::{CONFIG, ClusterView, SOURCE, patterns};
 
 use crate::format::service_name;
+use crate::grants;
 use crate::order::Natural;
 
-/// How an operator can get a value.
+/// Why an operator can read a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: AccessReason
 pub enum Way<'a> {
-    /// No team limits the operator.
+    /// The operator has this role, and no team limits it.
     Role(OperatorRole),
+    /// The operator is a member of this team, which owns the secret.
     Team(&'a str),
-    /// An admin has granted it to these services of the operator's team.
+    /// An admin has granted the secret to these services of the operator's team.
     Shared(Vec<&'a str>),
+    /// The operator is a runner whose token allows the secret.
     Token,
 }
 
 impl Way<'_> {
+    /// What the operator may do with the secret: `read`, or `read and change`.
     pub fn rights(&self, operator: &Operator) -> &'static str {
         match (self, operator.role()) {
             (Self::Role(_) | Self::Team(_), OperatorRole::Operator | OperatorRole::Admin) => "read and change",
@@ -31,6 +36,7 @@ impl Way<'_> {
         }
     }
 
+    // RENAME: text
     pub fn reason(&self) -> String {
         match self {
             Self::Role(OperatorRole::Admin) => "admins can access everything".to_owned(),
@@ -43,61 +49,78 @@ impl Way<'_> {
 }
 
 pub fn teams(view: &ClusterView) -> &[Team] {
-    view.teams.as_ref().map_or(&[], |all| &all.teams)
+    match &view.teams {
+        Some(teams) => &teams.teams,
+        None => &[],
+    }
 }
 
 pub fn team_of<'a>(view: &'a ClusterView, operator: &Operator) -> Option<&'a Team> {
     teams(view).iter().find(|team| team.name == operator.team)
 }
 
-/// The team that owns the secret, config or service with that name.
+/// The team that owns the secret, config or service with this name.
+// RENAME: owning_team
 pub fn owner<'a>(view: &'a ClusterView, name: &str) -> Option<&'a Team> {
     teams(view).iter().find(|team| owns(&team.patterns, name))
 }
 
-/// Sorted by name.
+/// The names of the team's members, sorted.
+// RENAME: team_members
 pub fn members<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a str> {
     let members = view.operators.values().filter(|operator| operator.team == team.name);
-    sorted(members.map(|operator| operator.name.as_str()))
+    sorted_unique(members.map(|operator| operator.name.as_str()))
 }
 
-/// The hostnames of the team's own nodes, sorted.
+/// The hostnames of the nodes that are reserved for the team, sorted.
+// RENAME: team_hostnames
 pub fn nodes<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a str> {
-    let is_own = |node: &&Node| node.labels.get(NODE_LABEL) == Some(&team.name);
-    sorted(view.nodes.values().filter(is_own).map(|node| node.hostname.as_str()))
+    let nodes = view.nodes.values().filter(|node| node.labels.get(NODE_LABEL) == Some(&team.name));
+    sorted_unique(nodes.map(|node| node.hostname.as_str()))
 }
 
-/// Sorted by name.
+/// The services that the team owns, sorted by name.
+// RENAME: team_services
 pub fn services<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a Service> {
-    let mut own: Vec<&Service> = view.services.values().filter(|it| owns(&team.patterns, service_name(it))).collect();
-    own.sort_by_key(|service| Natural(service_name(service)));
-    own
+    let mut services: Vec<&Service> =
+        view.services.values().filter(|service| owns(&team.patterns, service_name(service))).collect();
+    services.sort_by_key(|service| Natural(service_name(service)));
+    services
 }
 
-fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+fn sorted_unique<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut names: Vec<&str> = names.collect();
     names.sort_unstable_by_key(|name| Natural(*name));
     names.dedup();
     names
 }
 
-/// The ids of the secrets that a service's tasks may have. Until an update has ended, some tasks have the earlier ones.
+/// The ids of the secrets that a service's tasks may have. Until an update has completed, this includes the secrets of
+/// the previous spec, because some tasks still run with it.
+// RENAME: granted_secret_ids
 pub fn granted(service: &Service) -> Vec<&str> {
-    let state = service.update_status.as_ref().map(wardroom_api::v1::UpdateStatus::state);
-    let has_ended = matches!(state, None | Some(UpdateState::Completed | UpdateState::RollbackCompleted));
-    let specs = service.spec.iter().chain(service.previous_spec.iter().filter(|_| !has_ended));
-    sorted(specs.flat_map(|spec| &spec.grants).map(|grant| grant.secret_id.as_str()))
+    let update_state = service.update_status.as_ref().map(UpdateStatus::state);
+    let is_complete = matches!(update_state, None | Some(UpdateState::Completed | UpdateState::RollbackCompleted));
+    let previous_grants = match &service.previous_spec {
+        Some(previous_spec) if !is_complete => previous_spec.grants.as_slice(),
+        _ => &[],
+    };
+    let all_grants = grants::of_service(service).iter().chain(previous_grants);
+    sorted_unique(all_grants.map(|grant| grant.secret_id.as_str()))
 }
 
-/// What one operator can read.
+/// Determines which secrets one operator can read.
+// RENAME: OperatorAccess
 pub struct Reach<'a> {
     operator: &'a Operator,
     team: Option<&'a Team>,
-    /// The id of each granted secret, with the name of the service. Sorted, and empty without a team.
-    granted: Vec<(&'a str, &'a str)>,
+    /// The secret id and the service name of every grant in the cluster, sorted for a binary search. This is empty if
+    /// the operator has no team, because grants do not affect its access then.
+    grants: Vec<(&'a str, &'a str)>,
 }
 
 impl<'a> Reach<'a> {
+    // RENAME: new
     pub fn of(view: &'a ClusterView, operator: &'a Operator) -> Self {
         Self::with_teams(view, operator, teams(view))
     }
@@ -107,22 +130,25 @@ impl<'a> Reach<'a> {
         let mut grants = Vec::new();
         if team.is_some() {
             for service in view.services.values() {
-                grants.extend(granted(service).into_iter().map(|secret| (secret, service_name(service))));
+                grants.extend(granted(service).into_iter().map(|secret_id| (secret_id, service_name(service))));
             }
         }
         grants.sort_unstable();
-        Self { operator, team, granted: grants }
+        Self { operator, team, grants }
     }
 
-    /// `None` if the operator cannot read the secret's values.
+    /// Why the operator can read the secret's values, or `None` if it cannot.
+    // RENAME: reason_for
     pub fn way(&self, secret: &Secret) -> Option<Way<'a>> {
-        let team = match by_role(self.operator.role(), self.team, &self.operator.secrets, &secret.name) {
-            ByRole::Decided(way) => return way,
-            ByRole::LikeTeam(team) => team,
+        let team = match access_by_role(self.operator.role(), self.team, &self.operator.secrets, &secret.name) {
+            RoleAccess::Denied => return None,
+            RoleAccess::Allowed(reason) => return Some(reason),
+            RoleAccess::DependsOnTeam(team) => team,
         };
-        let from = self.granted.partition_point(|(id, _)| *id < secret.id.as_str());
-        let grants = self.granted[from..].iter().take_while(|(id, _)| *id == secret.id);
-        match access(&team.patterns, &secret.name, grants.map(|(_, service)| *service))? {
+
+        let first_grant = self.grants.partition_point(|(secret_id, _)| *secret_id < secret.id.as_str());
+        let grants_of_secret = self.grants[first_grant..].iter().take_while(|(secret_id, _)| *secret_id == secret.id);
+        match access(&team.patterns, &secret.name, grants_of_secret.map(|(_, service)| *service))? {
             TeamAccess::Owned => Some(Way::Team(&team.name)),
             TeamAccess::Shared(services) => Some(Way::Shared(services)),
         }
@@ -132,57 +158,80 @@ impl<'a> Reach<'a> {
 /// The names of the view's secrets and configs that `operator` could read if the cluster had these `teams`. Neither has
 /// to be in the view, so a plan can compare the access before and after a change.
 pub fn readable_secrets<'a>(view: &'a ClusterView, operator: &Operator, teams: &[Team]) -> BTreeSet<&'a str> {
-    let reach = Reach::with_teams(view, operator, teams);
-    let readable = view.secrets.values().filter(|secret| reach.way(secret).is_some());
+    let operator_access = Reach::with_teams(view, operator, teams);
+    let readable = view.secrets.values().filter(|secret| operator_access.way(secret).is_some());
     readable.map(|secret| secret.name.as_str()).collect()
 }
 
 /// What an operator's role says about reading one secret.
-enum ByRole<'a> {
-    Decided(Option<Way<'a>>),
-    /// The operator can read the secret if this team can.
-    LikeTeam(&'a Team),
+enum RoleAccess<'a> {
+    Denied,
+    Allowed(Way<'a>),
+    /// The operator can read the secret if this team owns it, or if it is shared with this team.
+    DependsOnTeam(&'a Team),
 }
 
-/// `token` has the patterns of a runner.
-fn by_role<'a>(role: OperatorRole, team: Option<&'a Team>, token: &[String], secret: &str) -> ByRole<'a> {
-    let way = match (role, team) {
-        (OperatorRole::Admin, _) => Some(Way::Role(role)),
-        _ if secret.starts_with(SOURCE) => None,
-        // A runner gets nothing that is only shared with its team.
-        (OperatorRole::Runner, Some(team)) if !owns(&team.patterns, secret) => None,
-        (OperatorRole::Runner, _) if patterns::any_matches(token, secret) => Some(Way::Token),
-        (OperatorRole::Runner, _) => None,
-        (OperatorRole::Viewer | OperatorRole::Unspecified, _) if !secret.starts_with(CONFIG) => None,
-        (_, None) => Some(Way::Role(role)),
-        (_, Some(team)) => return ByRole::LikeTeam(team),
-    };
-    ByRole::Decided(way)
+/// Decides as much about reading a secret as the operator's role can. `token_patterns` are the names that a runner's
+/// token allows, and are ignored for other roles.
+fn access_by_role<'a>(
+    role: OperatorRole,
+    team: Option<&'a Team>,
+    token_patterns: &[String],
+    secret_name: &str,
+) -> RoleAccess<'a> {
+    if role == OperatorRole::Admin {
+        return RoleAccess::Allowed(Way::Role(role));
+    }
+    // Only admins can read the credentials of sources.
+    if secret_name.starts_with(SOURCE) {
+        return RoleAccess::Denied;
+    }
+    if role == OperatorRole::Runner {
+        // A runner in a team gets only what the team owns, and nothing that is merely shared with it.
+        let team_allows = team.is_none_or(|team| owns(&team.patterns, secret_name));
+        let is_allowed = team_allows && patterns::any_matches(token_patterns, secret_name);
+        return if is_allowed { RoleAccess::Allowed(Way::Token) } else { RoleAccess::Denied };
+    }
+    // Viewers can read only configs.
+    if matches!(role, OperatorRole::Viewer | OperatorRole::Unspecified) && !secret_name.starts_with(CONFIG) {
+        return RoleAccess::Denied;
+    }
+    match team {
+        Some(team) => RoleAccess::DependsOnTeam(team),
+        None => RoleAccess::Allowed(Way::Role(role)),
+    }
 }
 
-/// The operators who can read the secret, sorted by name.
+/// The operators who can read the secret, each with the reason, sorted by name.
 pub fn readers<'a>(view: &'a ClusterView, secret: &Secret) -> Vec<(&'a Operator, Way<'a>)> {
-    let way = |operator| Some((operator, Reach::of(view, operator).way(secret)?));
-    let mut readers: Vec<(&Operator, Way<'_>)> = view.operators.values().filter_map(way).collect();
+    let mut readers = Vec::new();
+    for operator in view.operators.values() {
+        if let Some(reason) = Reach::of(view, operator).way(secret) {
+            readers.push((operator, reason));
+        }
+    }
     readers.sort_by_key(|(operator, _)| &operator.name);
     readers
 }
 
-/// The members of the service's team who cannot read the secret now, and can once the service is granted it.
-pub fn gained_through<'a>(view: &'a ClusterView, secret: &Secret, service: &str) -> Vec<&'a Operator> {
-    let Some(team) = owner(view, service) else { return Vec::new() };
-    let gains = |member: &&Operator| {
-        let follows_team =
-            matches!(by_role(member.role(), Some(team), &member.secrets, &secret.name), ByRole::LikeTeam(_));
-        follows_team && Reach::of(view, member).way(secret).is_none()
-    };
-    view.operators.values().filter(|operator| operator.team == team.name).filter(gains).collect()
+/// The members of the service's team who cannot read the secret now, but can once it is granted to the service.
+pub fn operators_gaining_access<'a>(view: &'a ClusterView, secret: &Secret, service_name: &str) -> Vec<&'a Operator> {
+    let Some(team) = owner(view, service_name) else { return Vec::new() };
+    let mut operators = Vec::new();
+    for member in view.operators.values().filter(|operator| operator.team == team.name) {
+        let role_access = access_by_role(member.role(), Some(team), &member.secrets, &secret.name);
+        if matches!(role_access, RoleAccess::DependsOnTeam(_)) && Reach::of(view, member).way(secret).is_none() {
+            operators.push(member);
+        }
+    }
+    operators
 }
 
-/// Who is an admin without being an operator.
+/// Describes the Unix users who have an admin's rights without being registered as operators.
+// RENAME: describe_implicit_admins
 pub fn unnamed_admins(view: &ClusterView) -> &'static str {
-    let is_refused = view.cluster.as_ref().is_some_and(|cluster| cluster.refuses_group_admins);
-    if is_refused { "root on a manager" } else { "root and the socket's group on a manager" }
+    let refuses_group_admins = view.cluster.as_ref().is_some_and(|cluster| cluster.refuses_group_admins);
+    if refuses_group_admins { "root on a manager" } else { "root and the socket's group on a manager" }
 }
 
 #[cfg(test)]

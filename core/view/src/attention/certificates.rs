@@ -3,206 +3,254 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Cluster, Node, Operator, Role};
 
-use super::{About, Check, FindingName, Findings, Severity};
+use super::{About, Check, Findings, Severity};
 use crate::due::SOON_MS;
 use crate::keys::{self, ManagerKeyInfo};
+use crate::time::DAY;
 use crate::{format, key_changes, members, time};
 
-const DAY_MS: i64 = 86_400_000;
-/// The age at which an unrotated manager token is reported, because it gives access to everything.
-const MANAGER_TOKEN_OLD_MS: i64 = 90 * DAY_MS;
-/// The number of joins with one unlimited token that is reported.
-const MANY_USES: u32 = 100;
+/// A manager join token that never expires is reported at this age, because it gives access to everything.
+const MANAGER_TOKEN_MAX_AGE_MS: i64 = 90 * DAY;
+/// A worker join token without a usage limit is reported once it has been used this many times.
+const WORKER_TOKEN_MAX_USES: u32 = 100;
 
 pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
-    certificates(view, now_ms, findings);
-    future_certificates(view, now_ms, findings);
-    if let Some(cluster) = &view.cluster {
-        roots(view, cluster, now_ms, findings);
-        tokens(view, now_ms, findings);
+    report_expiring_node_certificates(view, now_ms, findings);
+    for operator in view.operators.values() {
+        report_expiring_operator(operator, now_ms, findings);
     }
-    manager_keys(view, now_ms, findings);
+    if let Some(cluster) = &view.cluster {
+        report_expiring_root(cluster, now_ms, findings);
+    }
+    report_future_certificates(view, now_ms, findings);
+
+    if let Some(cluster) = &view.cluster {
+        report_old_roots(view, cluster, now_ms, findings);
+        report_join_tokens(view, now_ms, findings);
+    }
+
+    for manager in keys::of_managers(view) {
+        report_manager_keys(view, now_ms, &manager, findings);
+    }
+    report_blocked_dek_rotations(view, findings);
+    report_unconfirmed_unlock_key(view, findings);
 }
 
-/// Whether a certificate is in the last tenth of its lifetime. It should have been renewed long before.
+/// Whether a certificate or token has expired or is in the last tenth of its lifetime.
 pub fn is_expiring(now_ms: i64, not_before_ms: i64, not_after_ms: i64) -> bool {
-    let life = not_after_ms.saturating_sub(not_before_ms);
-    not_after_ms > 0 && not_after_ms.saturating_sub(now_ms) < life / 10
+    let lifetime_ms = not_after_ms.saturating_sub(not_before_ms);
+    not_after_ms > 0 && not_after_ms.saturating_sub(now_ms) < lifetime_ms / 10
 }
 
-/// Reports certificates that were issued while a clock was ahead. They work only until their connections end.
-fn future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
-    let mut report = |name: &str, whose: String, fix: &str, command: &str, about| {
-        let what = format!("the certificate of {whose} is not valid yet");
-        let why = format!("either the issuer's clock was ahead or this machine's clock is behind; {fix}");
-        findings.add(Severity::Warning, Check::FutureCertificate.about(name), what, about).why(why).command(command);
-    };
-    let nodes = view.nodes.values().filter(|node| !node.has_left() && !node.runner);
-    // A manager that has replaced its certificate by itself reports that in its status, before the cluster records it.
-    let not_before_ms = |node: &Node| {
-        let keys = view.managers.get(&node.id).and_then(|status| status.keys.as_ref());
-        keys.map_or(node.certificate_not_before_ms, |keys| keys.certificate_not_before_ms)
-    };
-    for node in nodes.filter(|node| not_before_ms(node) > now_ms) {
+/// Returns `expires in 2d` or `has expired`.
+fn describe_expiry(now_ms: i64, expires_ms: i64) -> String {
+    if expires_ms > now_ms {
+        format!("expires in {}", time::left(now_ms, expires_ms))
+    } else {
+        "has expired".to_owned()
+    }
+}
+
+fn report_expiring_node_certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    // A node that has left the cluster needs no certificate, and a runner's certificate is never renewed.
+    for node in members::permanent_nodes(view) {
+        let expires_ms = node.certificate_not_after_ms;
+        if is_expiring(now_ms, node.certificate_not_before_ms, expires_ms) {
+            let what = format!("the certificate of {} {}", node.hostname, describe_expiry(now_ms, expires_ms));
+            findings
+                .add(Severity::Warning, Check::Certificate.about(&node.hostname), what, About::Keys)
+                .command("wardroom node ls");
+        }
+    }
+}
+
+/// Reports an operator's certificate or a runner's token that expires soon.
+fn report_expiring_operator(operator: &Operator, now_ms: i64, findings: &mut Findings) {
+    let name = &operator.name;
+    let command = format!("wardroom operator renew {name}");
+
+    if certificate_needs_renewal(now_ms, operator) {
+        let expiry = describe_expiry(now_ms, operator.certificate_not_after_ms);
+        let what = format!("the certificate of {} {name} {expiry}", members::operator_role(operator));
+        findings.add(Severity::Warning, Check::Certificate.about(name), what, About::Operators).command(&command);
+    }
+
+    // A token that was issued for a day or less is meant to expire.
+    let is_long_lived = operator.ends_at_ms.saturating_sub(operator.created_at_ms) > DAY;
+    if is_long_lived && is_expiring(now_ms, operator.created_at_ms, operator.ends_at_ms) {
+        let what = format!("the token of runner {name} {}", describe_expiry(now_ms, operator.ends_at_ms));
+        findings.add(Severity::Warning, Check::RunnerToken.about(name), what, About::Operators).command(command);
+    }
+}
+
+/// Whether the operator's certificate expires soon. It is not renewed automatically, so it is reported at least as
+/// early as everything else that a person must renew.
+fn certificate_needs_renewal(now_ms: i64, operator: &Operator) -> bool {
+    let expires_ms = operator.certificate_not_after_ms;
+    let expires_soon = expires_ms > 0 && expires_ms.saturating_sub(now_ms) < SOON_MS;
+    expires_soon || is_expiring(now_ms, operator.certificate_not_before_ms, expires_ms)
+}
+
+fn report_expiring_root(cluster: &Cluster, now_ms: i64, findings: &mut Findings) {
+    if is_expiring(now_ms, cluster.created_at_ms, cluster.root_not_after_ms) {
+        let what = format!("the root certificate {}", describe_expiry(now_ms, cluster.root_not_after_ms));
+        findings
+            .add(Severity::Warning, Check::Certificate.about("root"), what, About::Keys)
+            .command("wardroom swarm ca --rotate");
+    }
+}
+
+/// Reports certificates that are not valid yet, usually because they were issued while a clock was ahead. Existing
+/// connections keep working with such a certificate, but new ones fail.
+fn report_future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    const CAUSE: &str = "either the issuer's clock was ahead or this machine's clock is behind";
+
+    for node in members::permanent_nodes(view).filter(|node| certificate_start_ms(view, node) > now_ms) {
+        let what = format!("the certificate of {} is not valid yet", node.hostname);
         let fix = if node.role() == Role::Manager {
             "the manager replaces the certificate once its clock is correct"
         } else {
             "if the clocks are correct, run `wardroom swarm join` on that node"
         };
-        report(&node.hostname, node.hostname.clone(), fix, "wardroom node ls", About::Keys);
+        findings
+            .add(Severity::Warning, Check::FutureCertificate.about(&node.hostname), what, About::Keys)
+            .why(format!("{CAUSE}; {fix}"))
+            .command("wardroom node ls");
     }
+
     for operator in view.operators.values().filter(|operator| operator.certificate_not_before_ms > now_ms) {
-        let whose = format!("{} {}", members::operator_role(operator), operator.name);
-        let fix = "if the clocks are correct, remove the operator and add them again";
-        report(&operator.name, whose, fix, "wardroom operator ls", About::Operators);
-    }
-}
-
-fn certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
-    let mut report = |name: FindingName, what: &str, ends_ms: i64, command: &str, about| {
-        let left = time::left(now_ms, ends_ms);
-        let end = if ends_ms > now_ms { format!("expires in {left}") } else { "has expired".to_owned() };
-        findings.add(Severity::Warning, name, format!("{what} {end}"), about).command(command);
-    };
-    // A node that has left the cluster needs no certificate, and that of a runner is never renewed.
-    for node in view.nodes.values().filter(|node| !node.has_left() && !node.runner) {
-        let ends_ms = node.certificate_not_after_ms;
-        if is_expiring(now_ms, node.certificate_not_before_ms, ends_ms) {
-            let what = format!("the certificate of {}", node.hostname);
-            report(Check::Certificate.about(&node.hostname), &what, ends_ms, "wardroom node ls", About::Keys);
-        }
-    }
-    for operator in view.operators.values() {
         let name = &operator.name;
-        let renew = format!("wardroom operator renew {name}");
-        if needs_renewal(now_ms, operator) {
-            let what = format!("the certificate of {} {name}", members::operator_role(operator));
-            report(Check::Certificate.about(name), &what, operator.certificate_not_after_ms, &renew, About::Operators);
-        }
-        let (from_ms, ends_ms) = (operator.created_at_ms, operator.ends_at_ms);
-        // A token for one day ends as planned.
-        if ends_ms.saturating_sub(from_ms) > DAY_MS && is_expiring(now_ms, from_ms, ends_ms) {
-            let what = format!("the token of runner {name}");
-            report(Check::RunnerToken.about(name), &what, ends_ms, &renew, About::Operators);
-        }
+        let what = format!("the certificate of {} {name} is not valid yet", members::operator_role(operator));
+        let fix = "if the clocks are correct, remove the operator and add them again";
+        findings
+            .add(Severity::Warning, Check::FutureCertificate.about(name), what, About::Operators)
+            .why(format!("{CAUSE}; {fix}"))
+            .command("wardroom operator ls");
     }
-    if let Some(cluster) = &view.cluster
-        && is_expiring(now_ms, cluster.created_at_ms, cluster.root_not_after_ms)
+}
+
+/// When the node's certificate becomes valid. A manager's own status is preferred, because a manager can replace its
+/// certificate before the cluster records that.
+fn certificate_start_ms(view: &ClusterView, node: &Node) -> i64 {
+    if let Some(status) = view.managers.get(&node.id)
+        && let Some(keys) = &status.keys
     {
-        let (name, rotate) = (Check::Certificate.about("root"), "wardroom swarm ca --rotate");
-        report(name, "the root certificate", cluster.root_not_after_ms, rotate, About::Keys);
+        return keys.certificate_not_before_ms;
     }
+    node.certificate_not_before_ms
 }
 
-/// Nothing renews a person's certificate, so it is reported as early as everything else that needs a person.
-fn needs_renewal(now_ms: i64, operator: &Operator) -> bool {
-    let (from_ms, ends_ms) = (operator.certificate_not_before_ms, operator.certificate_not_after_ms);
-    ends_ms > 0 && (ends_ms.saturating_sub(now_ms) < SOON_MS || is_expiring(now_ms, from_ms, ends_ms))
-}
-
-fn roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings: &mut Findings) {
-    let remaining: u32 = cluster.retiring.iter().map(|root| root.remaining).sum();
-    if remaining == 0 {
+/// Reports the nodes that still have a certificate from a replaced root, or else the operators that do.
+fn report_old_roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings: &mut Findings) {
+    let old_certificates: u32 = cluster.retiring.iter().map(|root| root.remaining).sum();
+    if old_certificates == 0 {
         return;
     }
-    let since = cluster.retiring.iter().map(|root| root.since_ms).min().unwrap_or(0);
-    let age = time::age(now_ms, since);
-    let is_older = |node: &&Node| members::is_under_older_root(view, &node.certificate_issuer);
-    let mut nodes: Vec<&Node> = view.nodes.values().filter(is_older).collect();
-    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    let replaced_at_ms = cluster.retiring.iter().map(|root| root.since_ms).min().unwrap_or(0);
+    let age = time::age(now_ms, replaced_at_ms);
+
+    let mut nodes: Vec<&Node> =
+        view.nodes.values().filter(|node| members::is_under_older_root(view, &node.certificate_issuer)).collect();
     if nodes.is_empty() {
-        let operators = format::count(remaining, "operator");
+        let operators = format::count(old_certificates, "operator");
         let what = format!("{operators} still using a root CA that was replaced {age} ago");
-        let why = "add the operators again to issue new certificates";
         findings
             .add(Severity::Warning, Check::OldRoot, what, About::Operators)
-            .why(why)
+            .why("add the operators again to issue new certificates")
             .command("wardroom operator ls");
         return;
     }
+
+    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let what = format!("{} still using a root CA that was replaced {age} ago", format::count(nodes.len(), "node"));
-    let down: Vec<&str> =
+    let down_hostnames: Vec<&str> =
         nodes.into_iter().filter(|node| members::is_down(node)).map(|node| node.hostname.as_str()).collect();
-    let why = if down.is_empty() { String::new() } else { format!("{} is down", down.join(", ")) };
+    let why = if down_hostnames.is_empty() { String::new() } else { format!("{} is down", down_hostnames.join(", ")) };
     findings.add(Severity::Warning, Check::OldRoot, what, About::Keys).why(why).command("wardroom swarm ca");
 }
 
-fn tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
-    if let Some(facts) = members::join_token(view, Role::Manager) {
-        let age = now_ms.saturating_sub(facts.created_at_ms);
-        if facts.created_at_ms > 0 && age > MANAGER_TOKEN_OLD_MS && facts.expires_at_ms == 0 {
-            let what = format!("the manager join token is {} old", time::span(age));
-            let why = "rotate it";
-            let command = "wardroom swarm join-token --rotate manager";
+/// Reports an old manager token that never expires, and a heavily used worker token that has no usage limit.
+fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    if let Some(token) = members::join_token(view, Role::Manager) {
+        let age_ms = now_ms.saturating_sub(token.created_at_ms);
+        if token.created_at_ms > 0 && age_ms > MANAGER_TOKEN_MAX_AGE_MS && token.expires_at_ms == 0 {
+            let what = format!("the manager join token is {} old", time::span(age_ms));
             findings
                 .add(Severity::Warning, Check::JoinToken.about("manager"), what, About::Nodes(""))
-                .why(why)
-                .command(command);
+                .why("rotate it")
+                .command("wardroom swarm join-token --rotate manager");
         }
     }
-    if let Some(facts) = members::join_token(view, Role::Worker)
-        && facts.max_uses == 0
-        && facts.uses >= MANY_USES
+
+    if let Some(token) = members::join_token(view, Role::Worker)
+        && token.max_uses == 0
+        && token.uses >= WORKER_TOKEN_MAX_USES
     {
-        let what = format!("the worker join token has been used {} times and has no usage limit", facts.uses);
-        let command = "wardroom swarm join-token --rotate worker";
-        findings.add(Severity::Notice, Check::JoinToken.about("worker"), what, About::Nodes("")).command(command);
+        let what = format!("the worker join token has been used {} times and has no usage limit", token.uses);
+        findings
+            .add(Severity::Notice, Check::JoinToken.about("worker"), what, About::Nodes(""))
+            .command("wardroom swarm join-token --rotate worker");
     }
 }
 
-fn manager_keys(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
-    for manager in keys::of_managers(view) {
-        about_keys(view, now_ms, &manager, findings);
-    }
-    for order in key_changes::key_changes(view).iter().filter(|it| it.key != "root") {
-        let (_, away) = order.owing();
-        if !away.is_empty() {
-            let (are, need) = if away.len() == 1 { ("is", "needs") } else { ("are", "need") };
-            let what = format!("{} {are} down and still {need}: {}", away.join(", "), order.what);
-            findings
-                .add(Severity::Warning, Check::ManagerKeys.about(&order.key), what, About::Keys)
-                .command("wardroom swarm dek");
+/// Reports DEK rotations that cannot finish, because a manager is down.
+fn report_blocked_dek_rotations(view: &ClusterView, findings: &mut Findings) {
+    for rotation in key_changes::dek_rotations(view) {
+        let (_, unreachable) = rotation.owing();
+        if unreachable.is_empty() {
+            continue;
         }
+        let (are, need) = if unreachable.len() == 1 { ("is", "needs") } else { ("are", "need") };
+        let what = format!("{} {are} down and still {need}: {}", unreachable.join(", "), rotation.what);
+        findings
+            .add(Severity::Warning, Check::ManagerKeys.about(&rotation.key), what, About::Keys)
+            .command("wardroom swarm dek");
     }
+}
+
+fn report_unconfirmed_unlock_key(view: &ClusterView, findings: &mut Findings) {
     if keys::autolock(view) && !keys::is_unlock_key_active(view) {
         let what = format!("unlock key {} is not confirmed yet", keys::unlock_epoch(view));
-        let why = "the key takes effect only after you confirm it";
         findings
             .add(Severity::Warning, Check::UnlockKey, what, About::Keys)
-            .why(why)
+            .why("the key takes effect only after you confirm it")
             .command("wardroom swarm unlock-key");
     }
 }
 
-/// The worst problem with a manager's keys.
-fn about_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, findings: &mut Findings) {
+/// Reports the most serious problem with one manager's keys, if it has any.
+fn report_manager_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, findings: &mut Findings) {
     let name = &manager.node.hostname;
-    let mut add = |severity, check: Check, what: String, why: &str| {
-        findings.add(severity, check.about(name), what, About::Keys).why(why).command("wardroom swarm dek");
-    };
-    let due_ms = manager.dek_due_ms();
-    if let Some(error) = manager.trouble() {
-        add(Severity::Failure, Check::ManagerKeys, format!("{name} has a problem with its keys"), error);
+    let is_autolock_on = keys::autolock(view);
+    let missed_autolock_off = !is_autolock_on && manager.locks() && manager.unreachable;
+    let missed_autolock_on =
+        is_autolock_on && keys::is_unlock_key_active(view) && manager.is_known() && !manager.locks();
+    let dek_due_ms = manager.dek_due_ms();
+    let is_dek_overdue = dek_due_ms > 0 && dek_due_ms <= now_ms && manager.pending().is_none();
+
+    let finding = if let Some(problem) = manager.trouble() {
+        let what = format!("{name} has a problem with its keys");
+        findings.add(Severity::Failure, Check::ManagerKeys.about(name), what, About::Keys).why(problem)
     } else if let Some(epoch) = manager.outdated_unlock_key(view) {
-        let down = if manager.unreachable { ", and is down" } else { "" };
-        add(Severity::Warning, Check::UnlockKey, format!("{name} still uses unlock key {epoch}{down}"), "");
-    } else if manager.locks() && !keys::autolock(view) && manager.unreachable {
-        let epoch = manager.unlock_epoch();
-        let what = format!("{name} is down and still needs unlock key {epoch} to start");
-        add(Severity::Warning, Check::UnlockKey, what, "");
-    } else if keys::autolock(view) && keys::is_unlock_key_active(view) && manager.is_known() && !manager.locks() {
-        add(Severity::Warning, Check::UnlockKey, format!("autolock is not in effect on {name} yet"), "");
-    } else if due_ms > 0 && due_ms <= now_ms && manager.pending().is_none() {
-        let age = time::age(now_ms, manager.dek_since_ms());
-        add(Severity::Warning, Check::ManagerKeys, format!("the disk key of {name} is {age} old"), "rotate it");
-    } else if manager.live().is_some_and(|live| keys::memory_of(live) == "plain") {
-        add(
-            Severity::Notice,
-            Check::ManagerKeys,
-            format!("the keys of {name} are in memory that may be swapped to disk"),
-            "",
-        );
-    }
+        let down_note = if manager.unreachable { ", and is down" } else { "" };
+        let what = format!("{name} still uses unlock key {epoch}{down_note}");
+        findings.add(Severity::Warning, Check::UnlockKey.about(name), what, About::Keys)
+    } else if missed_autolock_off {
+        let what = format!("{name} is down and still needs unlock key {} to start", manager.unlock_epoch());
+        findings.add(Severity::Warning, Check::UnlockKey.about(name), what, About::Keys)
+    } else if missed_autolock_on {
+        let what = format!("autolock is not in effect on {name} yet");
+        findings.add(Severity::Warning, Check::UnlockKey.about(name), what, About::Keys)
+    } else if is_dek_overdue {
+        let what = format!("the disk key of {name} is {} old", time::age(now_ms, manager.dek_since_ms()));
+        findings.add(Severity::Warning, Check::ManagerKeys.about(name), what, About::Keys).why("rotate it")
+    } else if manager.live().is_some_and(|status| keys::memory_protection(status) == "plain") {
+        let what = format!("the keys of {name} are in memory that may be swapped to disk");
+        findings.add(Severity::Notice, Check::ManagerKeys.about(name), what, About::Keys)
+    } else {
+        return;
+    };
+    finding.command("wardroom swarm dek");
 }
 
 #[cfg(test)]
@@ -214,12 +262,12 @@ mod tests {
     fn a_certificate_that_is_not_valid_yet_is_reported() {
         let reported = |day: i64| {
             let node = Node {
-                certificate_not_before_ms: 100 * DAY_MS,
-                certificate_not_after_ms: 190 * DAY_MS,
+                certificate_not_before_ms: 100 * DAY,
+                certificate_not_after_ms: 190 * DAY,
                 ..testing::node("n1", "w1")
             };
             let view = ClusterView { nodes: [("n1".to_owned(), node)].into(), ..ClusterView::default() };
-            crate::attention::attention(&view, day * DAY_MS).into_iter().map(|entry| entry.what).collect::<Vec<_>>()
+            crate::attention::attention(&view, day * DAY).into_iter().map(|entry| entry.what).collect::<Vec<_>>()
         };
         assert_eq!(reported(99), ["the certificate of w1 is not valid yet"]);
         assert_eq!(reported(100), Vec::<String>::new());
@@ -229,15 +277,15 @@ mod tests {
     fn a_manager_knows_its_own_certificate_better_than_the_cluster() {
         use wardroom_api::v1::{KeyStatus, ManagerStatus};
 
-        let node = Node { id: "m1".into(), certificate_not_before_ms: 100 * DAY_MS, ..Node::default() };
-        let keys = Some(KeyStatus { certificate_not_before_ms: DAY_MS, ..KeyStatus::default() });
+        let node = Node { id: "m1".into(), certificate_not_before_ms: 100 * DAY, ..Node::default() };
+        let keys = Some(KeyStatus { certificate_not_before_ms: DAY, ..KeyStatus::default() });
         let view = ClusterView {
             nodes: [("m1".to_owned(), node)].into(),
             managers: [("m1".to_owned(), ManagerStatus { keys, ..ManagerStatus::default() })].into(),
             ..ClusterView::default()
         };
         let is_reported = |day: i64| {
-            let findings = crate::attention::attention(&view, day * DAY_MS);
+            let findings = crate::attention::attention(&view, day * DAY);
             findings.iter().any(|finding| finding.check == Check::FutureCertificate)
         };
         assert!(is_reported(0) && !is_reported(2));
@@ -246,9 +294,9 @@ mod tests {
     #[test]
     fn a_person_s_certificate_is_reported_two_weeks_before_it_expires() {
         let is_reported = |day: i64| {
-            let ben = Operator { name: "ben".into(), certificate_not_after_ms: 20 * DAY_MS, ..Operator::default() };
+            let ben = Operator { name: "ben".into(), certificate_not_after_ms: 20 * DAY, ..Operator::default() };
             let view = ClusterView { operators: [("o1".to_owned(), ben)].into(), ..ClusterView::default() };
-            crate::attention::attention(&view, day * DAY_MS).iter().any(|entry| entry.name == "certificate/ben")
+            crate::attention::attention(&view, day * DAY).iter().any(|entry| entry.name == "certificate/ben")
         };
         assert!(!is_reported(6) && is_reported(7));
     }
@@ -256,10 +304,9 @@ mod tests {
     #[test]
     fn the_end_of_a_runner_s_token_is_reported_in_time() {
         let reported = |days: i64, passed: i64| {
-            let runner =
-                Operator { id: "o1".into(), name: "ci".into(), ends_at_ms: days * DAY_MS, ..Default::default() };
+            let runner = Operator { id: "o1".into(), name: "ci".into(), ends_at_ms: days * DAY, ..Default::default() };
             let view = ClusterView { operators: [("o1".to_owned(), runner)].into(), ..ClusterView::default() };
-            let entries = crate::attention::attention(&view, passed * DAY_MS);
+            let entries = crate::attention::attention(&view, passed * DAY);
             entries.into_iter().map(|entry| entry.what).collect::<Vec<_>>()
         };
         assert_eq!(reported(30, 26), Vec::<String>::new());

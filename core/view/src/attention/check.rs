@@ -1,5 +1,5 @@
-//! Lists every check that can have a finding. Users mute findings and route alerts by these names, so they never
-//! change.
+//! Lists every check that can produce a finding. Users mute findings and route alerts by the names of the checks, so
+//! these names must never change.
 
 use wardroom_api::{ClusterView, Severity};
 
@@ -7,34 +7,34 @@ use crate::about::About;
 use crate::copies::swarm;
 use crate::{Backend, Capabilities};
 
-/// On which clusters a check is made.
+/// The clusters to which a check applies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
     Every,
     DockerSwarm,
-    /// A wardroom cluster.
-    Own,
-    /// A wardroom cluster with a service of the swarm executor.
+    Wardroom,
+    /// A wardroom cluster that syncs secrets into a Docker Swarm.
     Syncing,
-    /// That, or a Docker Swarm.
+    /// A Docker Swarm, or a wardroom cluster that syncs secrets into one.
     AnySwarm,
     /// A wardroom cluster whose leader records findings.
     Monitored,
-    /// The same, but the check needs values or audit records. Clients take the leader's record of its findings.
+    /// Like `Monitored`, but only the leader can run the check, because it needs values or audit records. Clients show
+    /// the findings that the leader has recorded.
     Leader,
 }
 
-/// The line that stands for many findings of one check and severity.
+/// The single line that replaces many findings of the same check and severity.
 pub(super) struct Summary {
-    /// What is said about all of them, after their number.
+    /// The text that follows the number of affected objects, such as `nodes are down`.
     pub(super) what: &'static str,
-    /// The command that shows them, without `wardroom`.
+    /// The command that lists the objects, without the leading `wardroom`.
     pub(super) command: &'static str,
     pub(super) about: About,
 }
 
-/// A row has the name, the [`Scope`] and the goal of a check. If many objects can fail the check at once, the braces
-/// have a [`Summary`] for each severity.
+/// Defines [`Check`] from a table. Each row has the variant, the name, the [`Scope`] and the goal of a check. If many
+/// objects can fail a check at once, its row ends with braces that contain a [`Summary`] for each severity.
 macro_rules! checks {
     ($($check:ident $name:literal $scope:ident $goal:literal
         $({ $($severity:ident $what:literal $command:literal $about:expr;)+ })?;)+) => {
@@ -52,7 +52,7 @@ macro_rules! checks {
                 }
             }
 
-            /// What is true while the check has no finding.
+            /// Describes what is true while the check has no finding, such as `no node is down`.
             pub fn goal(self) -> &'static str {
                 match self {
                     $(Self::$check => $goal,)+
@@ -80,18 +80,18 @@ macro_rules! checks {
 checks! {
     Quorum "quorum" Every "the managers have a quorum and a leader";
     ManagerDown "manager-down" Every "every manager is reachable";
-    ManagerLag "manager-lag" Own "no manager lags far behind the leader";
-    ManagerTrouble "manager-trouble" Own "no manager reports a full disk or a wrong clock";
-    SlowDisk "slow-disk" Own "the managers' disks are fast enough";
+    ManagerLag "manager-lag" Wardroom "no manager lags far behind the leader";
+    ManagerTrouble "manager-trouble" Wardroom "no manager reports a full disk or a wrong clock";
+    SlowDisk "slow-disk" Wardroom "the managers' disks are fast enough";
     EvenManagers "even-managers" Every "the number of managers is odd";
     NodeDown "node-down" Every "no node is down" {
         Failure "nodes are down" "node ls" About::Nodes("state=down|left");
     };
-    Machine "machine" Own "every node has the permissions that its tasks need" {
+    Machine "machine" Wardroom "every node has the permissions that its tasks need" {
         Failure "nodes cannot deliver secrets" "status" About::Nodes("");
         Warning "nodes do not have the permissions that tasks need" "status" About::Nodes("");
     };
-    Upgrade "upgrade" Own "all nodes run the same release";
+    Upgrade "upgrade" Wardroom "all nodes run the same release";
     Service "service" Every "every service is running normally" {
         Failure "services have failed" "service ls" About::Services("state=failed|paused|rolled");
         Warning "services have failed recently" "service ls" About::Services("");
@@ -106,44 +106,44 @@ checks! {
     RotationFailed "rotation-failed" Every "the last rotation of each secret has succeeded" {
         Warning "rotations have failed" "rotation ls" About::Secrets("state=rolled");
     };
-    Schedule "schedule" Own "scheduled rotations start on time" {
+    Schedule "schedule" Wardroom "scheduled rotations start on time" {
         Warning "scheduled rotations did not start" "secret ls" About::Secrets("");
     };
-    Retire "retire" Own "old database accounts and keys no longer work" {
+    Retire "retire" Wardroom "old database accounts and keys no longer work" {
         Failure "revoked values may still work" "status --all" About::Secrets("");
         Warning "secrets have old values that are not retired" "status --all" About::Secrets("");
         Notice "secrets have old values that are about to be retired" "status --all" About::Secrets("");
     };
-    OldCluster "old-cluster" Own "nothing is on hold after a restore";
-    Source "source" Own "source credentials can be renewed";
+    OldCluster "old-cluster" Wardroom "nothing is on hold after a restore";
+    Source "source" Wardroom "source credentials can be renewed";
     OldValue "old-value" Every "rotations have erased old values as requested" {
         Failure "secrets still have an old value" "secret ls" About::Secrets("state=erased|rolled");
     };
     Erasure "erasure" Every "the workers have confirmed every erasure" {
         Failure "secrets have unconfirmed erasures" "secret ls" About::Secrets("state=erased");
     };
-    UnconfirmedCopies "open-copies" Own "every copy of a value is accounted for";
+    UnconfirmedCopies "open-copies" Wardroom "every copy of a value is accounted for";
     StoredByDocker "stored-by-docker" DockerSwarm "Docker stores no value that should have been removed";
     SwarmReverted "swarm-reverted" Syncing "no deployment has reverted a Swarm service to an earlier secret version";
     SwarmWaiting "swarm-waiting" AnySwarm "no rotation has been waiting long for a Docker Swarm";
-    SecretAge "secret-age" Own "no secret is older than its policy allows";
+    SecretAge "secret-age" Wardroom "no secret is older than its policy allows";
     SecretEnds "secret-ends" Monitored "no value is known to expire within 14 days" {
         Failure "values in use have expired" "secret ls" About::Due;
         Warning "values have expired or will expire soon" "secret ls" About::Due;
     };
     SecretUnused "secret-unused" Every "every secret is used by a service";
-    LoginEnds "login-ends" Own "no source credentials are known to expire within 14 days";
-    Certificate "certificate" Own "no cluster certificate is about to expire" {
+    SourceCredentialsExpiry "login-ends" Wardroom "no source credentials are known to expire within 14 days";
+    Certificate "certificate" Wardroom "no cluster certificate is about to expire" {
         Warning "certificates have expired or will expire soon" "node ls" About::Keys;
     };
-    FutureCertificate "future-certificate" Own "no cluster certificate has a start date in the future" {
+    FutureCertificate "future-certificate" Wardroom "no cluster certificate has a start date in the future" {
         Warning "certificates are not valid yet" "node ls" About::Keys;
     };
-    RunnerToken "runner-token" Own "no runner token is about to expire";
+    RunnerToken "runner-token" Wardroom "no runner token is about to expire";
     OldRoot "old-root" Every "all certificates are from the current root CA";
-    JoinToken "join-token" Own "no join token is old or overused";
-    ManagerKeys "manager-keys" Own "the managers' keys have no problems";
-    UnlockKey "unlock-key" Own "the managers use the current unlock key";
+    JoinToken "join-token" Wardroom "no join token is old or overused";
+    ManagerKeys "manager-keys" Wardroom "the managers' keys have no problems";
+    UnlockKey "unlock-key" Wardroom "the managers use the current unlock key";
     Backup "backup" Monitored "there is a recent backup";
     AuditForwarding "audit-forwarding" Leader "no audit log forwarder is behind";
     AlertDelivery "alert-delivery" Monitored "no alert receiver is failing";
@@ -156,7 +156,7 @@ checks! {
     UnreadGrant "unread-grant" Monitored "no service has left a secret unread for a day" {
         Advice "services have secrets that they have not read" "status" About::Services("");
     };
-    Placement "placement" Own "no shared network keeps all replicas of a service on one machine" {
+    Placement "placement" Wardroom "no shared network keeps all replicas of a service on one machine" {
         Advice "services are placed by their shared networks" "status --all" About::Services("");
     };
     Autolock "autolock" Monitored "autolock protects the managers' disks";
@@ -178,27 +178,32 @@ impl From<Check> for FindingName {
 }
 
 impl Check {
-    /// The name of this check's finding about an object.
+    /// Builds the name `CHECK/OBJECT` for this check's finding about an object.
+    // RENAME: finding_name
     pub fn about(self, object: impl std::fmt::Display) -> FindingName {
         FindingName { check: self, text: format!("{}/{object}", self.name()) }
     }
 
-    /// The check of the finding with that name. `None` for a check of a later release.
-    pub fn of(name: &str) -> Option<Self> {
-        let check = name.split('/').next()?;
-        Self::ALL.iter().copied().find(|known| known.name() == check)
+    /// The check that produces the finding with this name, or `None` if the check was added in a later release.
+    // RENAME: from_finding_name
+    pub fn of(finding_name: &str) -> Option<Self> {
+        let check_name = finding_name.split('/').next()?;
+        Self::ALL.iter().copied().find(|check| check.name() == check_name)
     }
 
+    /// Whether only the leader can run this check, because it needs values or audit records.
+    // RENAME: runs_only_on_leader
     pub fn is_made_by_leader(self) -> bool {
         self.scope() == Scope::Leader
     }
 
+    /// Whether the check is relevant for this kind of cluster.
     pub fn applies_to(self, view: &ClusterView) -> bool {
         let backend = Capabilities::of(view).backend;
         match self.scope() {
             Scope::Every => true,
             Scope::DockerSwarm => backend == Backend::DockerSwarm,
-            Scope::Own => backend == Backend::Wardroom,
+            Scope::Wardroom => backend == Backend::Wardroom,
             Scope::Syncing => view.services.values().any(swarm::syncs),
             Scope::AnySwarm => backend == Backend::DockerSwarm || view.services.values().any(swarm::syncs),
             Scope::Monitored | Scope::Leader => view.monitoring.is_some(),

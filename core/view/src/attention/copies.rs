@@ -1,4 +1,4 @@
-//! Reports copies of values whose erasure nobody will confirm.
+//! Reports copies of values whose erasure nothing will confirm.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,20 @@ use wardroom_api::v1::FileRecord;
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::{self, Copies};
+use crate::secrets::ALL_VERSIONS;
 use crate::{format, secrets, time};
 
-/// More secrets than this are reported together.
-const NAMED: usize = 3;
+/// This many secrets get a finding of their own. All further secrets share one finding.
+const MAX_SEPARATE_FINDINGS: usize = 3;
 
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
-    // A suspect machine that is still a node is reported as down.
+    report_removed_machines(view, findings);
+    report_old_templates(view, findings);
+    report_unconfirmed_copies(view, findings);
+}
+
+/// Reports suspect machines that were removed from the cluster. One that is still a node is reported as down instead.
+fn report_removed_machines(view: &ClusterView, findings: &mut Findings) {
     for machine in copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)) {
         let hostname = &machine.hostname;
         let what = format!(
@@ -25,61 +32,72 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
             .why(format!("no erasure was confirmed for {}; erase that data, or rotate the secrets", machine.place))
             .command(format!("wardroom secret write-off --node {hostname}"));
     }
-    about_old_templates(view, findings);
-    let mut by_secret: BTreeMap<(&str, &str), Vec<&FileRecord>> = BTreeMap::new();
-    for copy in view.unconfirmed_copies.values().filter(|copy| needs_attention(view, copy)) {
-        by_secret.entry((&copy.secret_name, &copy.secret_id)).or_default().push(copy);
-    }
-    let mut secrets = by_secret.into_iter();
-    for ((name, id), copies) in secrets.by_ref().take(NAMED) {
-        let secret = view.secrets.get(id);
-        let is_current = secret.is_some_and(|secret| copies.iter().any(|copy| copy.version == secret.current));
-        let command = if is_current {
-            format!("wardroom secret rotate --erase-old {name}")
-        } else if secret.is_some_and(|secret| secret.current > 0) {
-            // Without a version, the command would also write off the files that have the current value.
-            let oldest = copies.iter().map(|copy| copy.version).min().unwrap_or_default();
-            format!("wardroom secret write-off {name}@{oldest}")
-        } else {
-            format!("wardroom secret write-off {name}")
-        };
-        let about = if secret.is_some() { About::Secret(id.to_owned()) } else { About::Secrets("") };
-        let what = format!("the erasure of {name} was never confirmed");
-        let why = copies::list(&copies::places(view, copies));
-        findings.add(Severity::Warning, Check::UnconfirmedCopies.about(name), what, about).why(why).command(command);
-    }
-    let others: Vec<String> = secrets.map(|((name, _), _)| name.to_owned()).collect();
-    if let Some(first) = others.first() {
-        let what = format!("the erasure of {} was never confirmed", format::count(others.len(), "more secret"));
-        let command = format!("wardroom secret holders {first}");
-        findings
-            .add(Severity::Warning, Check::UnconfirmedCopies, what, About::Secrets(""))
-            .why(copies::list(&others))
-            .command(command);
-    }
 }
 
-/// Reports revoked secrets that workers of earlier releases may keep in templates.
-fn about_old_templates(view: &ClusterView, findings: &mut Findings) {
+/// Reports revoked secrets that workers of earlier releases may still have inside expanded templates.
+fn report_old_templates(view: &ClusterView, findings: &mut Findings) {
     if !view.nodes.values().any(copies::keeps_templates) {
         return;
     }
-    let revoked = view.secrets.values().filter(|secret| secret.current == 0);
-    let templates = revoked.flat_map(|secret| Copies::of(view, &secret.id, 0).old_templates);
-    let places = copies::places(view, templates);
-    if !places.is_empty() {
-        let what = "templates on workers that run an older release may contain revoked secrets".to_owned();
+    let revoked_secrets = view.secrets.values().filter(|secret| secret.current == 0);
+    let templates = revoked_secrets.flat_map(|secret| Copies::of(view, &secret.id, ALL_VERSIONS).old_templates);
+    let locations = copies::places(view, templates);
+    if !locations.is_empty() {
+        let what = "templates on workers that run an older release may contain revoked secrets";
         findings
             .add(Severity::Warning, Check::UnconfirmedCopies.about("upgrade/templates"), what, About::Nodes(""))
-            .why(copies::list(&places))
+            .why(copies::list(&locations))
             .command("wardroom help upgrade");
     }
 }
 
-/// A rendered file or a copy in a Docker Swarm is meant to stay, so it is a problem only once its value is destroyed.
+/// Reports the secrets that have unconfirmed copies: the first few one by one, and the others in a single finding.
+fn report_unconfirmed_copies(view: &ClusterView, findings: &mut Findings) {
+    let mut copies_by_secret: BTreeMap<(&str, &str), Vec<&FileRecord>> = BTreeMap::new();
+    for copy in view.unconfirmed_copies.values().filter(|copy| needs_attention(view, copy)) {
+        copies_by_secret.entry((&copy.secret_name, &copy.secret_id)).or_default().push(copy);
+    }
+
+    let mut secrets = copies_by_secret.into_iter();
+    for ((name, id), copies) in secrets.by_ref().take(MAX_SEPARATE_FINDINGS) {
+        let about = if view.secrets.contains_key(id) { About::Secret(id.to_owned()) } else { About::Secrets("") };
+        let what = format!("the erasure of {name} was never confirmed");
+        let command = fix_command(view, id, name, &copies);
+        let why = copies::list(&copies::places(view, copies));
+        findings.add(Severity::Warning, Check::UnconfirmedCopies.about(name), what, about).why(why).command(command);
+    }
+
+    let other_names: Vec<String> = secrets.map(|((name, _), _)| name.to_owned()).collect();
+    if let Some(first_name) = other_names.first() {
+        let what = format!("the erasure of {} was never confirmed", format::count(other_names.len(), "more secret"));
+        findings
+            .add(Severity::Warning, Check::UnconfirmedCopies, what, About::Secrets(""))
+            .why(copies::list(&other_names))
+            .command(format!("wardroom secret holders {first_name}"));
+    }
+}
+
+/// The command that deals with a secret's unconfirmed copies: a rotation if one of them has the current version, and
+/// otherwise a write-off.
+fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileRecord]) -> String {
+    match view.secrets.get(secret_id) {
+        Some(secret) if copies.iter().any(|copy| copy.version == secret.current) => {
+            format!("wardroom secret rotate --erase-old {name}")
+        }
+        Some(secret) if secret.current > 0 => {
+            // Without a version, the command would also write off the files that have the current value.
+            let oldest_version = copies.iter().map(|copy| copy.version).min().unwrap_or_default();
+            format!("wardroom secret write-off {name}@{oldest_version}")
+        }
+        _ => format!("wardroom secret write-off {name}"),
+    }
+}
+
+/// Whether an operator must deal with an unconfirmed copy, because nothing can confirm its erasure. A rendered file or
+/// a copy in a Docker Swarm is meant to exist, so it is a problem only once the managers no longer store its value.
 fn needs_attention(view: &ClusterView, copy: &FileRecord) -> bool {
-    let is_wanted = copies::is_intended(copy) && secrets::is_encrypted(view, &copy.secret_id, copy.version);
-    !is_wanted && !copies::is_watched(view, copy)
+    let should_exist = copies::is_intended(copy) && secrets::is_encrypted(view, &copy.secret_id, copy.version);
+    !should_exist && !copies::is_watched(view, copy)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reports old database accounts and keys that still work, or whose sessions may be open.
+//! Reports old database accounts and keys that still work, or whose sessions may still be open.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Credential, CredentialUseEnd};
@@ -7,30 +7,38 @@ use super::{About, Check, Findings, Severity};
 use crate::states::States;
 use crate::{credentials, rotations};
 
-/// The time after a rotation or a revoke in which workers erase the old files and the leader does its steps.
-const WITHDRAWING_MS: i64 = 30_000;
+/// How long after a rotation or a revocation the workers may take to erase the old files, and the leader to withdraw
+/// the credential.
+const WITHDRAWAL_GRACE_MS: i64 = 30_000;
 
 pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
-    for secret in states.withdrawing.iter().filter_map(|id| view.secrets.get(id)) {
-        let unfinished = credentials::unfinished(secret);
-        for credential in unreported_by_newer(&unfinished) {
+    for secret in states.with_pending_withdrawal.iter().filter_map(|id| view.secrets.get(id)) {
+        let pending = credentials::unfinished(secret);
+        for credential in pending.iter().filter(|credential| !is_covered_by_newer(credential, &pending)) {
             let Some(severity) = severity(view, credential, now_ms) else { continue };
             let mut command = credentials::command(credential);
             if command.is_empty() {
                 command = format!("wardroom secret exposure {}@{}", secret.name, credential.version);
             }
-            add(findings, credential, severity, About::Secret(secret.id.clone()), command);
+            report_credential(findings, credential, severity, About::Secret(secret.id.clone()), command);
         }
     }
-    let removed: Vec<Credential> = credentials::of_removed(view).cloned().collect();
-    for credential in unreported_by_newer(&removed) {
+
+    let orphaned: Vec<Credential> = credentials::of_removed_secrets(view).cloned().collect();
+    for credential in orphaned.iter().filter(|credential| !is_covered_by_newer(credential, &orphaned)) {
         let severity = if credentials::is_held_up(credential) { Severity::Failure } else { Severity::Notice };
         let command = format!("wardroom secret exposure {}@{}", credential.secret_name, credential.version);
-        add(findings, credential, severity, About::Sources, command);
+        report_credential(findings, credential, severity, About::Sources, command);
     }
 }
 
-fn add(findings: &mut Findings, credential: &Credential, severity: Severity, about: About, command: String) {
+fn report_credential(
+    findings: &mut Findings,
+    credential: &Credential,
+    severity: Severity,
+    about: About,
+    command: String,
+) {
     let name = Check::Retire.about(format!("{}/v{}", credential.secret_name, credential.version));
     let why = match credentials::sql(credential) {
         "" => credentials::reason(credential),
@@ -39,36 +47,47 @@ fn add(findings: &mut Findings, credential: &Credential, severity: Severity, abo
     findings.add(severity, name, credentials::summary(credential), about).why(why).command(command);
 }
 
-/// Without the privilege to end sessions, every rotation leaves a step. One finding for each account is enough.
-fn unreported_by_newer(all: &[Credential]) -> impl Iterator<Item = &Credential> {
-    all.iter().filter(|credential| {
-        let stands_for_it = |newer: &Credential| {
-            let has_accounts = credential.accounts.iter().all(|account| newer.accounts.contains(account));
-            newer.secret_id == credential.secret_id && newer.version > credential.version && has_accounts
-        };
-        credentials::is_key(credential) || !all.iter().any(stands_for_it)
+/// Whether a newer version of the same secret has the same database accounts, so that its finding is enough. If
+/// wardroom lacks the privilege to end sessions, every rotation would otherwise add a finding for the same account.
+fn is_covered_by_newer(credential: &Credential, candidates: &[Credential]) -> bool {
+    if credentials::is_key(credential) {
+        return false;
+    }
+    candidates.iter().any(|other| {
+        other.secret_id == credential.secret_id
+            && other.version > credential.version
+            && credential.accounts.iter().all(|account| other.accounts.contains(account))
     })
 }
 
-/// A failure if an operator has asked for the value to be gone, and otherwise a warning.
+/// How serious it is that the credential is not withdrawn yet, or `None` if that is not a problem. It is a notice while
+/// the withdrawal goes as planned, a failure if an operator has asked for the value to be gone, and else a warning.
 fn severity(view: &ClusterView, credential: &Credential, now_ms: i64) -> Option<Severity> {
-    let id = &credential.secret_id;
-    let is_erased = view.rotations.of(id).any(|it| it.erases_old && it.from == credential.version);
-    let is_urgent = credential.revoked || is_erased;
+    let mut rotations = view.rotations.of(&credential.secret_id);
+    let should_be_erased = rotations.any(|rotation| rotation.erases_old && rotation.from == credential.version);
+    let is_urgent = credential.revoked || should_be_erased;
     if !is_urgent && credentials::is_current_again(credential) {
         return None;
     }
-    let rotation = view.rotation_of_secret(id);
-    let changed_ms = rotation.map_or(0, |rotation| rotation.finished_at_ms).max(credential.since_ms);
-    let is_under_way =
-        rotation.is_some_and(rotations::is_running) || now_ms < changed_ms.saturating_add(WITHDRAWING_MS);
-    let ends_by_itself =
-        !credential.uses.is_empty() && credential.uses.iter().all(|it| it.end() == CredentialUseEnd::Timed);
-    Some(if credential.failure.is_none() && (is_under_way || (ends_by_itself && !is_urgent)) {
-        Severity::Notice
+
+    let only_has_timed_uses =
+        !credential.uses.is_empty() && credential.uses.iter().all(|usage| usage.end() == CredentialUseEnd::Timed);
+    let is_delay_expected = is_in_grace_period(view, credential, now_ms) || (only_has_timed_uses && !is_urgent);
+    if credential.failure.is_none() && is_delay_expected {
+        Some(Severity::Notice)
     } else if is_urgent {
-        Severity::Failure
+        Some(Severity::Failure)
     } else {
-        Severity::Warning
-    })
+        Some(Severity::Warning)
+    }
+}
+
+/// Whether the credential's secret is being rotated, or the credential or its secret changed only a moment ago.
+fn is_in_grace_period(view: &ClusterView, credential: &Credential, now_ms: i64) -> bool {
+    let rotated_at_ms = match view.rotation_of_secret(&credential.secret_id) {
+        Some(rotation) if rotations::is_running(rotation) => return true,
+        Some(rotation) => rotation.finished_at_ms,
+        None => 0,
+    };
+    now_ms < rotated_at_ms.max(credential.since_ms).saturating_add(WITHDRAWAL_GRACE_MS)
 }

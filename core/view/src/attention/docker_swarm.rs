@@ -1,5 +1,5 @@
-//! Reports what only a Docker Swarm can have: services that another tool has put back on an old or revoked version, and
-//! values that should be gone and that Docker still stores.
+//! Reports problems that only a Docker Swarm can have: services that another tool has put back on an old or revoked
+//! version, and values that should be gone but that Docker still stores.
 
 use std::collections::BTreeMap;
 
@@ -14,76 +14,95 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
         return;
     }
     for service in view.services.values() {
-        about_service(view, service, findings);
+        for (secret_id, used_versions) in versions_in_use(view, service) {
+            if let Some(secret) = view.secrets.get(secret_id) {
+                report_outdated_versions(view, service, secret, &used_versions, findings);
+            }
+        }
     }
     for secret in view.secrets.values() {
-        about_store(view, secret, findings);
+        report_unwanted_stored_versions(view, secret, findings);
     }
 }
 
-fn about_service(view: &ClusterView, service: &Service, findings: &mut Findings) {
-    let tasks = view.tasks_of_service(&service.id);
-    // Tasks of an earlier spec are being replaced.
-    let tasks = tasks.filter(|task| task.generation == service.generation && task.desired() <= TaskState::Running);
-    let mut used: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
-    for file in tasks.flat_map(|task| &task.files) {
-        used.entry(&file.secret_id).or_default().push(file.version);
+/// The version numbers that the service's tasks have, by secret id. Tasks that are being stopped or replaced are
+/// ignored.
+fn versions_in_use<'a>(view: &'a ClusterView, service: &'a Service) -> BTreeMap<&'a str, Vec<u32>> {
+    let current_tasks = view
+        .tasks_of_service(&service.id)
+        .filter(|task| task.generation == service.generation && task.desired() <= TaskState::Running);
+    let mut versions: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
+    for file in current_tasks.flat_map(|task| &task.files) {
+        versions.entry(&file.secret_id).or_default().push(file.version);
     }
-    for (id, numbers) in used {
-        let Some(secret) = view.secrets.get(id) else { continue };
-        // An earlier version beside the current one is meant, for example to check older signatures.
-        let is_meant =
-            numbers.contains(&secret.current) || view.rotation_of_secret(id).is_some_and(rotations::is_running);
-        for version in
-            secret.versions.iter().filter(|it| numbers.contains(&it.number) && secrets::is_stored_by_docker(it))
-        {
-            let name = &secret.name;
-            let number = version.number;
-            let what = format!("service {} uses {name} v{number}", format::service_name(service));
-            let key = Check::EarlierValue.about(format!("{}/{name}/v{number}", format::service_name(service)));
-            let about = About::Service(service.id.clone());
-            if version.state() == VersionState::Revoked {
-                let what = format!("{what}, which is revoked");
-                findings
-                    .add(Severity::Failure, key, what, about)
-                    .command(format!("wardroom secret revoke {name}@{number}"));
-            } else if version.state() != VersionState::Current && !is_meant {
-                let what = format!("{what}, which is not current");
-                let why = "deploy the stack with wardroom, or rotate the secret again";
-                findings
-                    .add(Severity::Warning, key, what, about)
-                    .why(why)
-                    .command(format!("wardroom secret rotate {name}"));
-            }
+    versions
+}
+
+/// Reports each of the `used_versions` of a secret that the service should not have, because it is revoked or old.
+fn report_outdated_versions(
+    view: &ClusterView,
+    service: &Service,
+    secret: &Secret,
+    used_versions: &[u32],
+    findings: &mut Findings,
+) {
+    let service_name = format::service_name(service);
+    let name = &secret.name;
+    // A service may have an earlier version next to the current one on purpose, for example to check older signatures.
+    let may_use_earlier = used_versions.contains(&secret.current) || rotations::is_secret_rotating(view, &secret.id);
+
+    for version in &secret.versions {
+        let number = version.number;
+        if !used_versions.contains(&number) || !secrets::is_stored_by_docker(version) {
+            continue;
+        }
+        let usage = format!("service {service_name} uses {name} v{number}");
+        let finding_name = Check::EarlierValue.about(format!("{service_name}/{name}/v{number}"));
+        let about = About::Service(service.id.clone());
+        if version.state() == VersionState::Revoked {
+            findings
+                .add(Severity::Failure, finding_name, format!("{usage}, which is revoked"), about)
+                .command(format!("wardroom secret revoke {name}@{number}"));
+        } else if version.state() != VersionState::Current && !may_use_earlier {
+            findings
+                .add(Severity::Warning, finding_name, format!("{usage}, which is not current"), about)
+                .why("deploy the stack with wardroom, or rotate the secret again")
+                .command(format!("wardroom secret rotate {name}"));
         }
     }
 }
 
-fn about_store(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
-    // A rotation that is done has a message only if it could not remove the old version.
-    let was_not_removed = |number: u32| {
-        let mut own = view.rotations.of(&secret.id);
-        own.any(|it| it.from == number && it.phase() == RotationPhase::Done && !it.message.is_empty())
-    };
-    let stored: Vec<&Version> =
+/// Reports the versions of a secret that Docker still stores, although they were revoked or should have been removed.
+fn report_unwanted_stored_versions(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
+    let stored_versions: Vec<&Version> =
         secret.versions.iter().filter(|version| secrets::is_stored_by_docker(version)).collect();
-    let unwanted = stored.iter().filter(|it| it.state() == VersionState::Revoked || was_not_removed(it.number));
-    let unwanted: Vec<String> = unwanted.map(|version| format!("v{}", version.number)).collect();
-    if unwanted.is_empty() {
+    let unwanted_versions: Vec<String> = stored_versions
+        .iter()
+        .filter(|version| version.state() == VersionState::Revoked || removal_failed(view, secret, version.number))
+        .map(|version| format!("v{}", version.number))
+        .collect();
+    if unwanted_versions.is_empty() {
         return;
     }
+
     let name = &secret.name;
-    let what = format!("Docker still stores {name} {}", unwanted.join(", "));
-    let why = "other tools can still grant it to a service";
-    let command = if unwanted.len() == stored.len() {
+    let what = format!("Docker still stores {name} {}", unwanted_versions.join(", "));
+    let command = if unwanted_versions.len() == stored_versions.len() {
         format!("wardroom secret rm {name}")
     } else {
         format!("wardroom secret prune {name}")
     };
     findings
         .add(Severity::Warning, Check::StoredByDocker.about(name), what, About::Secret(secret.id.clone()))
-        .why(why)
+        .why("other tools can still grant it to a service")
         .command(command);
+}
+
+/// Whether a rotation replaced this version but could not remove it. A successful rotation has a message only then.
+fn removal_failed(view: &ClusterView, secret: &Secret, version: u32) -> bool {
+    view.rotations.of(&secret.id).any(|rotation| {
+        rotation.from == version && rotation.phase() == RotationPhase::Done && !rotation.message.is_empty()
+    })
 }
 
 #[cfg(test)]
@@ -117,8 +136,8 @@ mod tests {
             (Revoked, &[2], &[stored]),
             (Revoked, &[1, 2], &["service web uses db v1, which is revoked", stored]),
         ] {
-            let found = attention(&view(first, used), 0).into_iter().map(|entry| entry.what);
-            assert_eq!(found.filter(|what| what.contains("db v1")).collect::<Vec<_>>(), expected);
+            let findings = attention(&view(first, used), 0).into_iter().map(|entry| entry.what);
+            assert_eq!(findings.filter(|what| what.contains("db v1")).collect::<Vec<_>>(), expected);
         }
     }
 

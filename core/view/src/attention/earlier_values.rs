@@ -3,25 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Service, Task, TaskState};
+use wardroom_api::v1::{FileRecord, Service, ServiceSpec, Task, TaskState};
 
 use super::{About, Check, Findings, Severity};
 use crate::{format, reads, rotations, secrets};
 
-/// The least time that a program gets to read a new value, because many poll their files.
-const POLL_MS: i64 = 60_000;
+/// A program gets at least this long to read a new value, because many programs poll their files.
+const MIN_READ_TIME_MS: i64 = 60_000;
 
 /// Why a program should no longer have the value that it has read.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Change {
+enum Cause {
     GrantRemoved,
+    /// The version with this number was revoked.
     Revoked(u32),
     Rotated,
 }
 
-/// Reports running programs that still use an old value: the secret was rotated longer ago than the service's monitor
-/// time and [`POLL_MS`], or is no longer granted. Not reported during a rotation or an update, whose progress shows the
-/// same.
+/// Reports the running programs of a service that still use an old value. A secret that is being rotated is not
+/// reported, because the progress of its rotation shows the same information.
 pub(super) fn add_findings(
     view: &ClusterView,
     service: &Service,
@@ -31,45 +31,75 @@ pub(super) fn add_findings(
 ) {
     let Some(spec) = &service.spec else { return };
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
-    // The names of tasks, by the id of the secret.
-    let mut old: BTreeMap<(&str, Change), BTreeSet<&str>> = BTreeMap::new();
+    let read_time_ms = monitor_ms.max(MIN_READ_TIME_MS);
+
+    // The names of the affected tasks, by secret id and cause.
+    let mut affected_tasks: BTreeMap<(&str, Cause), BTreeSet<&str>> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.state() == TaskState::Running) {
-        for read in reads::used(view, task) {
-            let target = read.insertion().map_or(read.target.as_str(), |insertion| insertion.input);
-            let Some(file) = task.files.iter().find(|file| file.target == target) else {
-                let is_granted = spec.grants.iter().any(|it| it.target == target && it.secret_id == read.secret_id);
-                let change = if is_granted { Change::Revoked(read.version) } else { Change::GrantRemoved };
-                old.entry((&read.secret_id, change)).or_default().insert(&task.name);
-                continue;
-            };
-            let present = secrets::file_record(view, task, file).filter(|present| secrets::is_proof(present));
-            let had_time =
-                present.is_some_and(|present| now_ms >= present.since_ms.saturating_add(monitor_ms.max(POLL_MS)));
-            if had_time && (&read.secret_id, read.version) != (&file.secret_id, file.version) {
-                old.entry((&file.secret_id, Change::Rotated)).or_default().insert(&task.name);
+        for used_value in reads::values_in_use(view, task) {
+            if let Some(secret_and_cause) = why_outdated(view, spec, task, used_value, read_time_ms, now_ms) {
+                affected_tasks.entry(secret_and_cause).or_default().insert(&task.name);
             }
         }
     }
-    for ((secret_id, change), names) in old {
-        let rotation = view.rotation_of_secret(secret_id);
-        if rotation.is_some_and(rotations::is_running) {
+
+    for ((secret_id, cause), task_names) in affected_tasks {
+        if rotations::is_secret_rotating(view, secret_id) {
             continue;
         }
-        // A summary may not have the secret itself.
-        let held = || view.file_records_of_secret(secret_id).next().map(|file_record| &file_record.secret_name);
-        let secret = view.secrets.get(secret_id).map(|secret| &secret.name).or_else(held);
-        let secret = secret.map_or(secret_id, String::as_str);
+        let secret = secret_name(view, secret_id);
         let name = format::service_name(service);
-        let names = names.into_iter().collect::<Vec<_>>().join(", ");
-        let what = match change {
-            Change::GrantRemoved => format!("service {name} still uses {secret}, although the grant was removed"),
-            Change::Revoked(number) => format!("service {name} still uses {secret}, although v{number} was revoked"),
-            Change::Rotated => format!("service {name} still uses an earlier value of {secret}"),
+        let what = match cause {
+            Cause::GrantRemoved => format!("service {name} still uses {secret}, although the grant was removed"),
+            Cause::Revoked(number) => format!("service {name} still uses {secret}, although v{number} was revoked"),
+            Cause::Rotated => format!("service {name} still uses an earlier value of {secret}"),
         };
-        let when = if change == Change::Rotated { "before the rotation, but not since" } else { "earlier" };
-        let why = format!("{names} read it {when}");
-        let command = reads::renewal(spec, secret);
-        let key = Check::EarlierValue.about(format!("{name}/{secret}"));
-        findings.add(Severity::Warning, key, what, About::Service(service.id.clone())).why(why).command(command);
+        let when = if cause == Cause::Rotated { "before the rotation, but not since" } else { "earlier" };
+        let finding_name = Check::EarlierValue.about(format!("{name}/{secret}"));
+        findings
+            .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
+            .why(format!("{} read it {when}", Vec::from_iter(task_names).join(", ")))
+            .command(reads::reread_command(spec, secret));
+    }
+}
+
+/// Checks a value that the task's program uses. If it is outdated, returns the id of the secret to report and the
+/// cause. After a rotation, the program has `read_time_ms` from the delivery of the new file to read it.
+fn why_outdated<'a>(
+    view: &ClusterView,
+    spec: &ServiceSpec,
+    task: &'a Task,
+    used_value: &'a FileRecord,
+    read_time_ms: i64,
+    now_ms: i64,
+) -> Option<(&'a str, Cause)> {
+    let target = match used_value.insertion() {
+        Some(insertion) => insertion.input,
+        None => &used_value.target,
+    };
+    let Some(file) = task.files.iter().find(|file| file.target == target) else {
+        let is_granted =
+            spec.grants.iter().any(|grant| grant.target == target && grant.secret_id == used_value.secret_id);
+        let cause = if is_granted { Cause::Revoked(used_value.version) } else { Cause::GrantRemoved };
+        return Some((&used_value.secret_id, cause));
+    };
+    if file.secret_id == used_value.secret_id && file.version == used_value.version {
+        return None;
+    }
+
+    let delivery = secrets::file_record(view, task, file)?;
+    let had_time_to_read = secrets::is_proof(delivery) && now_ms >= delivery.since_ms.saturating_add(read_time_ms);
+    if had_time_to_read { Some((&file.secret_id, Cause::Rotated)) } else { None }
+}
+
+/// The name of a secret, or its id if the name is unknown. A view that has only a summary of the secrets may lack the
+/// secret itself, so its file records are searched too.
+fn secret_name<'a>(view: &'a ClusterView, secret_id: &'a str) -> &'a str {
+    if let Some(secret) = view.secrets.get(secret_id) {
+        return &secret.name;
+    }
+    match view.file_records_of_secret(secret_id).next() {
+        Some(file_record) => &file_record.secret_name,
+        None => secret_id,
     }
 }

@@ -1,4 +1,4 @@
-//! Reports values and logins that end soon.
+//! Reports values that expire soon, and credentials of sources that expire soon or cannot be renewed.
 
 use wardroom_api::{ClusterView, cause_at_source};
 
@@ -9,44 +9,56 @@ use crate::states::States;
 use crate::time;
 
 pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
-    let ends = |at_ms: i64| {
-        format!("{} {}", if at_ms > now_ms { "expires" } else { "expired" }, time::relative(now_ms, at_ms))
-    };
-    let ending = states.ending_before(now_ms.saturating_add(SOON_MS));
-    for (at_ms, secret) in ending.filter_map(|(at_ms, id)| Some((at_ms, view.secrets.get(id)?))) {
-        let has_ended = at_ms <= now_ms;
-        if !has_ended && due::is_replaced_in_time(secret) {
+    report_expiring_values(view, states, now_ms, findings);
+    report_expiring_source_credentials(view, now_ms, findings);
+}
+
+/// Reports values that have expired, and values that expire soon unless their schedule replaces them in time.
+fn report_expiring_values(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
+    for (expires_ms, secret_id) in states.expiring_before(now_ms.saturating_add(SOON_MS)) {
+        let Some(secret) = view.secrets.get(secret_id) else { continue };
+        let has_expired = expires_ms <= now_ms;
+        if !has_expired && due::is_replaced_in_time(secret) {
             continue;
         }
-        let readers = states.readers(&secret.id);
-        let severity = if has_ended && !readers.is_empty() { Severity::Failure } else { Severity::Warning };
+
+        let services = states.readers(&secret.id);
+        let severity = if has_expired && !services.is_empty() { Severity::Failure } else { Severity::Warning };
         let name = &secret.name;
-        let what = format!("the {} in {name} {}", due::kind_of_value(secret), ends(at_ms));
-        let why = if readers.is_empty() { readers } else { format!("used by {readers}") };
-        let finding = findings.add(severity, Check::SecretEnds.about(name), what, About::Secret(secret.id.clone()));
-        finding.why(why).command(format!("wardroom secret rotate {name}"));
-    }
-    for source in Source::all(view) {
-        let Some(at_ms) = source.credentials_expire_at_ms().filter(|at_ms| at_ms.saturating_sub(now_ms) < SOON_MS)
-        else {
-            continue;
-        };
-        let name = source.name();
-        let verb = if at_ms > now_ms { "expire" } else { "expired" };
-        let what = format!("the credentials of source {name} {verb} {}", time::relative(now_ms, at_ms));
-        let finding = findings.add(Severity::Warning, Check::LoginEnds.about(name), what, About::Sources);
-        finding.command(source.new_login_command());
+        let verb = if has_expired { "expired" } else { "expires" };
+        let what = format!("the {} in {name} {verb} {}", due::value_noun(secret), time::relative(now_ms, expires_ms));
+        let why = if services.is_empty() { String::new() } else { format!("used by {services}") };
+        findings
+            .add(severity, Check::SecretEnds.about(name), what, About::Secret(secret.id.clone()))
+            .why(why)
+            .command(format!("wardroom secret rotate {name}"));
     }
 }
 
-/// Reports sources whose login the leader cannot renew. No secret has to follow such a source for it to matter.
-pub(super) fn about_renewals(view: &ClusterView, findings: &mut Findings) {
-    let statuses = view.leader().into_iter().flat_map(|leader| &leader.sources);
-    for status in statuses.filter(|status| !status.credentials_error.is_empty()) {
+fn report_expiring_source_credentials(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    for source in Source::all(view) {
+        let Some(expires_ms) = source.credentials_expire_at_ms() else { continue };
+        if expires_ms.saturating_sub(now_ms) >= SOON_MS {
+            continue;
+        }
+        let name = source.name();
+        let verb = if expires_ms > now_ms { "expire" } else { "expired" };
+        let what = format!("the credentials of source {name} {verb} {}", time::relative(now_ms, expires_ms));
+        findings
+            .add(Severity::Warning, Check::SourceCredentialsExpiry.about(name), what, About::Sources)
+            .command(source.replace_credentials_command());
+    }
+}
+
+/// Reports sources whose credentials the leader cannot renew, even if no secret follows the source.
+pub(super) fn report_failed_renewals(view: &ClusterView, findings: &mut Findings) {
+    let Some(leader) = view.leader() else { return };
+    for status in leader.sources.iter().filter(|status| !status.credentials_error.is_empty()) {
         let name = &status.name;
         let what = format!("the credentials of source {name} cannot be renewed");
-        let why = cause_at_source(&status.credentials_error).unwrap_or(&status.credentials_error);
-        let finding = findings.add(Severity::Warning, Check::Source.about(name), what, About::Sources);
-        finding.why(why).command(format!("wardroom source test {name}"));
+        findings
+            .add(Severity::Warning, Check::Source.about(name), what, About::Sources)
+            .why(cause_at_source(&status.credentials_error).unwrap_or(&status.credentials_error))
+            .command(format!("wardroom source test {name}"));
     }
 }

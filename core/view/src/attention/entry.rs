@@ -1,4 +1,4 @@
-//! Defines an entry of the list of what needs attention.
+//! Defines a finding, and the list to which the checks add their findings.
 
 use std::collections::BTreeMap;
 
@@ -7,26 +7,29 @@ use wardroom_api::{Severity, v1};
 use super::check::{Check, FindingName};
 use crate::about::About;
 
-/// The end of the name of a line that joins many findings. No object has such a name.
-pub(super) const SUM: &str = "/*";
+/// The suffix of the name of a line that summarizes many findings. No object has such a name.
+pub(super) const SUMMARY_SUFFIX: &str = "/*";
 
-/// One problem or notice, as `status` and the console show it.
+/// A finding: one problem or notice, as `wardroom status` and the console show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: ClusterFinding
 pub struct Attention {
     pub check: Check,
-    /// `CHECK` or `CHECK/OBJECT`. It is unique, and stays the same as long as the problem does.
+    /// The name, `CHECK` or `CHECK/OBJECT`. It is unique, and stays the same as long as the problem exists.
     pub name: String,
-    /// When the leader first saw it; 0 if it has not recorded the finding.
+    /// When the leader first saw the problem, or 0 if it has not recorded the finding.
     pub since_ms: i64,
     pub mute: Option<v1::Mute>,
     pub severity: Severity,
+    /// States the problem, such as `autolock is off`.
     pub what: String,
-    /// The reason. Empty if `what` is sufficient.
+    /// Explains the cause or the consequence. Empty if `what` is sufficient.
     pub why: String,
-    /// The command that solves the problem or shows more.
+    /// The command that fixes the problem or shows more about it.
     pub command: String,
     pub about: About,
-    /// The number of findings that it stands for. More than 1 only after [`super::summed`].
+    /// The number of findings that this one represents. It is greater than 1 only for a summary line.
+    // RENAME: finding_count
     pub findings: usize,
 }
 
@@ -40,27 +43,30 @@ impl Attention {
         self.command = command.into();
     }
 
-    /// The name of the object, if the check has a finding for each.
+    /// The `OBJECT` part of the finding's name, if it has one.
+    // RENAME: object_name
     pub fn object(&self) -> Option<&str> {
         self.name.split('/').nth(1)
     }
 
-    /// Whether it stands for many objects, which a list shows.
+    /// Whether this finding summarizes many objects, so that it refers to a list and not to a single object.
+    // RENAME: is_summary
     pub fn is_sum(&self) -> bool {
-        !self.about.filter().is_empty() || self.name.ends_with(SUM)
+        !self.about.filter().is_empty() || self.name.ends_with(SUMMARY_SUFFIX)
     }
 
+    /// The problem and its explanation in one line.
     pub fn text(&self) -> String {
         if self.why.is_empty() { self.what.clone() } else { format!("{}: {}", self.what, self.why) }
     }
 }
 
-/// The entries in the order in which they were found.
+/// Collects findings in the order in which the checks add them.
 #[derive(Default)]
 pub(super) struct Findings(Vec<Attention>);
 
 impl Findings {
-    /// Adds an entry, and returns it for its reason and its command.
+    /// Adds a finding and returns it, so that the caller can set its explanation and its command.
     pub(super) fn add(
         &mut self,
         severity: Severity,
@@ -70,14 +76,13 @@ impl Findings {
     ) -> &mut Attention {
         let position = self.0.len();
         let FindingName { check, text: name } = name.into();
-        let what = what.into();
         self.0.push(Attention {
             check,
             name,
             since_ms: 0,
             mute: None,
             severity,
-            what,
+            what: what.into(),
             why: String::new(),
             command: String::new(),
             about,
@@ -86,17 +91,20 @@ impl Findings {
         &mut self.0[position]
     }
 
-    /// Entries of the same severity keep their order. Those with the name of an earlier one, as of two nodes with one
-    /// hostname, get a number.
-    pub(super) fn worst_first(mut self) -> Vec<Attention> {
-        self.0.sort_by_key(|entry| entry.severity);
-        let mut uses: BTreeMap<String, u32> = BTreeMap::new();
-        for entry in &mut self.0 {
-            let uses = uses.entry(entry.name.clone()).and_modify(|uses| *uses += 1).or_insert(1);
-            if *uses > 1 {
-                entry.name = format!("{}/{uses}", entry.name);
+    /// Sorts the findings by severity, worst first, and makes their names unique. If a name occurs again, for example
+    /// because two nodes have the same hostname, the later finding gets a suffix such as `/2`.
+    pub(super) fn into_sorted(self) -> Vec<Attention> {
+        let mut findings = self.0;
+        findings.sort_by_key(|finding| finding.severity);
+
+        let mut occurrences_by_name: BTreeMap<String, u32> = BTreeMap::new();
+        for finding in &mut findings {
+            let occurrences = occurrences_by_name.entry(finding.name.clone()).or_default();
+            *occurrences += 1;
+            if *occurrences > 1 {
+                finding.name = format!("{}/{occurrences}", finding.name);
             }
         }
-        self.0
+        findings
     }
 }

@@ -1,4 +1,5 @@
-//! Reports what the kernel or the systemd unit of a node forbids, as its daemon has found out at its start.
+//! Reports nodes that lack a permission which tasks need, because their kernel or their systemd unit forbids it. Each
+//! daemon tests these permissions when it starts.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Ability, Availability};
@@ -15,8 +16,8 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
                 Ability::Files | Ability::Host => Severity::Failure,
                 _ => Severity::Warning,
             };
-            let kind = ability.as_str_name().trim_start_matches("ABILITY_").to_lowercase();
-            let name = Check::Machine.about(format!("{}/{kind}", node.hostname));
+            let ability_name = ability.as_str_name().trim_start_matches("ABILITY_").to_lowercase();
+            let name = Check::Machine.about(format!("{}/{ability_name}", node.hostname));
             let what = format!("{} cannot {}", format::node_name(view, node), ability.action());
             findings
                 .add(severity, name, what, About::Node(node.id.clone()))
@@ -42,8 +43,8 @@ mod tests {
             let availability = availability.into();
             let node = Node { facts, availability, ..testing::node("n", "w1") };
             let view = testing::view().with(node).build();
-            let found = attention(&view, 0).into_iter().filter(|entry| entry.name.starts_with("machine/"));
-            found.map(|entry| (entry.severity, entry.text())).collect::<Vec<_>>()
+            let findings = attention(&view, 0).into_iter().filter(|entry| entry.name.starts_with("machine/"));
+            findings.map(|entry| (entry.severity, entry.text())).collect::<Vec<_>>()
         };
         let expected = (Severity::Failure, "w1 cannot deliver secrets: change this line".to_owned());
         assert_eq!(reported(Availability::Active), [expected]);

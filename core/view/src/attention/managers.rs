@@ -1,80 +1,99 @@
-//! Reports a lost quorum, and managers that do not answer, lag behind or have a slow disk.
+//! Reports a lost quorum, and managers that are unreachable, lag behind or have a slow disk.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::Node;
+use wardroom_api::v1::ManagerStatus;
 
 use super::{About, Check, Findings, Severity};
-use crate::managers::{LAG_NOTED, Quorum, managers};
+use crate::managers::{LAG_NOTED, Manager, Quorum, managers};
 use crate::{format, keys};
 
-/// Median time of a write from which a manager's disk is reported as slow.
+/// A manager's disk is reported as slow if its median write takes at least this long.
 pub const SLOW_WRITE_MS: u64 = 50;
+const RAFT_STATUS_COMMAND: &str = "wardroom raft status";
 
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
-    const COMMAND: &str = "wardroom raft status";
     let quorum = Quorum::of(view);
     if quorum.members > 0 && !quorum.holds() {
-        let answering = format!("{} of {} managers are reachable", quorum.answering, quorum.members);
-        let has_majority = quorum.answering * 2 > quorum.members;
-        let what = if has_majority { "no leader" } else { "no quorum" };
-        let consequence = if has_majority { " and are electing a leader" } else { ", so nothing can be changed" };
-        let why = format!("{answering}{consequence}");
-        findings.add(Severity::Failure, Check::Quorum, what, About::Managers).why(why).command(COMMAND);
+        report_lost_quorum(quorum, findings);
     } else if quorum.members > 0 && quorum.members.is_multiple_of(2) {
-        let survives = format::losses(quorum.members / 2 - 1);
-        let what = format!(
-            "{} managers tolerate {survives}, the same as {} {}",
-            quorum.members,
-            quorum.members - 1,
-            if quorum.members == 2 { "manager" } else { "managers" }
-        );
-        let why = "promote or demote a node to get an odd number of managers";
-        findings
-            .add(Severity::Notice, Check::EvenManagers, what, About::Nodes(""))
-            .why(why)
-            .command("wardroom node ls");
+        report_even_voter_count(quorum.members, findings);
     }
+
     for manager in managers(view) {
-        let Node { id, hostname, .. } = manager.node;
-        let name = format::node_name(view, manager.node);
-        if let Some(reason) = manager.lost {
-            // A manager that waits for its unlock key looks like one that is down.
-            let locks = keys::of_manager(view, id).is_some_and(|keys| keys.locks());
-            let or = if locks { " or locked" } else { "" };
-            let command = if locks { "wardroom swarm unlock" } else { COMMAND };
-            let what = format!("{name} is unreachable{or}");
-            findings
-                .add(Severity::Failure, Check::ManagerDown.about(hostname), what, About::Managers)
-                .why(reason)
-                .command(command);
-        } else if manager.is_stalled && !manager.status.is_some_and(|status| status.is_disk_full) {
-            findings
-                .add(
-                    Severity::Failure,
-                    Check::ManagerLag.about(hostname),
-                    format!("{name} is not accepting log entries"),
-                    About::Managers,
-                )
-                .why("it does not count toward the quorum; check whether its disk is hanging")
-                .command(COMMAND);
-        } else if manager.lag >= LAG_NOTED {
-            let what = format!("{name} is {} entries behind", manager.lag);
-            findings.add(Severity::Warning, Check::ManagerLag.about(hostname), what, About::Managers).command(COMMAND);
+        let display_name = format::node_name(view, manager.node);
+        report_replication(view, &manager, &display_name, findings);
+        if manager.answers()
+            && let Some(status) = manager.status
+        {
+            report_status_problems(status, &manager.node.hostname, &display_name, findings);
         }
-        let troubles = manager.status.filter(|_| manager.answers());
-        for trouble in troubles.iter().flat_map(|status| &status.troubles) {
-            findings
-                .add(Severity::Failure, Check::ManagerTrouble.about(hostname), trouble, About::Managers)
-                .command(COMMAND);
-        }
-        let write_ms = troubles.and_then(|status| status.log).map_or(0, |log| log.fsync_p50_us / 1000);
-        if write_ms >= SLOW_WRITE_MS {
-            let why = format!("a write takes {write_ms} ms, so changes and elections take longer; use an SSD");
-            let what = format!("the disk of manager {name} is slow");
-            findings
-                .add(Severity::Warning, Check::SlowDisk.about(hostname), what, About::Managers)
-                .why(why)
-                .command(COMMAND);
-        }
+    }
+}
+
+fn report_lost_quorum(quorum: Quorum, findings: &mut Findings) {
+    let reachable = format!("{} of {} managers are reachable", quorum.answering, quorum.members);
+    let has_majority = quorum.answering * 2 > quorum.members;
+    let what = if has_majority { "no leader" } else { "no quorum" };
+    let consequence = if has_majority { " and are electing a leader" } else { ", so nothing can be changed" };
+    findings
+        .add(Severity::Failure, Check::Quorum, what, About::Managers)
+        .why(format!("{reachable}{consequence}"))
+        .command(RAFT_STATUS_COMMAND);
+}
+
+/// Points out that an even number of managers tolerates no more failures than one manager fewer.
+fn report_even_voter_count(voters: usize, findings: &mut Findings) {
+    let tolerated_failures = format::losses(voters / 2 - 1);
+    let noun = if voters == 2 { "manager" } else { "managers" };
+    let what = format!("{voters} managers tolerate {tolerated_failures}, the same as {} {noun}", voters - 1);
+    findings
+        .add(Severity::Notice, Check::EvenManagers, what, About::Nodes(""))
+        .why("promote or demote a node to get an odd number of managers")
+        .command("wardroom node ls");
+}
+
+/// Reports a manager that does not keep up with the Raft log, because it is unreachable, stalled or far behind.
+fn report_replication(view: &ClusterView, manager: &Manager<'_>, display_name: &str, findings: &mut Findings) {
+    let hostname = &manager.node.hostname;
+    if let Some(reason) = manager.lost {
+        // A manager that waits for its unlock key looks the same as one that is down.
+        let may_be_locked = keys::of_manager(view, &manager.node.id).is_some_and(|keys| keys.locks());
+        let locked_note = if may_be_locked { " or locked" } else { "" };
+        let what = format!("{display_name} is unreachable{locked_note}");
+        let command = if may_be_locked { "wardroom swarm unlock" } else { RAFT_STATUS_COMMAND };
+        findings
+            .add(Severity::Failure, Check::ManagerDown.about(hostname), what, About::Managers)
+            .why(reason)
+            .command(command);
+    } else if manager.is_stalled && !manager.status.is_some_and(|status| status.is_disk_full) {
+        let what = format!("{display_name} is not accepting log entries");
+        findings
+            .add(Severity::Failure, Check::ManagerLag.about(hostname), what, About::Managers)
+            .why("it does not count toward the quorum; check whether its disk is hanging")
+            .command(RAFT_STATUS_COMMAND);
+    } else if manager.lag >= LAG_NOTED {
+        let what = format!("{display_name} is {} entries behind", manager.lag);
+        findings
+            .add(Severity::Warning, Check::ManagerLag.about(hostname), what, About::Managers)
+            .command(RAFT_STATUS_COMMAND);
+    }
+}
+
+/// Reports the problems that a manager lists in its own status, and a slow disk.
+fn report_status_problems(status: &ManagerStatus, hostname: &str, display_name: &str, findings: &mut Findings) {
+    for problem in &status.troubles {
+        findings
+            .add(Severity::Failure, Check::ManagerTrouble.about(hostname), problem, About::Managers)
+            .command(RAFT_STATUS_COMMAND);
+    }
+
+    let Some(log) = &status.log else { return };
+    let write_ms = log.fsync_p50_us / 1000;
+    if write_ms >= SLOW_WRITE_MS {
+        let what = format!("the disk of manager {display_name} is slow");
+        findings
+            .add(Severity::Warning, Check::SlowDisk.about(hostname), what, About::Managers)
+            .why(format!("a write takes {write_ms} ms, so changes and elections take longer; use an SSD"))
+            .command(RAFT_STATUS_COMMAND);
     }
 }

@@ -1,7 +1,8 @@
-//! Lists the findings of a cluster, worst first: for `status`, the console, the metrics and the leader's alerts.
+//! Lists the findings of a cluster, worst first, for `status`, the console, the metrics and the leader's alerts.
 //!
-//! Each subject has a file with a function that adds its entries. To report another fact, give it a row in `check`,
-//! and add it to that function. If many objects can have it at once, it also needs a `Matter` in `summary`.
+//! Each subject has a file with a function that adds its findings. To report a new kind of problem, add a row to the
+//! table in `check`, and add the finding in the file of its subject. If many objects can have the problem at once, give
+//! the row a summary too.
 
 pub mod certificates;
 mod check;
@@ -36,7 +37,7 @@ pub use self::summary::summed;
 pub use crate::about::About;
 use crate::states::States;
 
-/// The objects that the findings need, besides the managers' statuses. A summary of the secrets is enough.
+/// The kinds of objects that the checks need, besides the managers' statuses. A summary of the secrets is enough.
 pub const KINDS: [Kind; 9] = [
     Kind::Cluster,
     Kind::Node,
@@ -49,35 +50,45 @@ pub const KINDS: [Kind; 9] = [
     Kind::Monitoring,
 ];
 
-/// Everything that needs attention, worst first.
+/// The findings that should be shown to the user, worst first. Muted findings are left out.
+// RENAME: visible_findings
 pub fn attention(view: &ClusterView, now_ms: i64) -> Vec<Attention> {
     attention_with(view, &States::of(view, now_ms), now_ms)
 }
 
-/// The same for a client that has kept the states of the secrets.
+/// The findings that should be shown to the user, for a caller that already maintains the index of the secrets.
+// RENAME: visible_findings_with_index
 pub fn attention_with(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attention> {
-    let mut found = findings(view, states, now_ms);
-    found.retain(|entry| is_shown(view, entry));
-    found
+    let mut visible = findings(view, states, now_ms);
+    visible.retain(|finding| is_shown(view, finding));
+    visible
 }
 
-/// The findings about where services run. They need only the cluster, its nodes, services and tasks.
+/// The findings about where services run. The view needs only the cluster and its nodes, services and tasks.
 pub fn placement_findings(view: &ClusterView) -> Vec<Attention> {
     let mut findings = Findings::default();
     services::placement::add_findings(view, &mut findings);
-    findings.worst_first()
+    findings.into_sorted()
 }
 
-/// Whether a finding asks for attention: it is not muted, and no advice to a demo or a local cluster.
-pub fn is_shown(view: &ClusterView, entry: &Attention) -> bool {
-    let is_embedded = || view.managers.values().any(|status| status.is_embedded);
-    entry.mute.is_none() && !(entry.severity == Severity::Advice && is_embedded())
+/// Whether a finding should be shown to the user. Muted findings are hidden, and so is advice on an embedded cluster.
+// RENAME: is_visible
+pub fn is_shown(view: &ClusterView, finding: &Attention) -> bool {
+    finding.mute.is_none() && !(finding.severity == Severity::Advice && is_embedded(view))
 }
 
-/// A line of the checklist.
+/// Whether the cluster runs inside one process, as a demo or a local cluster does.
+fn is_embedded(view: &ClusterView) -> bool {
+    view.managers.values().any(|status| status.is_embedded)
+}
+
+/// A line of the checklist: either a check that has passed, or a finding.
 #[derive(Clone, Debug)]
+// RENAME: CheckResult
 pub enum Checked {
+    // RENAME: Passed
     Met(Check),
+    // RENAME: Failed
     Found(Box<Attention>),
 }
 
@@ -87,29 +98,35 @@ impl Checked {
     }
 }
 
-/// All findings, then the checks that have none.
+/// Lists all findings, followed by the applicable checks that have no finding.
 pub fn checklist(view: &ClusterView, findings: Vec<Attention>) -> Vec<Checked> {
-    let is_met = |check: &Check| check.applies_to(view) && findings.iter().all(|entry| entry.check != *check);
-    let met: Vec<Checked> = Check::ALL.iter().copied().filter(is_met).map(Checked::Met).collect();
-    findings.into_iter().map(|entry| Checked::Found(Box::new(entry))).chain(met).collect()
+    let passed_checks: Vec<Checked> = Check::ALL
+        .iter()
+        .copied()
+        .filter(|check| check.applies_to(view) && findings.iter().all(|finding| finding.check != *check))
+        .map(Checked::Met)
+        .collect();
+    findings.into_iter().map(|finding| Checked::Found(Box::new(finding))).chain(passed_checks).collect()
 }
 
-/// All findings, also those that ask for no attention.
+/// Runs all checks and returns their findings, worst first, including those that are hidden from the user.
+// RENAME: all_findings
 pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attention> {
     let mut findings = Findings::default();
     managers::add_findings(view, &mut findings);
     nodes::add_findings(view, now_ms, &mut findings);
     machines::add_findings(view, &mut findings);
-    rotations::about_paused(view, &mut findings);
+    rotations::report_blocked(view, &mut findings);
+    rotations::report_paused(view, &mut findings);
     services::add_findings(view, now_ms, &mut findings);
     services::placement::add_findings(view, &mut findings);
     secrets::add_findings(view, states, now_ms, &mut findings);
     credentials::add_findings(view, states, now_ms, &mut findings);
-    ends::about_renewals(view, &mut findings);
+    ends::report_failed_renewals(view, &mut findings);
     docker_swarm::add_findings(view, &mut findings);
     synced_swarms::add_findings(view, now_ms, &mut findings);
     copies::add_findings(view, &mut findings);
-    rotations::about_old_cluster(view, &mut findings);
+    rotations::report_hold_after_restore(view, &mut findings);
     upgrade::add_findings(view, &mut findings);
     certificates::add_findings(view, now_ms, &mut findings);
     ends::add_findings(view, states, now_ms, &mut findings);
@@ -117,11 +134,12 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
         monitoring::add_findings(view, monitoring, now_ms, &mut findings);
         practice::add_findings(view, monitoring, now_ms, &mut findings);
     }
-    let mut found = findings.worst_first();
+
+    let mut findings = findings.into_sorted();
     if let Some(monitoring) = &view.monitoring {
-        monitoring::add_records(monitoring, now_ms, &mut found);
+        monitoring::set_start_times_and_mutes(monitoring, now_ms, &mut findings);
     }
-    found
+    findings
 }
 
 #[cfg(test)]
@@ -156,8 +174,8 @@ mod tests {
                 file_records: [(file_record.id(), file_record)].into(),
                 ..ClusterView::default()
             };
-            let found = attention(&view, 60_000).into_iter().filter(|entry| entry.severity == Severity::Failure);
-            found.map(|entry| entry.name).collect::<Vec<_>>()
+            let findings = attention(&view, 60_000).into_iter().filter(|entry| entry.severity == Severity::Failure);
+            findings.map(|entry| entry.name).collect::<Vec<_>>()
         };
         assert_eq!(failures(true), [""; 0]);
         assert_eq!(failures(false), ["node-down/", "service/run-r"]);
@@ -174,8 +192,8 @@ mod tests {
                 managers: [("a".to_owned(), status)].into(),
                 ..ClusterView::default()
             };
-            let found = attention(&view, 0).into_iter().filter(|entry| entry.name.starts_with("slow-disk"));
-            found.map(|entry| entry.text()).collect::<Vec<_>>()
+            let findings = attention(&view, 0).into_iter().filter(|entry| entry.name.starts_with("slow-disk"));
+            findings.map(|entry| entry.text()).collect::<Vec<_>>()
         };
         assert_eq!(about_disks(49_000), Vec::<String>::new());
         let slow = about_disks(100_900);

@@ -1,234 +1,262 @@
 //! Reports old values that still exist, erasures that are not confirmed, and secrets that are old, unused or could not
-//! be rotated. Facts without urgency are counted, because a large cluster has thousands of them.
+//! be rotated. Secrets with a problem that is not urgent are counted, because a large cluster has thousands of them.
 
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{FileRecord, Node, NodeState, RotationPhase, Secret, TaskState, VersionState, schedule};
+use wardroom_api::v1::{FileRecord, Node, NodeState, Rotation, RotationPhase, Secret, TaskState, VersionState};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::swarm;
 use crate::secrets::{self, SecretState};
 use crate::states::States;
-use crate::{credentials, format, members, old_values, time};
+use crate::{credentials, format, members, old_values, sources, time};
 
-/// The time in which a node that answers confirms an erasure.
+/// How long a reachable node may take to confirm an erasure.
 const ERASURE_MS: i64 = 5_000;
 
-/// More secrets than this with the same problem are reported together.
-const NAMED: usize = 3;
+/// If more secrets than this have the same [`CountedProblem`], they share one finding.
+const MAX_SEPARATE_FINDINGS: usize = 3;
 
-/// A state in which a few secrets are named, and more are counted.
-struct Group {
+/// A problem that is not urgent. A few secrets that have it are reported one by one, and many are only counted.
+struct CountedProblem {
     check: Check,
     state: SecretState,
     severity: Severity,
-    /// The sentence about one secret, at a time in milliseconds.
-    about_one: fn(&ClusterView, &Secret, i64) -> String,
+    /// Describes the problem of one secret. The last argument is the current time in milliseconds.
+    describe_one: fn(&ClusterView, &Secret, i64) -> String,
     /// The command for one secret, without the secret's name.
     command: &'static str,
-    /// The end of the sentence that begins with "5 secrets".
-    about_all: &'static str,
-    /// The filter of the list that shows all of them.
+    /// Completes a sentence that begins with "5 secrets".
+    text_for_many: &'static str,
+    /// The filter that lists all secrets with the problem.
     filter: &'static str,
 }
 
-const STALE: Group = Group {
+const STALE: CountedProblem = CountedProblem {
     check: Check::SecretAge,
     state: SecretState::Stale,
     severity: Severity::Warning,
-    about_one: |view, secret, now_ms| {
-        let policy = time::span(i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX));
-        let services = format::count(view.services_granted(&secret.id).count(), "service");
-        let age = time::age(now_ms, secrets::created_at_ms(secret));
-        format!("{} v{} is {age} old (maximum {policy}), used by {services}", secret.name, secret.current)
-    },
+    describe_one: describe_stale_secret,
     command: "wardroom secret rotate",
-    about_all: "are older than their policy allows",
+    text_for_many: "are older than their policy allows",
     filter: "state=old",
 };
 
-const UNUSED: Group = Group {
+const UNUSED: CountedProblem = CountedProblem {
     check: Check::SecretUnused,
     state: SecretState::Unused,
     severity: Severity::Notice,
-    about_one: |_, secret, _| format!("{} v{} is not used by any service", secret.name, secret.current),
+    describe_one: |_, secret, _| format!("{} v{} is not used by any service", secret.name, secret.current),
     command: "wardroom secret inspect",
-    about_all: "are not used by any service",
+    text_for_many: "are not used by any service",
     filter: "state=unused",
 };
 
+fn describe_stale_secret(view: &ClusterView, secret: &Secret, now_ms: i64) -> String {
+    let max_age = time::span(i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX));
+    let services = format::count(view.services_granted(&secret.id).count(), "service");
+    let age = time::age(now_ms, secrets::created_at_ms(secret));
+    format!("{} v{} is {age} old (maximum {max_age}), used by {services}", secret.name, secret.current)
+}
+
 pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
-    let mut reported = about_old_values(view, states, now_ms, findings);
-    reported.extend(about_unsynced(view, states, findings));
-    let in_state = |state| {
-        let others = states.in_state(state).iter().filter(|id| !reported.contains(id.as_str()));
-        by_name(view, others)
-    };
-    for secret in in_state(SecretState::Erasing) {
-        about_erasure(view, states, secret, now_ms, findings);
+    // A secret that gets one of these specific findings gets no general finding for its state.
+    let mut reported_ids = report_old_values(view, states, now_ms, findings);
+    reported_ids.extend(report_unsynced_secrets(view, states, findings));
+
+    for secret in unreported_secrets(view, states.in_state(SecretState::Erasing), &reported_ids) {
+        report_unconfirmed_erasure(view, states, secret, now_ms, findings);
     }
-    for secret in in_state(SecretState::Failed) {
-        about_failure(view, secret, findings);
+    for secret in unreported_secrets(view, states.in_state(SecretState::Failed), &reported_ids) {
+        report_failed_rotation(view, secret, findings);
     }
-    for group in [STALE, UNUSED] {
-        let ids = states.in_state(group.state);
-        let count = view.count_with_alike(ids) - reported.iter().filter(|id| ids.contains(**id)).count();
-        if count > NAMED {
-            let what = format!("{} secrets {}", format::number(count), group.about_all);
-            let filter = group.filter;
-            let command = format!("wardroom secret ls --filter {filter}");
-            findings.add(group.severity, group.check, what, About::Secrets(filter)).command(command);
-            continue;
-        }
-        for secret in in_state(group.state) {
-            let what = (group.about_one)(view, secret, now_ms);
-            let command = format!("{} {}", group.command, secret.name);
-            let id = &secret.id;
-            findings
-                .add(group.severity, group.check.about(&secret.name), what, About::Secret(id.clone()))
-                .command(command);
-        }
+    for problem in [STALE, UNUSED] {
+        report_counted_problem(view, states, &problem, &reported_ids, now_ms, findings);
     }
-    about_schedules(view, states, now_ms, findings);
+    report_schedule_errors(view, states, now_ms, findings);
 }
 
-/// Reports secrets that only services of a Docker Swarm have, so that they do not count as unused. Returns their ids.
-fn about_unsynced<'a>(view: &'a ClusterView, states: &States, findings: &mut Findings) -> BTreeSet<&'a str> {
-    let mut secrets = BTreeSet::new();
-    for user in swarm::users(view.unconfirmed_copies.values()) {
-        let (id, name) = (&user.file_record.secret_id, &user.file_record.secret_name);
-        if states.in_state(SecretState::Unused).contains(id) && secrets.insert(id.as_str()) {
-            let what = format!("{name} is no longer synced, but Swarm service {} still uses it", user.service.name);
-            findings
-                .add(Severity::Notice, Check::SecretUnused.about(name), what, About::Secret(id.clone()))
-                .command(format!("wardroom secret holders {name}"));
-        }
-    }
-    secrets
-}
-
-fn by_name<'a>(view: &'a ClusterView, ids: impl Iterator<Item = &'a String>) -> Vec<&'a Secret> {
-    let mut secrets: Vec<&Secret> = ids.filter_map(|id| view.secrets.get(id)).collect();
+/// The secrets with these `ids` that are not among `reported_ids`, sorted by name.
+fn unreported_secrets<'a>(
+    view: &'a ClusterView,
+    ids: &BTreeSet<String>,
+    reported_ids: &BTreeSet<&str>,
+) -> Vec<&'a Secret> {
+    let unreported_ids = ids.iter().filter(|id| !reported_ids.contains(id.as_str()));
+    let mut secrets: Vec<&Secret> = unreported_ids.filter_map(|id| view.secrets.get(id)).collect();
     secrets.sort_by(|a, b| a.name.cmp(&b.name));
     secrets
 }
 
+/// Reports the secrets that have `problem` and are not among `reported_ids`: one by one, or together if there are many.
+fn report_counted_problem(
+    view: &ClusterView,
+    states: &States,
+    problem: &CountedProblem,
+    reported_ids: &BTreeSet<&str>,
+    now_ms: i64,
+    findings: &mut Findings,
+) {
+    let ids = states.in_state(problem.state);
+    let already_reported = reported_ids.iter().filter(|id| ids.contains(**id)).count();
+    let count = view.count_with_alike(ids) - already_reported;
+    if count > MAX_SEPARATE_FINDINGS {
+        let what = format!("{} secrets {}", format::number(count), problem.text_for_many);
+        findings
+            .add(problem.severity, problem.check, what, About::Secrets(problem.filter))
+            .command(format!("wardroom secret ls --filter {}", problem.filter));
+        return;
+    }
+
+    for secret in unreported_secrets(view, ids, reported_ids) {
+        let what = (problem.describe_one)(view, secret, now_ms);
+        findings
+            .add(problem.severity, problem.check.about(&secret.name), what, About::Secret(secret.id.clone()))
+            .command(format!("{} {}", problem.command, secret.name));
+    }
+}
+
+/// Reports secrets that are no longer granted, but that a service of a Docker Swarm still uses. Returns their ids, so
+/// that they are not also reported as unused.
+fn report_unsynced_secrets<'a>(view: &'a ClusterView, states: &States, findings: &mut Findings) -> BTreeSet<&'a str> {
+    let mut reported_ids = BTreeSet::new();
+    for user in swarm::users(view.unconfirmed_copies.values()) {
+        let FileRecord { secret_id, secret_name: name, .. } = user.file_record;
+        if states.in_state(SecretState::Unused).contains(secret_id) && reported_ids.insert(secret_id.as_str()) {
+            let what = format!("{name} is no longer synced, but Swarm service {} still uses it", user.service.name);
+            findings
+                .add(Severity::Notice, Check::SecretUnused.about(name), what, About::Secret(secret_id.clone()))
+                .command(format!("wardroom secret holders {name}"));
+        }
+    }
+    reported_ids
+}
+
 /// Reports values that a rotation should have erased. Returns the ids of their secrets.
-fn about_old_values<'a>(
+fn report_old_values<'a>(
     view: &'a ClusterView,
     states: &States,
     now_ms: i64,
     findings: &mut Findings,
 ) -> BTreeSet<&'a str> {
-    let mut secrets = BTreeSet::new();
-    for rotation in states.with_old_value.iter().flat_map(|id| old_values::kept(view, view.rotations.of(id))) {
-        let Some(why) = old_values::reason(view, rotation, now_ms) else { continue };
-        let id = &rotation.secret_id;
+    let mut reported_ids = BTreeSet::new();
+    for rotation in states.with_old_value.iter().flat_map(|id| old_values::rotations_with_unerased_value(view, id)) {
+        let Some(why) = old_values::why_not_erased(view, rotation, now_ms) else { continue };
         let name = &rotation.secret_name;
-        let version = old_values::stored_version(view, rotation).unwrap_or(rotation.from);
-        let is_current = view.secrets.get(id).is_some_and(|secret| secret.current == version);
-        let command = if is_current {
-            format!("wardroom secret rotate --erase-old {name}")
-        } else if credentials::unfinished_in(view, id, version).iter().any(credentials::works) {
-            // A revoke would withdraw the credential from the programs that still use it.
-            format!("wardroom secret exposure {name}@{version}")
-        } else {
-            format!("wardroom secret revoke {name}@{version}")
-        };
+        let version = old_values::version_with_old_value(view, rotation).unwrap_or(rotation.from);
         let what = format!("the old value of {name} still exists");
-        let about = About::Rotation { secret_id: id.clone() };
+        let about = About::Rotation { secret_id: rotation.secret_id.clone() };
         findings
             .add(Severity::Failure, Check::OldValue.about(format!("{name}/v{version}")), what, about)
             .why(why)
-            .command(command);
-        secrets.insert(id.as_str());
+            .command(old_value_fix_command(view, rotation, version));
+        reported_ids.insert(rotation.secret_id.as_str());
     }
-    secrets
+    reported_ids
 }
 
-fn about_erasure(view: &ClusterView, states: &States, secret: &Secret, now_ms: i64, findings: &mut Findings) {
+/// The command that helps to get rid of the old value which `rotation` has left in `version`.
+fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) -> String {
+    let Rotation { secret_id, secret_name: name, .. } = rotation;
+    if view.secrets.get(secret_id).is_some_and(|secret| secret.current == version) {
+        format!("wardroom secret rotate --erase-old {name}")
+    } else if credentials::unfinished_in(view, secret_id, version).iter().any(credentials::works) {
+        // Revoking the version would withdraw the credential from the programs that still use it.
+        format!("wardroom secret exposure {name}@{version}")
+    } else {
+        format!("wardroom secret revoke {name}@{version}")
+    }
+}
+
+/// Reports the nodes that have not confirmed the erasure of a secret's files, unless another finding covers them or
+/// they still have time. If the secret has a revoked version, they are reported at once.
+fn report_unconfirmed_erasure(
+    view: &ClusterView,
+    states: &States,
+    secret: &Secret,
+    now_ms: i64,
+    findings: &mut Findings,
+) {
+    let nodes: Vec<&Node> =
+        states.pending_erasures(view, &secret.id).filter_map(|file| view.nodes.get(&file.node_id)).collect();
+    // A value that is kept only for its retire hook is covered by the finding about its credential.
+    if nodes.is_empty() && secret.credentials.iter().any(|credential| credential.value_kept) {
+        return;
+    }
+
+    let has_revoked_version = secret.versions.iter().any(|version| version.state() == VersionState::Revoked);
+    if !has_revoked_version {
+        // The finding about a node that is down already counts its pending erasures.
+        if !nodes.is_empty() && nodes.iter().all(|node| members::is_down(node)) {
+            return;
+        }
+        let are_all_ready = nodes.iter().all(|node| node.state() == NodeState::Ready);
+        if are_all_ready && states.pending_erasures(view, &secret.id).all(|file| now_ms < erasure_due_ms(view, file)) {
+            return;
+        }
+    }
+
     let name = &secret.name;
-    let erasure_pending = states.pending_erasures(view, &secret.id).filter_map(|it| view.nodes.get(&it.node_id));
-    let erasure_pending: Vec<&Node> = erasure_pending.collect();
-    let is_revoked = secret.versions.iter().any(|version| version.state() == VersionState::Revoked);
-    // A value that is kept only for its retire hook has the finding of its credential.
-    if erasure_pending.is_empty() && secret.credentials.iter().any(|credential| credential.value_kept) {
-        return;
-    }
-    // The finding of a node that is down counts its erasures.
-    if !is_revoked
-        && !erasure_pending.is_empty()
-        && erasure_pending.iter().all(|node| members::is_lost_runner(node) || members::is_down(node))
-    {
-        return;
-    }
-    let is_under_way = |file_record: &FileRecord| now_ms < erasure_due_ms(view, file_record);
-    let all_answer = erasure_pending.iter().all(|node| node.state() == NodeState::Ready);
-    if !is_revoked && all_answer && states.pending_erasures(view, &secret.id).all(is_under_way) {
-        return;
-    }
-    let nodes: BTreeSet<String> = erasure_pending.into_iter().map(|node| format::node_name(view, node)).collect();
-    let nodes = nodes.into_iter().collect::<Vec<_>>().join(", ");
-    let what = format!("the erasure of {name} is not confirmed on {nodes}");
-    let command = format!("wardroom secret holders {name}");
+    let node_names: BTreeSet<String> = nodes.into_iter().map(|node| format::node_name(view, node)).collect();
+    let what = format!("the erasure of {name} is not confirmed on {}", Vec::from_iter(node_names).join(", "));
     findings
         .add(Severity::Failure, Check::Erasure.about(name), what, About::Secret(secret.id.clone()))
-        .command(command);
+        .command(format!("wardroom secret holders {name}"));
 }
 
-/// When a node that answers should have erased the file. The managers do not record when they ordered that, so this
-/// counts from the last event that can have caused it.
+/// The time by which a reachable node should have erased the file. The managers do not record when they ordered the
+/// erasure, so the time is counted from the last event that can have caused it.
 fn erasure_due_ms(view: &ClusterView, file_record: &FileRecord) -> i64 {
-    let task = view.tasks.get(&file_record.task_id);
-    // A task keeps its files until it has ended, and its worker kills it after the grace period.
-    if task.is_some_and(|task| {
-        task.desired() > TaskState::Running && task.state() <= TaskState::Running && task.error.is_empty()
-    }) {
-        return i64::MAX;
+    let mut last_event_ms = file_record.since_ms;
+    if let Some(task) = view.tasks.get(&file_record.task_id) {
+        // A stopping task keeps its files until it has ended, and its worker kills it after the grace period.
+        let is_stopping = task.desired() > TaskState::Running && task.state() <= TaskState::Running;
+        if is_stopping && task.error.is_empty() {
+            return i64::MAX;
+        }
+        last_event_ms = last_event_ms.max(task.state_since_ms);
+        if let Some(service) = view.services.get(&task.service_id) {
+            last_event_ms = last_event_ms.max(service.updated_at_ms);
+        }
     }
-    let rotated_ms = view.rotation_of_secret(&file_record.secret_id).map(|rotation| rotation.finished_at_ms);
-    let updated_ms = task.and_then(|task| view.services.get(&task.service_id)).map(|service| service.updated_at_ms);
-    let events = [rotated_ms, updated_ms, task.map(|task| task.state_since_ms)];
-    events.into_iter().flatten().fold(file_record.since_ms, i64::max).saturating_add(ERASURE_MS)
+    if let Some(rotation) = view.rotation_of_secret(&file_record.secret_id) {
+        last_event_ms = last_event_ms.max(rotation.finished_at_ms);
+    }
+    last_event_ms.saturating_add(ERASURE_MS)
 }
 
-fn about_failure(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
+fn report_failed_rotation(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
     let name = &secret.name;
-    let current = secret.current;
     let rotation = view.rotation_of_secret(&secret.id);
-    let phase = rotation.map(wardroom_api::v1::Rotation::phase);
-    let end = if phase == Some(RotationPhase::RolledBack) { "was rolled back" } else { "failed" };
-    // The screen of the rotation shows why it was rolled back.
-    let about = match rotation {
-        Some(rotation) => About::Rotation { secret_id: rotation.secret_id.clone() },
-        None => About::Secret(secret.id.clone()),
+    let was_rolled_back = rotation.is_some_and(|rotation| rotation.phase() == RotationPhase::RolledBack);
+    let outcome = if was_rolled_back { "was rolled back" } else { "failed" };
+    let what = format!("the last rotation of {name} {outcome}; v{} is current", secret.current);
+    // The finding refers to the rotation if it is still listed, because its screen shows what went wrong.
+    let (about, why) = match rotation {
+        Some(rotation) => (About::Rotation { secret_id: rotation.secret_id.clone() }, rotation.message.clone()),
+        None => (About::Secret(secret.id.clone()), String::new()),
     };
-    let why = rotation.map_or_else(String::new, |rotation| rotation.message.clone());
-    let what = format!("the last rotation of {name} {end}; v{current} is current");
-    let command = format!("wardroom rotation inspect {name}");
-    findings.add(Severity::Warning, Check::RotationFailed.about(name), what, about).why(why).command(command);
+    findings
+        .add(Severity::Warning, Check::RotationFailed.about(name), what, about)
+        .why(why)
+        .command(format!("wardroom rotation inspect {name}"));
 }
 
 /// Reports scheduled rotations that did not start.
-fn about_schedules(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
-    for secret in states.not_begun.iter().filter_map(|id| view.secrets.get(id)) {
-        let ago = time::age(now_ms, secret.schedule_error_at_ms);
-        let follows = matches!(
-            secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()),
-            Some(schedule::Source::Follow(_))
-        );
-        let what = if follows {
-            let name = &secret.name;
-            let current = secret.current;
-            format!("{name} stays at v{current}: its source failed {ago} ago")
+fn report_schedule_errors(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
+    for secret in states.with_schedule_error.iter().filter_map(|id| view.secrets.get(id)) {
+        let name = &secret.name;
+        let error_age = time::age(now_ms, secret.schedule_error_at_ms);
+        let what = if sources::followed(secret).is_some() {
+            format!("{name} stays at v{}: its source failed {error_age} ago", secret.current)
         } else {
-            format!("{}: the scheduled rotation failed to start {ago} ago", secret.name)
+            format!("{name}: the scheduled rotation failed to start {error_age} ago")
         };
-        let command = format!("wardroom secret inspect {}", secret.name);
-        let about = About::Secret(secret.id.clone());
-        let why = secret.schedule_error.as_str();
-        findings.add(Severity::Warning, Check::Schedule.about(&secret.name), what, about).why(why).command(command);
+        findings
+            .add(Severity::Warning, Check::Schedule.about(name), what, About::Secret(secret.id.clone()))
+            .why(&secret.schedule_error)
+            .command(format!("wardroom secret inspect {name}"));
     }
 }
 

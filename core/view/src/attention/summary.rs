@@ -1,50 +1,67 @@
-//! Joins many entries of one matter into one line.
+//! Prepares findings for a screen: sorts them, and replaces many findings of the same kind with one line.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::check::Summary;
-use super::entry::SUM;
-use super::{Attention, Check};
+use super::entry::SUMMARY_SUFFIX;
+use super::{Attention, Check, Severity};
 use crate::format;
 
-/// More entries of one matter than this are one line in [`summed`].
-const NAMED: usize = 3;
+/// If findings of the same check and severity affect more objects than this, they are replaced with one line.
+const MAX_SEPARATE_OBJECTS: usize = 3;
 
-/// The entries for a screen: a lost quorum comes first, because nothing can be changed without one, and then the newest
-/// of each severity. Many entries of one matter are one line, with the reason that they have in common.
-pub fn summed(mut entries: Vec<Attention>) -> Vec<Attention> {
-    entries.sort_by_key(|entry| {
-        // What the leader has not recorded yet has only just begun.
-        let since_ms = if entry.since_ms == 0 { i64::MAX } else { entry.since_ms };
-        (entry.severity, entry.check != Check::Quorum, Reverse(since_ms), entry.check != Check::OldValue)
+/// Sorts findings for a screen, and replaces many findings of the same check and severity with one line. Within a
+/// severity the newest come first, except that a lost quorum leads, because nothing can be changed without a quorum.
+// RENAME: summarize
+pub fn summed(mut findings: Vec<Attention>) -> Vec<Attention> {
+    findings.sort_by_key(|finding| {
+        // A finding that the leader has not recorded yet has only just started.
+        let since_ms = if finding.since_ms == 0 { i64::MAX } else { finding.since_ms };
+        (finding.severity, finding.check != Check::Quorum, Reverse(since_ms), finding.check != Check::OldValue)
     });
-    let kinds: BTreeSet<_> = entries.iter().map(|entry| (entry.check, entry.severity)).collect();
-    for (check, severity) in kinds {
-        let Some(Summary { what, command, about }) = check.summary(severity) else { continue };
-        let is_one = |entry: &Attention| entry.severity == severity && entry.check == check;
-        let all: Vec<&Attention> = entries.iter().filter(|entry| is_one(entry)).collect();
-        // One object can have several entries.
-        let objects: BTreeSet<&str> = all.iter().filter_map(|entry| entry.object()).collect();
-        let Some(first) = entries.iter().position(is_one).filter(|_| objects.len() > NAMED) else { continue };
-        let is_common = all.iter().all(|entry| entry.why == all[0].why);
-        let sum = Attention {
-            check,
-            // A check can have a line for each severity.
-            name: format!("{}/{}{SUM}", check.name(), severity.word()),
-            since_ms: all.iter().map(|entry| entry.since_ms).min().unwrap_or(0),
-            mute: None,
-            severity,
-            what: format!("{} {what}", format::number(objects.len())),
-            why: if is_common { all[0].why.clone() } else { String::new() },
-            command: format!("wardroom {command}"),
-            about,
-            findings: all.len(),
-        };
-        entries.retain(|entry| !is_one(entry));
-        entries.insert(first, sum);
+
+    let kinds: BTreeSet<(Check, Severity)> = findings.iter().map(kind_of).collect();
+    for kind @ (check, severity) in kinds {
+        if let Some(line) = summary_line(&findings, check, severity)
+            && let Some(position) = findings.iter().position(|finding| kind_of(finding) == kind)
+        {
+            findings.retain(|finding| kind_of(finding) != kind);
+            findings.insert(position, line);
+        }
     }
-    entries
+    findings
+}
+
+fn kind_of(finding: &Attention) -> (Check, Severity) {
+    (finding.check, finding.severity)
+}
+
+/// Builds the line that replaces all findings of one check and severity. Returns `None` if the check has no summary
+/// text, or if so few objects are affected that each can keep its own line.
+fn summary_line(findings: &[Attention], check: Check, severity: Severity) -> Option<Attention> {
+    let Summary { what, command, about } = check.summary(severity)?;
+    let group: Vec<&Attention> = findings.iter().filter(|finding| kind_of(finding) == (check, severity)).collect();
+    // One object can have several findings.
+    let objects: BTreeSet<&str> = group.iter().filter_map(|finding| finding.object()).collect();
+    if objects.len() <= MAX_SEPARATE_OBJECTS {
+        return None;
+    }
+
+    let have_same_reason = group.iter().all(|finding| finding.why == group[0].why);
+    Some(Attention {
+        check,
+        // The name includes the severity, because a check can have one summary line for each.
+        name: format!("{}/{}{SUMMARY_SUFFIX}", check.name(), severity.word()),
+        since_ms: group.iter().map(|finding| finding.since_ms).min().unwrap_or(0),
+        mute: None,
+        severity,
+        what: format!("{} {what}", format::number(objects.len())),
+        why: if have_same_reason { group[0].why.clone() } else { String::new() },
+        command: format!("wardroom {command}"),
+        about,
+        findings: group.len(),
+    })
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
-//! Reports nodes that run an older version than others, and features that wait for the upgrade.
+//! Reports nodes that run an older release than others, and the features that are unavailable until they are upgraded.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Node;
 
 use super::{About, Check, Findings, Severity};
-use crate::{Backend, Capabilities};
+use crate::{Backend, Capabilities, members};
 
-/// The features that each format has added.
+/// The features that each format of the replicated state has added.
 const FEATURES: [(u32, &str); 5] = [
     (4, "read receipts and on-change=auto"),
     (5, "runners and shared networks"),
@@ -15,25 +15,28 @@ const FEATURES: [(u32, &str); 5] = [
     (8, "--rotate-hours, and the withdrawal of old database accounts and keys"),
 ];
 
-/// Adds one entry for all nodes.
+/// Adds a single finding that lists all outdated nodes.
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     if Capabilities::of(view).backend == Backend::DockerSwarm {
         // The nodes of a Docker Swarm run Docker, not wardroom.
         return;
     }
-    let nodes = view.nodes.values().filter(|node| !node.has_left() && !node.runner);
-    let programs: Vec<(&Node, &str)> = nodes.map(|node| (node, program(view, node))).collect();
-    let newest = programs.iter().map(|(_, version)| *version);
-    let Some(newest) = newest.max_by_key(|version| parts(version)) else { return };
-    let is_behind = |(_, version): &&(&Node, &str)| !version.is_empty() && parts(version) < parts(newest);
-    let behind: Vec<String> =
-        programs.iter().filter(is_behind).map(|(node, version)| format!("{} ({version})", node.hostname)).collect();
-    if behind.is_empty() {
+    let releases: Vec<(&Node, &str)> =
+        members::permanent_nodes(view).map(|node| (node, release_of(view, node))).collect();
+    let Some(&(_, newest)) = releases.iter().max_by_key(|(_, release)| parse_release(release)) else { return };
+    let newest_numbers = parse_release(newest);
+    let outdated_nodes: Vec<String> = releases
+        .iter()
+        .filter(|(_, release)| !release.is_empty() && parse_release(release) < newest_numbers)
+        .map(|(node, release)| format!("{} ({release})", node.hostname))
+        .collect();
+    if outdated_nodes.is_empty() {
         return;
     }
-    let runs = if behind.len() == 1 { "runs" } else { "run" };
-    let what = format!("{} {runs} a wardroom release older than {newest}", behind.join(", "));
-    let (severity, why) = match waiting_features(view).as_slice() {
+
+    let verb = if outdated_nodes.len() == 1 { "runs" } else { "run" };
+    let what = format!("{} {verb} a wardroom release older than {newest}", outdated_nodes.join(", "));
+    let (severity, why) = match unavailable_features(view).as_slice() {
         [] => (Severity::Notice, String::new()),
         features => {
             (Severity::Warning, format!("{} are unavailable until every manager is upgraded", features.join("; ")))
@@ -42,25 +45,33 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     findings.add(severity, Check::Upgrade, what, About::Nodes("")).why(why).command("wardroom help upgrade");
 }
 
-/// The features that a manager supports, but not the whole cluster.
-fn waiting_features(view: &ClusterView) -> Vec<&'static str> {
-    let used = view.cluster.as_ref().map_or(0, |cluster| cluster.format);
-    let newest = view.managers.values().map(|status| status.format).max().unwrap_or(0);
-    FEATURES.iter().filter(|(format, _)| used < *format && *format <= newest).map(|(_, feature)| *feature).collect()
+/// The features that the newest manager supports, but that the cluster cannot use until all managers do.
+fn unavailable_features(view: &ClusterView) -> Vec<&'static str> {
+    let cluster_format = match &view.cluster {
+        Some(cluster) => cluster.format,
+        None => 0,
+    };
+    let newest_format = view.managers.values().map(|status| status.format).max().unwrap_or(0);
+    FEATURES
+        .iter()
+        .filter(|(format, _)| cluster_format < *format && *format <= newest_format)
+        .map(|(_, feature)| *feature)
+        .collect()
 }
 
-/// The version that a node runs. A manager's status has priority; managers of the first release only report it to the
-/// cluster.
-fn program<'a>(view: &'a ClusterView, node: &'a Node) -> &'a str {
-    let status = view.managers.get(&node.id);
-    let reported = status.map(|status| status.version.as_str());
-    reported.filter(|version| !version.is_empty()).unwrap_or(&node.version)
+/// The release of wardroom that a node runs. A manager's own status is preferred, but managers of the first release
+/// leave it out there, so the node's record is used then.
+fn release_of<'a>(view: &'a ClusterView, node: &'a Node) -> &'a str {
+    match view.managers.get(&node.id) {
+        Some(status) if !status.version.is_empty() => &status.version,
+        _ => &node.version,
+    }
 }
 
-/// Splits a version for comparison, so that `0.10.2` is newer than `0.9`. Parts that are not numbers count as 0.
-fn parts(version: &str) -> Vec<u64> {
-    let numbers = version.split(['.', '-', '+']).take(3);
-    numbers.map(|number| number.parse().unwrap_or(0)).collect()
+/// Splits a release into numbers, so that `0.10.2` compares as newer than `0.9`. A part that is no number counts as 0.
+fn parse_release(release: &str) -> Vec<u64> {
+    let parts = release.split(['.', '-', '+']).take(3);
+    parts.map(|part| part.parse().unwrap_or(0)).collect()
 }
 
 #[cfg(test)]
@@ -72,7 +83,7 @@ mod tests {
     use crate::testing;
 
     /// `m` is a manager and `w` a worker. `format` is the one that the cluster uses.
-    fn found(format: u32, manager: &str, worker: &str) -> Vec<(Severity, String)> {
+    fn upgrade_findings(format: u32, manager: &str, worker: &str) -> Vec<(Severity, String)> {
         let node = |id: &str, version: &str| {
             let node = Node { version: version.into(), ..testing::node(id, id) };
             (id.to_owned(), node)
@@ -84,16 +95,16 @@ mod tests {
             managers: [("m".to_owned(), status)].into(),
             ..ClusterView::default()
         };
-        let found = attention(&view, 0).into_iter().filter(|entry| entry.name == "upgrade");
-        found.map(|entry| (entry.severity, entry.text())).collect()
+        let findings = attention(&view, 0).into_iter().filter(|entry| entry.name == "upgrade");
+        findings.map(|entry| (entry.severity, entry.text())).collect()
     }
 
     #[test]
     fn older_nodes_are_reported_with_the_features_that_wait() {
-        assert_eq!(found(4, "0.2.0", "0.2.0"), []);
+        assert_eq!(upgrade_findings(4, "0.2.0", "0.2.0"), []);
         let text = "w (0.1.0) runs a wardroom release older than 0.10.0".to_owned();
-        assert_eq!(found(4, "0.10.0", "0.1.0"), [(Severity::Notice, text.clone())]);
+        assert_eq!(upgrade_findings(4, "0.10.0", "0.1.0"), [(Severity::Notice, text.clone())]);
         let waits = format!("{text}: read receipts and on-change=auto are unavailable until every manager is upgraded");
-        assert_eq!(found(0, "0.10.0", "0.1.0"), [(Severity::Warning, waits)]);
+        assert_eq!(upgrade_findings(0, "0.10.0", "0.1.0"), [(Severity::Warning, waits)]);
     }
 }

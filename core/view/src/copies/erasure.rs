@@ -1,5 +1,5 @@
-//! Decides for every command, finding and screen whether a value is erased. It is once the managers store it in no
-//! version, and no copy of such a version is known or suspected.
+//! Decides whether a value is erased, for every command, finding and screen. A value is erased once the managers store
+//! it in no version, and no copy of such a version is known or suspected. The parent module states the full contract.
 
 use std::collections::BTreeSet;
 
@@ -7,105 +7,137 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Rotation, Secret};
 
 use super::Copies;
-use crate::secrets;
+use crate::secrets::{self, ALL_VERSIONS};
 
-/// What is left of a value that should be gone.
+/// What remains of a value that should be erased.
 #[derive(Debug, Default, PartialEq, Eq)]
+// RENAME: ErasureStatus
 pub struct Erasure {
-    /// The versions of which something is left.
+    /// The versions that the managers still store or that still have copies. The erasure is complete if this is empty.
+    // RENAME: remaining_versions
     pub versions: BTreeSet<u32>,
-    /// The versions in which the managers still store it.
+    /// The versions in which the managers still store the value.
+    // RENAME: stored_versions
     pub stored: BTreeSet<u32>,
-    /// The places on nodes of the cluster whose erasure is not confirmed yet.
+    /// The locations of the copies whose erasure can still be confirmed.
+    // RENAME: pending_locations
     pub pending: BTreeSet<String>,
-    /// The places where nobody will confirm the erasure. They stay until an admin writes them off.
+    /// The locations of the copies whose erasure nothing can confirm. They count until an admin writes them off.
+    // RENAME: lost_locations
     pub lost: BTreeSet<String>,
 }
 
 impl Erasure {
-    /// After the revoke of a version, or of all with 0. After a rollback, other versions have its value, too.
+    /// Finds what remains after `version` was revoked, or all versions if it is 0. Other versions with the same value,
+    /// which a rollback creates, count too.
     pub fn after_revoke(view: &ClusterView, secret_id: &str, version: u32) -> Self {
-        let mut left = Self::default();
-        left.add_copies(view, &Copies::of(view, secret_id, version), version, version);
+        let mut erasure = Self::default();
+        erasure.add_copies(view, &Copies::of(view, secret_id, version), version, version);
+
         if let Some(secret) = view.secrets.get(secret_id) {
-            for other in with_value_of(secret, version).filter(|other| *other != version) {
-                left.add_version(view, secret_id, other, version);
+            for other_version in versions_with_same_value(secret, version).filter(|number| *number != version) {
+                erasure.add_version(view, secret_id, other_version, version);
             }
         }
-        left
+        erasure
     }
 
-    /// After a rotation with the order to erase the old value. What earlier ones have left counts too, so that a
-    /// repeated command does not hide it.
+    /// Finds what remains after a rotation that should erase the old value. What earlier rotations failed to erase
+    /// counts too, so that running the command again does not hide it.
     pub fn after_rotation(view: &ClusterView, rotation: &Rotation) -> Self {
-        let mut left = Self::default();
         let Some(secret) = view.secrets.get(&rotation.secret_id) else {
-            return Self::after_revoke(view, &rotation.secret_id, 0);
+            return Self::after_revoke(view, &rotation.secret_id, ALL_VERSIONS);
         };
-        let earlier = view.rotations.of(&secret.id).filter(|other| other.erases_old && other.to < rotation.to);
-        let replaced = earlier.map(|other| other.from).chain([rotation.from]);
-        let old: BTreeSet<u32> = replaced.flat_map(|from| with_value_of(secret, from)).collect();
+
+        let mut erasure = Self::default();
+        let versions_to_erase = versions_to_erase(view, secret, rotation);
         for number in secret.versions.iter().map(|version| version.number).filter(|number| *number <= rotation.to) {
-            if old.contains(&number) {
-                left.add_version(view, &secret.id, number, rotation.from);
+            if versions_to_erase.contains(&number) {
+                erasure.add_version(view, &secret.id, number, rotation.from);
             } else if number < rotation.to {
-                // Another value may be kept for a rollback, but not where it should be gone.
-                let copies = Copies { machines: Vec::new(), ..unwanted(view, &secret.id, number) };
-                left.add_copies(view, &copies, number, rotation.from);
+                // The managers may keep this other value for a rollback. Only its unwanted copies count, and suspect
+                // machines do not.
+                let copies = Copies { machines: Vec::new(), ..unwanted_copies(view, &secret.id, number) };
+                erasure.add_copies(view, &copies, number, rotation.from);
             }
         }
-        // A Docker Swarm no longer lists a version that it has erased.
+
+        // A Docker Swarm stops listing a version once it has removed it, but copies of that version may remain.
         if rotation.from > 0 && secret.version(rotation.from).is_none() {
-            left.add_version(view, &secret.id, rotation.from, rotation.from);
+            erasure.add_version(view, &secret.id, rotation.from, rotation.from);
         }
-        left
+        erasure
     }
 
-    /// Of all values but the current one.
+    /// Finds what remains of all values of the secret other than the current one.
     pub fn of_earlier_values(view: &ClusterView, secret: &Secret) -> Self {
-        let mut left = Self::default();
-        let current: BTreeSet<u32> = with_value_of(secret, secret.current).collect();
-        for version in secret.versions.iter().filter(|version| !current.contains(&version.number)) {
-            left.add_version(view, &secret.id, version.number, 0);
+        let mut erasure = Self::default();
+        let with_current_value: BTreeSet<u32> = versions_with_same_value(secret, secret.current).collect();
+        for version in secret.versions.iter().filter(|version| !with_current_value.contains(&version.number)) {
+            erasure.add_version(view, &secret.id, version.number, ALL_VERSIONS);
         }
-        left
+        erasure
     }
 
+    /// Whether nothing remains of the value, so that it may be reported as erased.
     pub fn is_complete(&self) -> bool {
         self.versions.is_empty()
     }
 
-    /// `v1 and v3`: the versions of which something is left.
+    /// Lists the versions of which something remains, such as `v1 and v3`.
     pub fn version_names(&self) -> String {
         secrets::version_names(self.versions.iter().copied())
     }
 
-    fn add_version(&mut self, view: &ClusterView, secret_id: &str, number: u32, named: u32) {
-        if !secrets::is_encrypted(view, secret_id, number) {
-            return self.add_copies(view, &Copies::of(view, secret_id, number), number, named);
-        }
-        self.stored.insert(number);
-        self.versions.insert(number);
-        self.add_copies(view, &unwanted(view, secret_id, number), number, named);
+    /// Adds what remains of version `number`: its stored value, if the managers still have it, and its copies.
+    /// `implied_version` is passed on to [`Self::add_copies`].
+    fn add_version(&mut self, view: &ClusterView, secret_id: &str, number: u32, implied_version: u32) {
+        let copies = if secrets::is_encrypted(view, secret_id, number) {
+            self.stored.insert(number);
+            self.versions.insert(number);
+            unwanted_copies(view, secret_id, number)
+        } else {
+            Copies::of(view, secret_id, number)
+        };
+        self.add_copies(view, &copies, number, implied_version);
     }
 
-    /// A place says which version it has, unless that is the `named` one.
-    fn add_copies(&mut self, view: &ClusterView, copies: &Copies<'_>, number: u32, named: u32) {
+    /// Adds the locations of the copies of version `number`. Each location gets a suffix such as ` (v2)`, unless
+    /// `number` is the `implied_version`, which the caller's message is about anyway.
+    fn add_copies(&mut self, view: &ClusterView, copies: &Copies<'_>, number: u32, implied_version: u32) {
         if copies.is_empty() {
             return;
         }
         self.versions.insert(number);
-        let is_machine = |place: &str| copies.machines.iter().any(|machine| machine.place == place);
-        let with_version = |place: String| {
-            if number == named || is_machine(&place) { place } else { format!("{place} (v{number})") }
-        };
-        self.pending.extend(copies.pending_places(view).into_iter().map(with_version));
-        self.lost.extend(copies.lost_places(view).into_iter().map(with_version));
+
+        for location in copies.pending_locations(view) {
+            self.pending.insert(with_version_suffix(location, copies, number, implied_version));
+        }
+        for location in copies.lost_locations(view) {
+            self.lost.insert(with_version_suffix(location, copies, number, implied_version));
+        }
     }
 }
 
-/// The copies of a version without those that stay for as long as it is stored: granted, rendered and synced files.
-fn unwanted<'a>(view: &'a ClusterView, secret_id: &str, number: u32) -> Copies<'a> {
+/// Appends ` (vN)` to the location of one of `copies`, unless the version is implied. A suspect machine gets no suffix
+/// either, so that it is listed only once for all the versions that it may have.
+fn with_version_suffix(location: String, copies: &Copies<'_>, number: u32, implied_version: u32) -> String {
+    if number == implied_version || copies.machines.iter().any(|machine| machine.place == location) {
+        return location;
+    }
+    format!("{location} (v{number})")
+}
+
+/// The versions whose value was replaced by `rotation`, or by an earlier rotation that should have erased it.
+fn versions_to_erase(view: &ClusterView, secret: &Secret, rotation: &Rotation) -> BTreeSet<u32> {
+    let earlier_rotations = view.rotations.of(&secret.id).filter(|other| other.erases_old && other.to < rotation.to);
+    let replaced_versions = earlier_rotations.map(|earlier| earlier.from).chain([rotation.from]);
+    replaced_versions.flat_map(|number| versions_with_same_value(secret, number)).collect()
+}
+
+/// Finds the copies of a version that should not exist. As long as the managers store the version, this leaves out the
+/// files that nobody was asked to erase: those that tasks still use, rendered files, and copies in Docker Swarms.
+fn unwanted_copies<'a>(view: &'a ClusterView, secret_id: &str, number: u32) -> Copies<'a> {
     let mut copies = Copies::of(view, secret_id, number);
     if secrets::is_encrypted(view, secret_id, number) {
         copies.awaited.retain(|file| file.erasure_pending);
@@ -114,8 +146,9 @@ fn unwanted<'a>(view: &'a ClusterView, secret_id: &str, number: u32) -> Copies<'
     copies
 }
 
-/// The numbers of the versions that have the value of this one.
-fn with_value_of(secret: &Secret, number: u32) -> impl Iterator<Item = u32> {
-    let same = secret.version(number).into_iter().flat_map(|version| secret.versions_with_value_of(version));
-    same.map(|version| version.number)
+/// The numbers of the versions that have the same value as version `number`, including that version. The result is
+/// empty if the secret does not list it.
+fn versions_with_same_value(secret: &Secret, number: u32) -> impl Iterator<Item = u32> {
+    let versions = secret.version(number).map(|version| secret.versions_with_value_of(version));
+    versions.into_iter().flatten().map(|version| version.number)
 }

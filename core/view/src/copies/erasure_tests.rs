@@ -36,34 +36,34 @@ fn add(view: &mut ClusterView, file_record: FileRecord) {
     view.file_records.insert(file_record.id(), file_record);
 }
 
-fn erasing(from: u32) -> Rotation {
+fn erasing_rotation(from: u32) -> Rotation {
     let id = format!("r{from}");
     Rotation { id, secret_id: "s".into(), from, to: from + 1, erases_old: true, ..Rotation::default() }
 }
 
 const DESTROYED: (VersionState, u32) = (VersionState::Destroyed, 0);
-const KEPT: (VersionState, u32) = (VersionState::Superseded, 0);
+const SUPERSEDED: (VersionState, u32) = (VersionState::Superseded, 0);
 const CURRENT: (VersionState, u32) = (VersionState::Current, 0);
 
 #[test]
 fn a_value_is_left_while_another_version_has_it() {
-    let mut view = view(&[KEPT, KEPT, (VersionState::Destroyed, 1), CURRENT]);
+    let mut view = view(&[SUPERSEDED, SUPERSEDED, (VersionState::Destroyed, 1), CURRENT]);
     add(&mut view, file(1, FileRecordState::Present, false));
-    for left in [Erasure::after_revoke(&view, "s", 3), Erasure::after_rotation(&view, &erasing(3))] {
+    for erasure in [Erasure::after_revoke(&view, "s", 3), Erasure::after_rotation(&view, &erasing_rotation(3))] {
         let expected = Erasure { versions: [1].into(), stored: [1].into(), ..Erasure::default() };
-        assert_eq!(left, expected, "no receipt will come for a pinned file");
+        assert_eq!(erasure, expected, "no receipt will come for a pinned file");
     }
 }
 
 #[test]
 fn a_rotation_answers_for_what_earlier_ones_have_left() {
-    let mut view = view(&[KEPT, DESTROYED, CURRENT]);
-    assert!(Erasure::after_rotation(&view, &erasing(2)).is_complete(), "v1 is kept for a rollback");
+    let mut view = view(&[SUPERSEDED, DESTROYED, CURRENT]);
+    assert!(Erasure::after_rotation(&view, &erasing_rotation(2)).is_complete(), "v1 is kept for a rollback");
     add(&mut view, file(1, FileRecordState::Present, true));
-    assert_eq!(Erasure::after_rotation(&view, &erasing(2)).pending, ["web.1 on w1 (v1)".to_owned()].into());
+    assert_eq!(Erasure::after_rotation(&view, &erasing_rotation(2)).pending, ["web.1 on w1 (v1)".to_owned()].into());
     add(&mut view, file(1, FileRecordState::Erased, false));
-    view.rotations.insert("r1".into(), erasing(1));
-    assert_eq!(Erasure::after_rotation(&view, &erasing(2)).stored, [1].into());
+    view.rotations.insert("r1".into(), erasing_rotation(1));
+    assert_eq!(Erasure::after_rotation(&view, &erasing_rotation(2)).stored, [1].into());
 }
 
 #[test]
@@ -85,9 +85,9 @@ fn a_suspect_machine_may_have_the_values_of_its_time() {
         };
         let mut view = view(&[DESTROYED; 3]);
         view.cluster = Some(Cluster { suspect_machines: vec![machine], ..Cluster::default() });
-        let left = Erasure::after_revoke(&view, "s", version);
-        assert_eq!((left.pending.len(), left.lost.len()), (pending, lost), "{node_id} v{version}");
-        assert_eq!(left.is_complete(), pending + lost == 0);
+        let erasure = Erasure::after_revoke(&view, "s", version);
+        assert_eq!((erasure.pending.len(), erasure.lost.len()), (pending, lost), "{node_id} v{version}");
+        assert_eq!(erasure.is_complete(), pending + lost == 0);
     }
 }
 
@@ -103,7 +103,7 @@ fn a_worker_of_an_earlier_release_may_keep_the_value_in_a_template() {
     );
     assert!(Erasure::after_revoke(&view, "s", 0).is_complete());
     view.nodes.values_mut().for_each(|node| node.version = "0.4.0".into());
-    let place = "the template url of web.1 on w1, until that node is upgraded".to_owned();
-    assert_eq!(Erasure::after_revoke(&view, "s", 0).pending, [place].into());
+    let location = "the template url of web.1 on w1, until that node is upgraded".to_owned();
+    assert_eq!(Erasure::after_revoke(&view, "s", 0).pending, [location].into());
     assert!(attention(&view, 0).iter().any(|finding| finding.why == "web.1 on w1"));
 }

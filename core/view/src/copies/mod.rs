@@ -1,4 +1,42 @@
-//! Finds the copies of a version, whoever holds them. [`Erasure`] decides from them whether a value is erased.
+//! Finds the copies of a secret's value that may still exist, and decides from them whether the value is erased.
+//! [`Copies`] lists the copies of a version, and the `erasure` module turns such lists into the decision.
+//!
+//! # What this module guarantees
+//!
+//! An operator who is told that a leaked password is erased stops looking for it. A false "erased" therefore costs far
+//! more than a false "not erased yet", and the rules below resolve doubt in favor of the copy.
+//!
+//! - A copy counts until its erasure is confirmed or an admin writes it off. Neither the passing of time nor an
+//!   unreachable or removed node makes it disappear, because a machine that is offline still has its files.
+//! - Copies are found wherever the managers know or suspect one: in the files of tasks, inside expanded templates, in
+//!   rendered files, in Docker Swarms, and on suspect machines, which may have a value without a file record.
+//! - Each copy is either *pending*, if its holder can still confirm the erasure, or *lost*, if nothing can at present.
+//!   Both kinds keep an erasure incomplete. The difference only tells the caller whether waiting can help.
+//! - The decision follows the value, not the version number. A rollback stores an old value in a new version, so all
+//!   versions with the same value are examined.
+//! - The result depends only on the arguments, so commands, findings and screens agree about the same view.
+//!
+//! # What this module assumes
+//!
+//! - The view contains all objects of [`KINDS`]. Objects that were not requested look like objects that do not exist,
+//!   so an incomplete view can report a false "erased".
+//! - The view already includes the revocation or rotation in question. In particular, the check after a revocation
+//!   looks for copies of the revoked versions, but does not check again whether the managers still store them.
+//! - The secret still lists the version. Suspect machines are matched by the version's creation time, so none is found
+//!   for a version that is no longer listed. For a removed secret, pass the secret as it was before its removal.
+//! - The managers keep a record of each copy until it is erased or written off. They record unconfirmed copies since
+//!   format 6, and suspect machines since format 7, so a cluster in an older format cannot report those.
+//! - Workers and Docker report truthfully. A client cannot inspect other machines, so it has no other evidence.
+//!
+//! # What "erased" does not cover
+//!
+//! A program that has read the value may keep it in memory, and backups still contain it: see
+//! [`crate::exposure::remains`]. The value may also still work at its database or provider: see [`crate::credentials`].
+//!
+//! # Cost
+//!
+//! Copies are looked up through the view's indexes by secret and by task, so the file records of unrelated secrets are
+//! not scanned. Keep it that way: callers ask again after every change, on clusters with thousands of objects.
 
 mod erasure;
 #[cfg(test)]
@@ -11,143 +49,192 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, FileRecordState, Kind, Node, Secret, SuspectMachine, Version};
 
 pub use self::erasure::Erasure;
+use crate::secrets::{ALL_VERSIONS, matches_version};
 use crate::{format, members, secrets};
 
-/// The objects that [`Copies::of`] and [`Erasure`] need.
+/// The kinds of objects that a view must contain for this module to find every copy.
 pub const KINDS: &[Kind] =
     &[Kind::Cluster, Kind::Secret, Kind::FileRecord, Kind::Node, Kind::Task, Kind::Service, Kind::Rotation];
-/// More places than this are counted.
-const NAMED: usize = 5;
+/// The number of items that an abbreviated list shows before it ends with "and N more".
+const MAX_LISTED_ITEMS: usize = 5;
 
 /// The copies of a version that are not confirmed as erased.
 #[derive(Debug, Default)]
 pub struct Copies<'a> {
-    /// Their holder can still confirm the erasure.
+    /// The copies whose holder can still confirm their erasure. This includes files that are still in use.
+    // RENAME: pending
     pub awaited: Vec<&'a FileRecord>,
-    /// Nobody will confirm the erasure. They stay until an admin writes them off.
+    /// The copies whose erasure nothing can confirm. They count until an admin writes them off.
     pub lost: Vec<&'a FileRecord>,
-    /// The templates on workers of earlier releases that may have inserted it.
+    /// The expanded templates that may still contain the value, because their worker runs release 0.4 or earlier.
     pub old_templates: Vec<&'a FileRecord>,
-    /// The machines that may have it, although no holding says so.
+    /// The machines that may have the value although no file record says so, such as former managers.
+    // RENAME: suspect_machines
     pub machines: Vec<&'a SuspectMachine>,
 }
 
 impl<'a> Copies<'a> {
-    /// Version 0 means all versions.
+    /// Finds the copies of one version of a secret, or of all its versions if `version` is 0. Suspect machines are
+    /// found only if the view still contains the secret and the version.
+    // RENAME: find
     pub fn of(view: &'a ClusterView, secret_id: &str, version: u32) -> Self {
-        Self::with_versions(
-            view,
-            secret_id,
-            view.secrets.get(secret_id).map_or(&[], |secret| &secret.versions),
-            version,
-        )
+        let listed_versions: &[Version] = match view.secrets.get(secret_id) {
+            Some(secret) => &secret.versions,
+            None => &[],
+        };
+        Self::collect(view, secret_id, listed_versions, version)
     }
 
-    /// The copies of all versions of a secret that the view need not contain.
+    /// Finds the copies of all versions of `secret`. This also works after the secret was removed from the view.
+    // RENAME: find_for_all_versions
     pub fn of_secret(view: &'a ClusterView, secret: &Secret) -> Self {
-        Self::with_versions(view, &secret.id, &secret.versions, 0)
+        Self::collect(view, &secret.id, &secret.versions, ALL_VERSIONS)
     }
 
-    fn with_versions(view: &'a ClusterView, secret_id: &str, versions: &[Version], version: u32) -> Self {
-        let is_meant = |file_record: &&FileRecord| version == 0 || file_record.version == version;
-        let open = view.unconfirmed_copies.of(secret_id).filter(is_meant);
-        let (mut awaited, lost): (Vec<_>, Vec<_>) = open.partition(|copy| is_watched(view, copy));
-        let mut old_templates = Vec::new();
-        for file in view.file_records_of_secret(secret_id).chain(view.insertions.of(secret_id)).filter(is_meant) {
-            if file.erasure_pending || file.state() != FileRecordState::Erased {
-                awaited.push(file);
+    /// Collects the copies of the `requested` version, or of all versions if it is 0. `listed_versions` supplies the
+    /// creation times, which decide whether a suspect machine may have a value.
+    fn collect(view: &'a ClusterView, secret_id: &str, listed_versions: &[Version], requested: u32) -> Self {
+        let mut copies = Self::default();
+
+        let unconfirmed_copies = view.unconfirmed_copies.of(secret_id);
+        for copy in unconfirmed_copies.filter(|copy| matches_version(requested, copy.version)) {
+            if is_watched(view, copy) {
+                copies.awaited.push(copy);
             } else {
-                old_templates.extend(templates_left_behind(view, file));
+                copies.lost.push(copy);
             }
         }
-        let versions = versions.iter().filter(|known| version == 0 || known.number == version);
-        let may_have = |machine: &&SuspectMachine| versions.clone().any(|it| may_have(machine, secret_id, it));
-        Self { awaited, lost, old_templates, machines: suspect_machines(view).filter(may_have).collect() }
+
+        let files = view.file_records_of_secret(secret_id).chain(view.insertions.of(secret_id));
+        for file in files.filter(|file| matches_version(requested, file.version)) {
+            if file.erasure_pending || file.state() != FileRecordState::Erased {
+                copies.awaited.push(file);
+            } else {
+                copies.old_templates.extend(templates_left_behind(view, file));
+            }
+        }
+
+        for machine in suspect_machines(view) {
+            let mut versions = listed_versions.iter().filter(|version| matches_version(requested, version.number));
+            if versions.any(|version| may_have_value(machine, secret_id, version)) {
+                copies.machines.push(machine);
+            }
+        }
+        copies
     }
 
     pub fn is_empty(&self) -> bool {
         self.awaited.is_empty() && self.lost.is_empty() && self.old_templates.is_empty() && self.machines.is_empty()
     }
 
-    /// The places on nodes of the cluster, which can still confirm the erasure.
-    pub fn pending_places(&self, view: &ClusterView) -> Vec<String> {
-        let mut all = places(view, self.awaited.iter().copied());
+    /// Describes the locations of the copies whose erasure can still be confirmed.
+    pub fn pending_locations(&self, view: &ClusterView) -> Vec<String> {
+        let mut locations = places(view, self.awaited.iter().copied());
         for template in &self.old_templates {
             let target = &template.target;
-            all.push(format!("the template {target} of {}, until that node is upgraded", place(view, template)));
+            locations.push(format!("the template {target} of {}, until that node is upgraded", place(view, template)));
         }
-        all.extend(self.machines.iter().filter(|it| !is_removed(view, it)).map(|it| it.place.clone()));
-        all
+        let machines_in_cluster = self.machines.iter().filter(|machine| !is_removed(view, machine));
+        locations.extend(machines_in_cluster.map(|machine| machine.place.clone()));
+        locations
     }
 
+    /// Describes the locations of all copies: first the pending ones, then the lost ones.
+    // RENAME: all_locations
     pub fn all_places(&self, view: &ClusterView) -> Vec<String> {
-        [self.pending_places(view), self.lost_places(view)].concat()
+        [self.pending_locations(view), self.lost_locations(view)].concat()
     }
 
-    /// The places where nobody will confirm the erasure.
-    pub fn lost_places(&self, view: &ClusterView) -> Vec<String> {
-        let mut all = places(view, self.lost.iter().copied());
-        all.extend(self.machines.iter().filter(|it| is_removed(view, it)).map(|it| it.place.clone()));
-        all
+    /// Describes the locations of the copies whose erasure nothing can confirm.
+    pub fn lost_locations(&self, view: &ClusterView) -> Vec<String> {
+        let mut locations = places(view, self.lost.iter().copied());
+        let removed_machines = self.machines.iter().filter(|machine| is_removed(view, machine));
+        locations.extend(removed_machines.map(|machine| machine.place.clone()));
+        locations
     }
 }
 
+/// The machines that may have values without a file record: former managers that have not deleted their state, and
+/// workers that have not reported since the cluster was restored.
 pub fn suspect_machines(view: &ClusterView) -> impl Iterator<Item = &SuspectMachine> {
-    view.cluster.iter().flat_map(|cluster| &cluster.suspect_machines)
+    match &view.cluster {
+        Some(cluster) => cluster.suspect_machines.iter(),
+        None => [].iter(),
+    }
 }
 
+/// Whether the machine's node was removed from the cluster, so that it can no longer confirm an erasure.
+// RENAME: is_machine_removed
 pub fn is_removed(view: &ClusterView, machine: &SuspectMachine) -> bool {
     !view.nodes.contains_key(&machine.node_id)
 }
 
-pub(crate) fn may_have(machine: &SuspectMachine, secret_id: &str, version: &Version) -> bool {
-    let mut written_off = machine.written_off.iter().filter(|values| values.secret_id == secret_id);
-    version.created_at_ms <= machine.since_ms && written_off.all(|it| it.version != 0 && it.version != version.number)
+/// Whether a suspect machine may have the value of `version`: the value already existed when the machine became
+/// suspect, and no admin has written it off for that machine.
+pub(crate) fn may_have_value(machine: &SuspectMachine, secret_id: &str, version: &Version) -> bool {
+    if version.created_at_ms > machine.since_ms {
+        return false;
+    }
+    let mut write_offs = machine.written_off.iter().filter(|write_off| write_off.secret_id == secret_id);
+    !write_offs.any(|write_off| matches_version(write_off.version, version.number))
 }
 
-/// Whether the node's release keeps the file of a template when it erases a value that the template has inserted.
+/// Whether the node runs release 0.4 or earlier. When such a worker erases a value, it keeps the expanded templates
+/// that contain the value.
 pub fn keeps_templates(node: &Node) -> bool {
     ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|release| node.version.starts_with(release))
 }
 
-/// The templates that a worker of an earlier release may have kept when it erased this file. It expands them again for
-/// another version, but keeps the replaced file while a program has it open.
-fn templates_left_behind<'a>(view: &'a ClusterView, erased: &FileRecord) -> Vec<&'a FileRecord> {
-    let Some(task) = view.tasks.get(&erased.task_id) else { return Vec::new() };
-    if !view.nodes.get(&erased.node_id).is_some_and(keeps_templates) {
+/// The templates of a task that may still contain the value of `erased_file`, because the worker runs release 0.4 or
+/// earlier. Such a worker expands a template again for a new version, but keeps the replaced file while a program has
+/// it open.
+fn templates_left_behind<'a>(view: &'a ClusterView, erased_file: &FileRecord) -> Vec<&'a FileRecord> {
+    let Some(task) = view.tasks.get(&erased_file.task_id) else { return Vec::new() };
+    if !view.nodes.get(&erased_file.node_id).is_some_and(keeps_templates) {
         return Vec::new();
     }
-    let is_template =
-        |file: &FileRecord| view.secrets.get(&file.secret_id).is_some_and(|it| !it.template_driver.is_empty());
-    secrets::file_records_of(view, task).filter(|file| secrets::is_in_memory(file) && is_template(file)).collect()
+    secrets::file_records_of(view, task).filter(|file| secrets::is_in_memory(file) && is_template(view, file)).collect()
 }
 
-/// Whether somebody will report the end of the copy: the `wardroom render` of a rendered file, if it still runs and can
-/// reach the managers, or the service that syncs a Docker Swarm.
+fn is_template(view: &ClusterView, file: &FileRecord) -> bool {
+    view.secrets.get(&file.secret_id).is_some_and(|secret| !secret.template_driver.is_empty())
+}
+
+/// Whether something can still confirm the erasure of an unconfirmed copy. For a copy in a Docker Swarm, that is the
+/// service that syncs it. For a rendered file, it is the program that rendered the file, as long as that program runs
+/// and can reach the managers.
+// RENAME: can_confirm_erasure
 pub fn is_watched(view: &ClusterView, copy: &FileRecord) -> bool {
-    if let Some(copy) = swarm::copy_of(copy) {
-        return swarm::service_of(view, copy).is_some() && !swarm::is_out_of_reach(copy);
+    if let Some(swarm_copy) = swarm::copy_of(copy) {
+        return swarm::service_of(view, swarm_copy).is_some() && !swarm::is_out_of_reach(swarm_copy);
     }
-    let is_running = view.tasks.get(&copy.task_id).is_some_and(format::is_active);
-    let can_report = view.nodes.get(&copy.node_id).is_some_and(|node| !node.runner && !members::is_down(node));
-    is_rendered(copy) && is_running && can_report
+    let is_task_active = view.tasks.get(&copy.task_id).is_some_and(format::is_active);
+    let can_node_report = view.nodes.get(&copy.node_id).is_some_and(|node| !node.runner && !members::is_down(node));
+    is_rendered(copy) && is_task_active && can_node_report
 }
 
+/// Whether the copy is in files that `wardroom render` has written.
 pub fn is_rendered(file_record: &FileRecord) -> bool {
     file_record.copy.as_ref().is_some_and(|copy| !copy.rendered_files.is_empty())
 }
 
-/// Whether somebody has asked for the copy, so that it is no problem as long as its value is stored.
+/// Whether an operator has asked for this copy, by rendering a file or by syncing a Docker Swarm. Such a copy is not a
+/// problem as long as the managers store its value.
+// RENAME: is_intentional
 pub fn is_intended(file_record: &FileRecord) -> bool {
     is_rendered(file_record) || swarm::copy_of(file_record).is_some()
 }
 
-/// The name of the machine that has the copy, also after its node was removed.
+/// The hostname of the machine that has the copy. An unconfirmed copy keeps the hostname after its node is removed.
 pub fn hostname<'a>(view: &'a ClusterView, file_record: &'a FileRecord) -> &'a str {
-    file_record.copy.as_ref().map_or_else(|| view.hostname(&file_record.node_id), |copy| &copy.hostname)
+    match &file_record.copy {
+        Some(copy) => &copy.hostname,
+        None => view.hostname(&file_record.node_id),
+    }
 }
 
-/// Where a copy is, such as `web.1 on worker-1`.
+/// Describes where a copy is, such as `web.1 on worker-1`.
+// RENAME: location
 pub fn place(view: &ClusterView, file_record: &FileRecord) -> String {
     if let Some(copy) = &file_record.copy {
         return copy.place.clone();
@@ -156,19 +243,21 @@ pub fn place(view: &ClusterView, file_record: &FileRecord) -> String {
     format!("{task} on {}", view.hostname(&file_record.node_id))
 }
 
-/// The places of the copies, sorted and without duplicates.
+/// Describes where the copies are. The locations are sorted and have no duplicates.
+// RENAME: locations
 pub fn places<'a>(view: &ClusterView, file_records: impl IntoIterator<Item = &'a FileRecord>) -> Vec<String> {
-    let places: BTreeSet<String> = file_records.into_iter().map(|file_record| place(view, file_record)).collect();
-    places.into_iter().collect()
+    let unique: BTreeSet<String> = file_records.into_iter().map(|file_record| place(view, file_record)).collect();
+    unique.into_iter().collect()
 }
 
-/// Joins the first places, and counts the others.
-pub fn list(places: &[String]) -> String {
-    let (named, others) = places.split_at(places.len().min(NAMED));
-    match others.len() {
-        0 => named.join(", "),
-        others => format!("{}, and {} more", named.join(", "), format::number(others)),
+/// Joins the first five items with commas and counts the remaining ones: `a, b, c, d, e, and 3 more`.
+// RENAME: abbreviated_list
+pub fn list(items: &[String]) -> String {
+    let (listed, omitted) = items.split_at(items.len().min(MAX_LISTED_ITEMS));
+    if omitted.is_empty() {
+        return listed.join(", ");
     }
+    format!("{}, and {} more", listed.join(", "), format::number(omitted.len()))
 }
 
 #[cfg(test)]
@@ -177,7 +266,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// An open copy of `db`, in the task `t` on the node `n`.
+    /// An unconfirmed copy of `db`, in the task `t` on the node `n`.
     pub(crate) fn unconfirmed_copy(version: u32, rendered_files: &str) -> FileRecord {
         let place = if rendered_files.is_empty() { "web.1 on the removed node w2" } else { rendered_files };
         let copy = UnconfirmedCopy {

@@ -5,82 +5,93 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Credential, CredentialStage, CredentialUseEnd, Secret};
 
-use super::{Goal, Step, when};
+use super::{Goal, Step, format_time};
 use crate::{credentials, time};
 
-/// Has no steps for a value that wardroom does not manage.
-pub(super) fn all(view: &ClusterView, secret: &Secret, all: &[Credential]) -> Vec<Step> {
-    let managed = all.iter().filter(|credential| credential.stage() != CredentialStage::WrittenOff);
-    let (keys, accounts): (Vec<&Credential>, Vec<&Credential>) = managed.partition(|it| credentials::is_key(it));
+/// The steps that withdraw the `leaked` credentials. There are none for a value that is not a managed credential.
+pub(super) fn withdrawal_steps(view: &ClusterView, secret: &Secret, leaked: &[Credential]) -> Vec<Step> {
+    let (keys, accounts): (Vec<&Credential>, Vec<&Credential>) = leaked
+        .iter()
+        .filter(|credential| !is_written_off(credential))
+        .partition(|credential| credentials::is_key(credential));
+
     let mut steps = Vec::new();
     if !accounts.is_empty() {
-        steps.push(disabled(view, secret, &accounts));
-        steps.push(disconnected(view, secret, &accounts));
+        steps.push(disable_accounts_step(view, secret, &accounts));
+        steps.push(end_sessions_step(view, secret, &accounts));
     }
-    if let Some(newest) = keys.last() {
-        let goal = Goal::Retired;
+    if let Some(newest_key) = keys.last() {
         steps.push(match keys.iter().rfind(|key| credentials::is_open(key)) {
-            Some(key) => open(goal, view, secret, key),
-            None => Step::done(goal, format!("its hook succeeded on {}", when(newest.since_ms))),
+            Some(open_key) => unfinished_step(Goal::Retired, view, secret, open_key),
+            None => Step::done(Goal::Retired, format!("its hook succeeded on {}", format_time(newest_key.since_ms))),
         });
     }
-    if let Some(given_up) = all.iter().rfind(|credential| credential.stage() == CredentialStage::WrittenOff) {
-        let proof = format!("unknown: wardroom stopped trying on {}", when(given_up.since_ms));
-        steps.push(Step::open(Goal::Withdrawn, proof, String::new()));
+    if let Some(written_off) = leaked.iter().rfind(|credential| is_written_off(credential)) {
+        let detail = format!("unknown: wardroom stopped trying on {}", format_time(written_off.since_ms));
+        steps.push(Step::pending(Goal::Withdrawn, detail));
     }
     steps
 }
 
-fn disabled(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
+fn is_written_off(credential: &Credential) -> bool {
+    credential.stage() == CredentialStage::WrittenOff
+}
+
+fn disable_accounts_step(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
     let goal = Goal::Disabled;
-    if let Some(enabled) = accounts.iter().rfind(|account| credentials::works(account)) {
-        return Step { sql: sql_of(accounts, true), ..open(goal, view, secret, enabled) };
+    if let Some(enabled_account) = accounts.iter().rfind(|account| credentials::works(account)) {
+        let sql = join_manual_sql(accounts.iter().copied().filter(|account| credentials::works(account)));
+        return Step { sql, ..unfinished_step(goal, view, secret, enabled_account) };
     }
     let names: BTreeSet<&str> = accounts.iter().flat_map(|account| &account.accounts).map(String::as_str).collect();
     Step::done(goal, format!("{}: the database refuses this password", Vec::from_iter(names).join(" and ")))
 }
 
-fn disconnected(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
+fn end_sessions_step(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
     let goal = Goal::Disconnected;
     if accounts.iter().any(|account| credentials::works(account)) {
-        return Step::open(goal, "after the step above".to_owned(), String::new());
+        return Step::pending(goal, "after the step above".to_owned());
     }
-    if let Some(account) = accounts.iter().rfind(|account| credentials::is_open(account)) {
-        return Step { sql: sql_of(accounts, false), ..open(goal, view, secret, account) };
+    if let Some(open_account) = accounts.iter().rfind(|account| credentials::is_open(account)) {
+        let sql = join_manual_sql(accounts.iter().copied());
+        return Step { sql, ..unfinished_step(goal, view, secret, open_account) };
     }
-    let checked_ms = accounts.iter().map(|account| account.since_ms).max().unwrap_or(0);
-    Step::done(goal, format!("the database listed none on {}", when(checked_ms)))
+    let checked_at_ms = accounts.iter().map(|account| account.since_ms).max().unwrap_or(0);
+    Step::done(goal, format!("the database listed none on {}", format_time(checked_at_ms)))
 }
 
-fn open(goal: Goal, view: &ClusterView, secret: &Secret, credential: &Credential) -> Step {
+/// The step for a `goal` that the credential has not reached yet, with the reason and the command that helps.
+fn unfinished_step(goal: Goal, view: &ClusterView, secret: &Secret, credential: &Credential) -> Step {
     if credential.version == secret.current {
-        return Step::open(goal, "once the value is replaced and unused".to_owned(), String::new());
+        return Step::pending(goal, "once the value is replaced and unused".to_owned());
     }
-    let mut proof = credentials::reason(credential);
-    if let Some(failure) = credential.failure.as_ref().filter(|it| it.retry_at_ms > 0 && credential.uses.is_empty()) {
-        proof = format!("{proof}; next attempt at {}", time::clock(failure.retry_at_ms));
+
+    let mut detail = credentials::reason(credential);
+    if let Some(failure) = &credential.failure
+        && failure.retry_at_ms > 0
+        && credential.uses.is_empty()
+    {
+        detail = format!("{detail}; next attempt at {}", time::clock(failure.retry_at_ms));
     }
-    // No command can name a removed secret.
+    // Commands refer to a secret by its name, which does not work once the secret is removed.
     let command = if view.secrets.contains_key(&secret.id) { credentials::command(credential) } else { String::new() };
-    let is_rotation = credential.uses.first().is_some_and(|reason| reason.end() == CredentialUseEnd::NextRotation);
-    Step { has_failed: credential.failure.is_some(), is_rotation, ..Step::open(goal, proof, command) }
+    let is_rotation = credential.uses.first().is_some_and(|usage| usage.end() == CredentialUseEnd::NextRotation);
+    Step { has_failed: credential.failure.is_some(), command, is_rotation, ..Step::pending(goal, detail) }
 }
 
-/// The statements for the accounts that still work, or for the others.
-fn sql_of(accounts: &[&Credential], works: bool) -> String {
-    let failed = accounts.iter().filter(|account| credentials::works(account) == works);
-    let statements: BTreeSet<&str> =
-        failed.map(|account| credentials::sql(account)).filter(|sql| !sql.is_empty()).collect();
+/// Joins the SQL statements with which an admin can do the failed steps of these accounts by hand.
+fn join_manual_sql<'a>(accounts: impl Iterator<Item = &'a Credential>) -> String {
+    let statements: BTreeSet<&str> = accounts.map(credentials::sql).filter(|sql| !sql.is_empty()).collect();
     Vec::from_iter(statements).join(" ")
 }
 
-/// What wardroom cannot know about whether the value still works.
-pub(super) fn limit(all: &[Credential]) -> &'static str {
-    if all.is_empty() {
+/// States what wardroom cannot know about whether a value with these credentials still works.
+pub(super) fn limitation(leaked: &[Credential]) -> &'static str {
+    if leaked.is_empty() {
         "wardroom cannot know whether the value still works. It stays valid in other systems until you change it there."
-    } else if all.iter().any(|credential| credential.stage() == CredentialStage::WrittenOff) {
+    } else if leaked.iter().any(is_written_off) {
         "Withdrawing the value was given up, so wardroom cannot know whether it still works."
-    } else if all.iter().all(credentials::is_key) {
+    } else if leaked.iter().all(credentials::is_key) {
         "The exit code of the retire hook is the only evidence that the provider has revoked the key."
     } else {
         "Sessions on replicas of the database are not ended, and what was done with the account is not undone."

@@ -1,4 +1,4 @@
-//! Finds the services and runners that have had a value, from the audit records and from the present holdings.
+//! Finds the services and runners that have had a value, from the audit log and from the current file records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,136 +10,188 @@ use wardroom_api::{ClusterView, service_of};
 use crate::copies::{self, Copies};
 use crate::format;
 
-/// More machines than this are counted.
-const NAMED: usize = 3;
+/// If there are more machines than this, they are counted instead of named.
+const MAX_NAMED_MACHINES: usize = 3;
 
-/// A service, or a runner with all its jobs.
+/// A service that has had the value, or a runner with all its jobs that have had it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Holder {
     pub name: String,
     pub is_runner: bool,
-    /// The names of the tasks. A task that takes the place of another one has its name.
+    /// The names of the tasks. A task and its replacement have the same name, so they count as one.
     pub tasks: BTreeSet<String>,
     pub hostnames: BTreeSet<String>,
+    /// The time of the first report about one of the holder's files.
     pub from_ms: i64,
-    /// The time of the last report about one of its files.
-    last_ms: i64,
-    /// The machines of the files whose erasure is not confirmed.
+    /// The time of the last report about one of the holder's files.
+    last_report_ms: i64,
+    /// The hostname of each file whose erasure is not confirmed. A machine with several files appears several times.
+    // RENAME: remaining_file_hosts
     pub remaining: Vec<String>,
     /// Whether a file was on a machine that was removed before it confirmed the erasure.
     has_lost_file: bool,
 }
 
 impl Holder {
-    /// `api, 11 tasks`, or `runner ci, 212 jobs`.
+    /// Describes the holder, such as `api, 11 tasks` or `runner ci, 212 jobs`.
+    // RENAME: title
     pub fn who(&self) -> String {
         if self.is_in_swarm() {
             return if self.name == Receipt::SWARM_STORE { "Docker's store".to_owned() } else { self.name.clone() };
         }
-        let (kind, noun) = if self.is_runner { ("runner ", "job") } else { ("", "task") };
-        format!("{kind}{}, {}", self.name, format::count(self.tasks.len(), noun))
+        let (prefix, noun) = if self.is_runner { ("runner ", "job") } else { ("", "task") };
+        format!("{prefix}{}, {}", self.name, format::count(self.tasks.len(), noun))
     }
 
+    /// Whether the holder is part of a synced Docker Swarm: one of its services, or Docker's store.
     pub fn is_in_swarm(&self) -> bool {
         self.hostnames.contains(DOCKER_SWARM)
     }
 
+    /// Lists the machines on which the holder had the value, or counts them if there are many.
+    // RENAME: describe_machines
     pub fn machines(&self) -> String {
-        machines(&self.hostnames.iter().collect())
+        list_or_count_machines(&self.hostnames.iter().collect())
     }
 
+    /// When the holder last had the value, or `None` if it may still have it.
     pub fn until_ms(&self) -> Option<i64> {
-        self.remaining.is_empty().then_some(self.last_ms)
+        if self.remaining.is_empty() { Some(self.last_report_ms) } else { None }
     }
 
+    /// Describes when the holder had the value, such as `3 Nov 09:12 until now`.
+    // RENAME: describe_period
     pub fn period(&self) -> String {
-        super::period(self.from_ms, self.until_ms())
+        super::format_period(self.from_ms, self.until_ms())
     }
 
+    /// Whether the erasure of all the holder's files is confirmed.
     pub fn is_erased(&self) -> bool {
         self.remaining.is_empty() && !self.has_lost_file
     }
 
-    /// `erased`, or `2 files on worker-9`.
+    /// Describes whether the holder still has the value, such as `erased` or `2 files on worker-9`.
+    // RENAME: describe_state
     pub fn state(&self) -> String {
-        match self.remaining.len() {
-            0 if self.is_in_swarm() => "removed, according to Docker".to_owned(),
-            _ if self.is_in_swarm() => "still present".to_owned(),
-            0 if self.has_lost_file => "an erasure was not confirmed".to_owned(),
-            0 => "erased".to_owned(),
-            files => format!("{} on {}", format::count(files, "file"), machines(&self.remaining.iter().collect())),
+        if self.is_in_swarm() {
+            let state = if self.remaining.is_empty() { "removed, according to Docker" } else { "still present" };
+            return state.to_owned();
         }
+        if self.remaining.is_empty() {
+            let state = if self.has_lost_file { "an erasure was not confirmed" } else { "erased" };
+            return state.to_owned();
+        }
+        let machines = list_or_count_machines(&self.remaining.iter().collect());
+        format!("{} on {machines}", format::count(self.remaining.len(), "file"))
     }
 }
 
-fn machines(hostnames: &BTreeSet<&String>) -> String {
-    if hostnames.len() > NAMED {
+fn list_or_count_machines(hostnames: &BTreeSet<&String>) -> String {
+    if hostnames.len() > MAX_NAMED_MACHINES {
         return format::count(hostnames.len(), "machine");
     }
     hostnames.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-struct Holders<'a> {
-    /// By whether it is in a Docker Swarm, whether it is a runner, and its name.
-    found: BTreeMap<(bool, bool, String), Holder>,
-    /// The runner of each service that has held the files of a job.
-    runners: BTreeMap<&'a str, &'a str>,
+/// Identifies a holder. The fields are in sort order: services come first, then runners, then Docker Swarms.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct HolderKey {
+    is_in_swarm: bool,
+    is_runner: bool,
+    name: String,
 }
 
-impl Holders<'_> {
-    /// Notes that a task had a file at that time.
-    fn note(&mut self, hostname: &str, task: &str, at_ms: i64) -> &mut Holder {
-        let runner = match RunnerHostname::parse(hostname) {
-            Some(RunnerHostname { operator, machine }) => Some((operator, machine)),
-            None => self.runners.get(service_of(task)).map(|operator| (*operator, hostname)),
+/// Groups reports about single files into holders.
+struct HolderCollector<'a> {
+    holders: BTreeMap<HolderKey, Holder>,
+    /// The runner that created each temporary service for a job, by the name of the service.
+    runner_by_service: BTreeMap<&'a str, &'a str>,
+}
+
+impl<'a> HolderCollector<'a> {
+    fn new(records: &[&'a AuditRecord]) -> Self {
+        let runner_by_service = records
+            .iter()
+            .filter(|record| record.action == "service.create")
+            .filter_map(|record| Some((record.object.as_str(), record.actor.strip_prefix("runner:")?)))
+            .collect();
+        Self { holders: BTreeMap::new(), runner_by_service }
+    }
+
+    /// Records that a task had a file at `at_ms`, and returns the holder to which the task belongs.
+    fn add_file(&mut self, hostname: &str, task: &str, at_ms: i64) -> &mut Holder {
+        let service = service_of(task);
+        let (runner, machine) = match RunnerHostname::parse(hostname) {
+            Some(RunnerHostname { operator, machine }) => (Some(operator), machine),
+            None => (self.runner_by_service.get(service).copied(), hostname),
         };
-        let (name, machine) = runner.unwrap_or((service_of(task), hostname));
+        let name = runner.unwrap_or(service);
         let is_runner = runner.is_some();
-        let new = || Holder { name: name.to_owned(), is_runner, from_ms: at_ms, ..Holder::default() };
-        let holder = self.found.entry((hostname == DOCKER_SWARM, is_runner, name.to_owned())).or_insert_with(new);
+
+        let key = HolderKey { is_in_swarm: hostname == DOCKER_SWARM, is_runner, name: name.to_owned() };
+        let holder = self.holders.entry(key).or_insert_with(|| Holder {
+            name: name.to_owned(),
+            is_runner,
+            from_ms: at_ms,
+            ..Holder::default()
+        });
         holder.tasks.insert(task.to_owned());
         holder.hostnames.insert(machine.to_owned());
         holder.from_ms = holder.from_ms.min(at_ms);
-        holder.last_ms = holder.last_ms.max(at_ms);
+        holder.last_report_ms = holder.last_report_ms.max(at_ms);
         holder
     }
 }
 
-/// `own` are those of the `records` that can be about this secret, and not about another one with its name.
-pub(super) fn all(
+/// Finds everyone who has had one of the secret's `versions`. `secret_records` is the part of `all_records` that can be
+/// about this secret, and not about an earlier or later secret with the same name.
+pub(super) fn find_holders(
     view: &ClusterView,
     secret: &Secret,
     versions: &[u32],
-    own: &[&AuditRecord],
-    records: &[&AuditRecord],
+    secret_records: &[&AuditRecord],
+    all_records: &[&AuditRecord],
 ) -> Vec<Holder> {
-    let services = records.iter().filter(|record| record.action == "service.create");
-    let runners = services.filter_map(|record| Some((record.object.as_str(), record.actor.strip_prefix("runner:")?)));
-    let mut holders = Holders { found: BTreeMap::new(), runners: runners.collect() };
-    for record in own {
-        let is_meant = |receipt: &Receipt<'_>| receipt.secret == secret.name && versions.contains(&receipt.version);
-        let Some(receipt) = record.receipt().filter(is_meant) else { continue };
-        let holder = holders.note(receipt.hostname, receipt.task, record.at_ms);
-        holder.has_lost_file |= receipt.kind == ReceiptKind::Erasure && receipt.has_failed;
+    let mut collector = HolderCollector::new(all_records);
+
+    // The receipts in the audit log show who had the value in the past.
+    for record in secret_records {
+        let Some(receipt) = record.receipt() else { continue };
+        if receipt.secret == secret.name && versions.contains(&receipt.version) {
+            let holder = collector.add_file(receipt.hostname, receipt.task, record.at_ms);
+            holder.has_lost_file |= receipt.kind == ReceiptKind::Erasure && receipt.has_failed;
+        }
     }
-    for left in versions.iter().map(|version| Copies::of(view, &secret.id, *version)) {
-        for file in left.awaited.into_iter().chain(left.lost).chain(left.old_templates) {
+
+    // The remaining copies show who may still have it.
+    for version in versions {
+        let remaining = Copies::of(view, &secret.id, *version);
+        for file in remaining.awaited.into_iter().chain(remaining.lost).chain(remaining.old_templates) {
             let hostname = copies::hostname(view, file);
-            for task in names(file) {
-                holders.note(hostname, task, file.since_ms).remaining.push(hostname.to_owned());
+            for task in task_names(file) {
+                let holder = collector.add_file(hostname, task, file.since_ms);
+                holder.remaining.push(hostname.to_owned());
             }
         }
     }
-    holders.found.into_values().collect()
+    collector.holders.into_values().collect()
 }
 
-/// The task that has the file, or what the audit records name in place of a task for a copy in a Docker Swarm.
-fn names(file: &FileRecord) -> Vec<&str> {
+/// The name of the task that has the file. For a copy in a Docker Swarm, these are the names that receipts use in place
+/// of a task: Docker's store and each Swarm service. Unreachable nodes of the Swarm add one more name.
+fn task_names(file: &FileRecord) -> Vec<&str> {
     let Some(copy) = copies::swarm::copy_of(file) else {
         return vec![if file.task_name.is_empty() { &file.task_id } else { &file.task_name }];
     };
-    let is_stored = !copy.names.is_empty() || copy.swarm_id.is_empty();
-    let others = copy.services.iter().map(|service| service.name.as_str());
-    let unreachable = (!copy.unreachable.is_empty()).then_some("(unreachable nodes)");
-    is_stored.then_some(Receipt::SWARM_STORE).into_iter().chain(others).chain(unreachable).collect()
+
+    let mut names = Vec::new();
+    // Until the first report about the copy arrives, Docker's store is assumed to have it.
+    if !copy.names.is_empty() || copy.swarm_id.is_empty() {
+        names.push(Receipt::SWARM_STORE);
+    }
+    names.extend(copy.services.iter().map(|service| service.name.as_str()));
+    if !copy.unreachable.is_empty() {
+        names.push("(unreachable nodes)");
+    }
+    names
 }

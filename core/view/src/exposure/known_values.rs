@@ -1,10 +1,11 @@
-//! Decides which values an operator has set or could read before it lost access, however it lost it.
+//! Determines which values an operator may know, because it set them or could read them before it lost access.
 
 use wardroom_api::CONFIG;
 use wardroom_api::v1::{AccessHistory, AccessPeriod, FormerOperator, Secret, Version};
 
 use crate::access::history::{Shares, Span, could_read};
 
+/// How an operator may know a value. The stronger evidence sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Knowledge {
     HasSet,
@@ -12,6 +13,7 @@ pub enum Knowledge {
 }
 
 impl Knowledge {
+    // RENAME: text
     pub fn words(self) -> &'static str {
         match self {
             Self::HasSet => "set the value",
@@ -20,19 +22,25 @@ impl Knowledge {
     }
 }
 
-/// All that is on record about the access of the operators with one name.
+/// Everything that is recorded about the access of all operators that have had one name.
 pub struct PastAccess<'a> {
     departures: Vec<&'a FormerOperator>,
+    /// Each period of access, with the time during which it was really in effect.
     periods: Vec<(&'a AccessPeriod, Span)>,
     shares: Shares<'a>,
 }
 
 impl<'a> PastAccess<'a> {
+    /// Collects the records about the operator `name` from the access history and the list of former operators.
+    // RENAME: for_operator
     pub fn of(name: &str, history: Option<&'a AccessHistory>, former: &'a [FormerOperator], now_ms: i64) -> Self {
-        let periods = history.into_iter().flat_map(|history| &history.operators);
-        let periods = periods.filter(|period| period.name.eq_ignore_ascii_case(name));
+        let all_periods: &[AccessPeriod] = match history {
+            Some(history) => &history.operators,
+            None => &[],
+        };
+        let periods = all_periods.iter().filter(|period| period.name.eq_ignore_ascii_case(name));
         Self {
-            departures: former.iter().filter(|former| former.name.eq_ignore_ascii_case(name)).collect(),
+            departures: former.iter().filter(|operator| operator.name.eq_ignore_ascii_case(name)).collect(),
             periods: periods.map(|period| (period, Span::of_period(period, now_ms))).collect(),
             shares: Shares::of(history),
         }
@@ -43,49 +51,62 @@ impl<'a> PastAccess<'a> {
         !self.departures.is_empty()
     }
 
-    /// What the operator can know of the secret's current value.
+    /// How the operator may know the secret's current value from its past access, if at all.
+    // RENAME: knowledge_of_current
     pub fn of_current(&self, secret: &Secret) -> Option<Knowledge> {
         self.of_version(secret, secret.current_version()?)
     }
 
-    /// What the operator can know of a value that is still stored.
+    /// How the operator may know the value of `version` from its past access, if at all. Configs are not sensitive, so
+    /// the result for them is always `None`.
+    // RENAME: knowledge_of_version
     pub fn of_version(&self, secret: &Secret, version: &Version) -> Option<Knowledge> {
         if secret.name.starts_with(CONFIG) {
             return None;
         }
-        // A rollback makes an earlier value current again.
-        let first = secret.version(version.first_with_value()).unwrap_or(version);
-        let at_departures = self.departures.iter().filter_map(|former| at_departure(former, secret, first));
-        at_departures.chain(self.by_history(secret, first)).min()
+        // A rollback stores an earlier value in a new version, so what counts is the first version with this value.
+        let original = secret.version(version.first_with_value()).unwrap_or(version);
+        let from_departures =
+            self.departures.iter().filter_map(|former| knowledge_at_departure(former, secret, original));
+        from_departures.chain(self.knowledge_from_history(secret, original)).min()
     }
 
-    /// Nothing is lost as long as the operator can read the value.
-    fn by_history(&self, secret: &Secret, first: &Version) -> Option<Knowledge> {
-        let life = Span::since(first.created_at_ms);
-        let author = first.created_by.split_once(':').map(|(_, name)| name).filter(|_| !first.generated);
-        let mut known = None;
-        for (period, time) in &self.periods {
-            let Some(time) = time.common(life) else { continue };
-            let reads = self.shares.reads(period, &secret.name, time);
-            if reads.iter().any(|(time, _)| time.end_ms().is_none()) {
+    /// What the access history says about the value that `original` introduced. Returns `None` if the operator can
+    /// still read the secret, because it is then entitled to know the value.
+    fn knowledge_from_history(&self, secret: &Secret, original: &Version) -> Option<Knowledge> {
+        let lifetime = Span::since(original.created_at_ms);
+        let author = match original.created_by.split_once(':') {
+            Some((_role, name)) if !original.generated => Some(name),
+            _ => None,
+        };
+
+        let mut knowledge = None;
+        for (period, period_span) in &self.periods {
+            let Some(overlap) = period_span.overlap(lifetime) else { continue };
+            let readable_spans = self.shares.readable_spans(period, &secret.name, overlap);
+            if readable_spans.iter().any(|(span, _)| span.end_ms().is_none()) {
                 return None;
             }
-            if time.from_ms == life.from_ms && author == Some(&period.name) {
-                known = Some(Knowledge::HasSet);
-            } else if !reads.is_empty() {
-                known.get_or_insert(Knowledge::CouldRead);
+            let includes_creation = overlap.from_ms == lifetime.from_ms;
+            if includes_creation && author == Some(&period.name) {
+                knowledge = Some(Knowledge::HasSet);
+            } else if !readable_spans.is_empty() && knowledge.is_none() {
+                knowledge = Some(Knowledge::CouldRead);
             }
         }
-        known
+        knowledge
     }
 }
 
-fn at_departure(former: &FormerOperator, secret: &Secret, first: &Version) -> Option<Knowledge> {
-    if first.created_at_ms > former.removed_at_ms {
-        return None;
+/// What a former operator knew about the value that `original` introduced, at the time when it lost its access.
+fn knowledge_at_departure(former: &FormerOperator, secret: &Secret, original: &Version) -> Option<Knowledge> {
+    if original.created_at_ms > former.removed_at_ms {
+        None
+    } else if original.created_by == former.actor && !original.generated {
+        Some(Knowledge::HasSet)
+    } else if could_read(former, secret) {
+        Some(Knowledge::CouldRead)
+    } else {
+        None
     }
-    if first.created_by == former.actor && !first.generated {
-        return Some(Knowledge::HasSet);
-    }
-    could_read(former, secret).then_some(Knowledge::CouldRead)
 }

@@ -1,5 +1,5 @@
-//! Tells who had a value that has leaked, which steps close the leak, and what wardroom cannot know. The console, the
-//! command line and the report for a ticket all show this.
+//! Describes the exposure of a leaked value: who had it, which steps close the leak, and what wardroom cannot know. The
+//! console, the command line and the Markdown report all show this.
 
 mod credential_steps;
 mod holders;
@@ -18,11 +18,11 @@ use wardroom_api::v1::{AuditRecord, Credential, Kind, Secret, SuspectMachine, Ve
 pub use self::holders::Holder;
 pub use self::recorded::Leaked;
 pub use self::steps::{Goal, Step};
-use crate::access::history::{Reader, Span, gap, readers};
+use crate::access::history::{self as access_history, Reader, Span};
 use crate::backups::{self, Containing};
 use crate::{Capabilities, copies, credentials, format, history, secrets, time};
 
-/// The objects that [`Leaked::find`] and [`Exposure::of`] need, besides the audit records.
+/// The kinds of objects that a view must contain to describe an exposure. The audit records are needed too.
 pub const KINDS: &[Kind] = &[
     Kind::Cluster,
     Kind::Secret,
@@ -36,80 +36,91 @@ pub const KINDS: &[Kind] = &[
     Kind::Monitoring,
 ];
 
+/// Everything that is known about a leaked value.
 #[derive(Debug, Default)]
 pub struct Exposure {
+    // RENAME: secret_name
     pub secret: String,
     /// All versions that have the value, oldest first. After a rollback there are several.
     pub versions: Vec<u32>,
-    /// Whether these are all versions of a revoked secret, whatever their values.
+    /// Whether `versions` are all versions of a revoked secret, even if their values differ.
+    // RENAME: covers_all_versions
     pub is_whole: bool,
-    /// 0 if that is no longer on record.
+    /// When the value was first stored, or 0 if that is no longer recorded.
     pub created_at_ms: i64,
-    /// When the managers deleted the last of them; 0 if that is no longer on record.
+    /// When the managers deleted the last of the versions, or 0 if that is no longer recorded. `None` while they still
+    /// store one.
     pub destroyed_at_ms: Option<i64>,
     pub holders: Vec<Holder>,
-    /// The operators who could read it at any time in its life.
+    /// The operators who could read the value at any time during its lifetime.
     pub readers: Vec<Reader>,
     pub backups: Vec<Containing>,
-    /// The machines that may still have it, although no holding says so.
+    /// The machines that may still have the value, although no file record says so.
+    // RENAME: suspect_machines
     pub machines: Vec<SuspectMachine>,
-    /// Who else may have the value, in sentences.
+    /// Sentences about who else may have the value, besides the holders.
+    // RENAME: other_exposure
     pub others: Vec<String>,
     /// The database accounts or keys in these versions, if wardroom withdraws them.
     pub credentials: Vec<Credential>,
     pub steps: Vec<Step>,
-    /// What wardroom cannot know or do, in sentences.
+    /// Sentences about what wardroom cannot know or do.
+    // RENAME: limitations
     pub limits: Vec<String>,
     capabilities: Capabilities,
 }
 
 impl Exposure {
-    /// `records` are all that the cluster has, oldest first.
+    /// Analyzes the exposure of a leaked value. `records` must be all audit records of the cluster, oldest first.
+    // RENAME: analyze
     pub fn of(view: &ClusterView, leaked: &Leaked<'_>, records: &[&AuditRecord], now_ms: i64) -> Self {
         let secret = &*leaked.secret;
-        let same: Vec<&Version> = if leaked.is_whole {
+        let versions: Vec<&Version> = if leaked.is_whole {
             secret.versions.iter().collect()
         } else {
             secret.versions_with_value_of(&leaked.version).collect()
         };
-        let is_destroyed = same.iter().all(|version| !secrets::is_encrypted(view, &secret.id, version.number));
         let mut exposure = Self {
             secret: secret.name.clone(),
             is_whole: leaked.is_whole,
-            versions: same.iter().map(|version| version.number).collect(),
-            created_at_ms: same.iter().map(|version| version.created_at_ms).min().unwrap_or(0),
-            destroyed_at_ms: same.iter().map(|version| version.state_since_ms).max().filter(|_| is_destroyed),
+            versions: versions.iter().map(|version| version.number).collect(),
+            created_at_ms: versions.iter().map(|version| version.created_at_ms).min().unwrap_or(0),
+            destroyed_at_ms: destroyed_at_ms(view, secret, &versions),
             capabilities: Capabilities::of(view),
             ..Self::default()
         };
-        let own = own_records(leaked, exposure.created_at_ms, records);
-        exposure.holders = holders::all(view, secret, &exposure.versions, own, records);
-        if Capabilities::of(view).keeps_access_history {
-            // A file that is not erased yet can still be read through its service.
-            let is_gone = same.iter().all(|version| version.state() == VersionState::Destroyed);
-            let until_ms = exposure.destroyed_at_ms.filter(|at_ms| is_gone && *at_ms != 0).unwrap_or(i64::MAX);
-            exposure.readers = readers(view, secret, Span { from_ms: exposure.created_at_ms, until_ms }, now_ms);
+
+        // Find out who had the value.
+        let secret_records = records_during_lifetime(leaked, exposure.created_at_ms, records);
+        exposure.holders = holders::find_holders(view, secret, &exposure.versions, secret_records, records);
+        if exposure.capabilities.keeps_access_history {
+            exposure.readers = access_history::readers(view, secret, exposure.readable_period(&versions), now_ms);
         }
         exposure.backups = backups::containing(view, secret, &exposure.versions, records);
-        exposure.machines = machines(view, secret, &same, own);
-        exposure.others = exposure.others(view, secret, same[0]);
+        exposure.machines = find_suspect_machines(view, secret, &versions, secret_records);
+        exposure.others = exposure.describe_other_exposure(view, secret, versions[0]);
+
+        // Find out what remains to be done. These parts read the fields that were set above.
         exposure.credentials = credentials::of(secret);
         exposure.credentials.retain(|credential| exposure.versions.contains(&credential.version));
-        exposure.steps = steps::all(view, secret, &exposure);
-        exposure.limits = exposure.limits(view, records);
+        exposure.steps = steps::steps_to_close(view, secret, &exposure);
+        exposure.limits = exposure.describe_limitations(view, records);
         exposure
     }
 
+    /// Lists the versions that have the value, such as `v1 and v3`.
     pub fn version_names(&self) -> String {
         secrets::version_names(self.versions.iter().copied())
     }
 
-    /// `3 Nov 09:12 until now`.
+    /// Describes when the managers stored the value, such as `3 Nov 09:12 until now`.
+    // RENAME: describe_period
     pub fn period(&self) -> String {
-        period(self.created_at_ms, self.destroyed_at_ms)
+        format_period(self.created_at_ms, self.destroyed_at_ms)
     }
 
-    /// What is said in place of an empty list of holders.
+    /// The text to show in place of an empty list of holders.
+    // RENAME: no_holders_text
     pub fn without_holders(&self) -> &'static str {
         if self.capabilities.keeps_access_history {
             "No delivery was recorded."
@@ -122,19 +133,24 @@ impl Exposure {
         self.steps.iter().filter(|step| step.is_done).count()
     }
 
+    /// Whether all steps to close the leak are done. Backups may still contain the value.
     pub fn is_closed(&self) -> bool {
         self.steps_done() == self.steps.len()
     }
 
     /// The backups that contain the value and that no schedule has removed.
+    // RENAME: remaining_backups
     pub fn backups_left(&self) -> Vec<Containing> {
         self.backups.iter().filter(|backup| !backup.is_removed).cloned().collect()
     }
 
-    /// `not closed`, `closed`, or `closed, except for 1 backup`.
+    /// Describes the leak as `not closed`, `closed`, or `closed, except for 1 backup`.
+    // RENAME: describe_state
     pub fn state(&self) -> String {
+        if !self.is_closed() {
+            return "not closed".to_owned();
+        }
         match self.backups_left().len() {
-            _ if !self.is_closed() => "not closed".to_owned(),
             0 => "closed".to_owned(),
             backups => format!("closed, except for {}", format::count(backups, "backup")),
         }
@@ -145,125 +161,199 @@ impl Exposure {
         self.next_step().map(|step| step.command.as_str())
     }
 
-    /// Among the steps that have a command, the first that has failed, or else the first that is open.
+    /// The step that the user should do next. Among the steps that have a command, this is the first that has failed,
+    /// or else the first that is not done.
     pub fn next_step(&self) -> Option<&Step> {
-        let failed = self.steps.iter().filter(|step| step.has_failed);
-        let open = self.steps.iter().filter(|step| !step.is_done);
-        failed.chain(open).find(|step| !step.command.is_empty())
+        let failed_steps = self.steps.iter().filter(|step| step.has_failed);
+        let pending_steps = self.steps.iter().filter(|step| !step.is_done);
+        failed_steps.chain(pending_steps).find(|step| !step.command.is_empty())
     }
 
-    /// The statement for the first step that an admin can do at a database.
+    /// The SQL statement of the first step that an admin can do by hand at a database.
     pub fn next_sql(&self) -> Option<&str> {
         self.steps.iter().map(|step| step.sql.as_str()).find(|sql| !sql.is_empty())
     }
 
-    fn others(&self, view: &ClusterView, secret: &Secret, first: &Version) -> Vec<String> {
-        let when = when(first.created_at_ms);
-        let mut others = vec![match history::who(view, &first.created_by) {
-            _ if first.created_at_ms == 0 => "There is no record of who set the value.".to_owned(),
-            _ if first.generated => {
-                format!("The managers generated the value on {when}, without showing it to anyone.")
-            }
-            "" => format!("The value was set on {when}."),
-            who => format!("{who} set the value on {when}."),
-        }];
-        if !self.readers.is_empty() {
-            let readers: Vec<String> = self.readers.iter().map(Reader::text).collect();
-            others.push(format!("These operators could read the value through a service: {}.", readers.join(", ")));
+    /// The period during which operators could read the value. It ends only when all `versions` are destroyed, because
+    /// a revoked value can still be read through a service whose file is not erased yet.
+    fn readable_period(&self, versions: &[&Version]) -> Span {
+        let are_all_destroyed = versions.iter().all(|version| version.state() == VersionState::Destroyed);
+        match self.destroyed_at_ms {
+            Some(until_ms) if are_all_destroyed && until_ms != 0 => Span { from_ms: self.created_at_ms, until_ms },
+            _ => Span::since(self.created_at_ms),
         }
-        // A Docker Swarm records no deliveries, but a rotation knows its services.
-        let rotations = view.rotations.of(&secret.id).filter(|it| self.versions.contains(&it.from));
-        let services: Vec<&str> = rotations.flat_map(|it| &it.services).map(|it| it.service_name.as_str()).collect();
-        if !Capabilities::of(view).keeps_access_history && !services.is_empty() {
-            others.push(format!("These services had the value when it was rotated: {}.", services.join(", ")));
-        }
-        others.extend(self.machines.iter().map(|machine| format!("The value may still be in {}.", machine.place)));
-        others.extend(backups::sentence(&self.backups).map(|sentence| sentence + "."));
-        others
     }
 
-    fn limits(&self, view: &ClusterView, records: &[&AuditRecord]) -> Vec<String> {
-        let mut limits = vec![
-            credential_steps::limit(&self.credentials).to_owned(),
+    /// Describes who may have the value besides its holders: its author, operators, suspect machines and backups.
+    fn describe_other_exposure(&self, view: &ClusterView, secret: &Secret, first_version: &Version) -> Vec<String> {
+        let mut sentences = vec![describe_author(view, first_version)];
+        if !self.readers.is_empty() {
+            let readers: Vec<String> = self.readers.iter().map(Reader::text).collect();
+            sentences.push(format!("These operators could read the value through a service: {}.", readers.join(", ")));
+        }
+
+        // A Docker Swarm records no deliveries, but each rotation lists the services that it has changed.
+        if !self.capabilities.keeps_access_history {
+            let rotations = view.rotations.of(&secret.id).filter(|rotation| self.versions.contains(&rotation.from));
+            let services: Vec<&str> = rotations
+                .flat_map(|rotation| &rotation.services)
+                .map(|service| service.service_name.as_str())
+                .collect();
+            if !services.is_empty() {
+                sentences.push(format!("These services had the value when it was rotated: {}.", services.join(", ")));
+            }
+        }
+
+        sentences.extend(self.machines.iter().map(|machine| format!("The value may still be in {}.", machine.place)));
+        if let Some(sentence) = backups::sentence(&self.backups) {
+            sentences.push(sentence + ".");
+        }
+        sentences
+    }
+
+    /// Describes what wardroom cannot know or do about this leak, and where its records have gaps.
+    fn describe_limitations(&self, view: &ClusterView, records: &[&AuditRecord]) -> Vec<String> {
+        let mut sentences = vec![
+            credential_steps::limitation(&self.credentials).to_owned(),
             "A program that read the value may have kept or shared a copy. Anyone with root on that node or a \
              manager could also have copied it."
                 .to_owned(),
         ];
-        if !Capabilities::of(view).keeps_access_history {
-            limits.push(
+
+        if !self.capabilities.keeps_access_history {
+            sentences.push(
                 "A Docker Swarm does not record deliveries or erasures, so only current tasks are listed.".to_owned(),
             );
-        } else if view.cluster.is_some() {
-            limits.extend(gap(view, self.created_at_ms));
+        } else if view.cluster.is_some()
+            && let Some(warning) = access_history::gap(view, self.created_at_ms)
+        {
+            sentences.push(warning);
         }
         if self.holders.iter().any(Holder::is_in_swarm) {
-            limits.push(
+            sentences.push(
                 "The Docker Swarm does not report reads or confirm erasures. Its managers keep the value in their \
                  Raft log until the log is compacted."
                     .to_owned(),
             );
         }
+
         let mut restores = records.iter().filter(|record| record.action == "cluster.force-new");
         if let Some(restore) = restores.find(|record| record.at_ms >= self.created_at_ms) {
-            limits.push(format!(
+            sentences.push(format!(
                 "The cluster was restored on {}. The backup or disk it was restored from may contain the value. \
                  Events between the time of that copy and the restore are missing.",
                 time::day_and_minute(restore.at_ms)
             ));
         }
-        // Before a gap, only the changes by operators are kept.
-        let newest = records.chunk_by(|older, newer| older.sequence + 1 == newer.sequence).next_back();
-        if let Some(oldest) =
-            newest.map(|newest| newest[0]).filter(|it| it.sequence > 1 && it.at_ms > self.created_at_ms)
+        if let Some(since_ms) = audit_log_complete_since_ms(records)
+            && since_ms > self.created_at_ms
         {
-            let since = time::day_and_minute(oldest.at_ms);
-            limits.push(format!(
+            let since = time::day_and_minute(since_ms);
+            sentences.push(format!(
                 "Deliveries have been recorded only since {since}. Tasks that stopped before then are not listed."
             ));
         }
-        let is_write_off = |record: &&&AuditRecord| {
-            let Some(Event::WrittenOff { versions, .. }) = record.event() else { return false };
-            let is_meant = self.versions.iter().any(|number| versions == Versions::one(&self.secret, *number));
-            is_meant && record.at_ms >= self.created_at_ms
-        };
-        match records.iter().filter(is_write_off).count() {
-            0 => {}
-            count => limits.push(format!("No erasure was confirmed for {}.", format::count(count, "written-off file"))),
+
+        let write_offs = records.iter().filter(|record| self.is_written_off_by(record)).count();
+        if write_offs > 0 {
+            sentences.push(format!("No erasure was confirmed for {}.", format::count(write_offs, "written-off file")));
         }
-        limits
+        sentences
+    }
+
+    /// Whether the audit record reports that an admin wrote off a copy of one of the leaked versions.
+    fn is_written_off_by(&self, record: &AuditRecord) -> bool {
+        let Some(Event::WrittenOff { versions, .. }) = record.event() else { return false };
+        let is_leaked_version = self.versions.iter().any(|number| versions == Versions::one(&self.secret, *number));
+        is_leaked_version && record.at_ms >= self.created_at_ms
     }
 }
 
-/// The records from the creation of the value until another secret got the name.
-fn own_records<'a, 'b>(leaked: &Leaked<'_>, created_ms: i64, all: &'a [&'b AuditRecord]) -> &'a [&'b AuditRecord] {
-    let since = &all[all.iter().position(|record| record.at_ms >= created_ms).unwrap_or(all.len())..];
-    let is_next = |record: &&AuditRecord| {
-        let is_later = leaked.removed_at_ms.is_some_and(|removed_ms| record.at_ms >= removed_ms);
-        is_later && record.action == "secret.create" && record.object.eq_ignore_ascii_case(&leaked.secret.name)
-    };
-    &since[..since.iter().position(is_next).unwrap_or(since.len())]
+/// When the last of the `versions` was destroyed, or `None` if the managers still store one of them.
+fn destroyed_at_ms(view: &ClusterView, secret: &Secret, versions: &[&Version]) -> Option<i64> {
+    if versions.iter().any(|version| secrets::is_encrypted(view, &secret.id, version.number)) {
+        return None;
+    }
+    versions.iter().map(|version| version.state_since_ms).max()
 }
 
-fn machines(view: &ClusterView, secret: &Secret, same: &[&Version], records: &[&AuditRecord]) -> Vec<SuspectMachine> {
-    let may_have = |machine: &&SuspectMachine| same.iter().any(|it| copies::may_have(machine, &secret.id, it));
-    let mut machines: Vec<SuspectMachine> = copies::suspect_machines(view).filter(may_have).cloned().collect();
-    // A machine lists its write-offs by the id of the secret, which a removed one has lost.
+/// A sentence about who set the value of `version`, and when.
+fn describe_author(view: &ClusterView, version: &Version) -> String {
+    if version.created_at_ms == 0 {
+        return "There is no record of who set the value.".to_owned();
+    }
+    let created_at = format_time(version.created_at_ms);
+    if version.generated {
+        return format!("The managers generated the value on {created_at}, without showing it to anyone.");
+    }
+    match history::who(view, &version.created_by) {
+        "" => format!("The value was set on {created_at}."),
+        author => format!("{author} set the value on {created_at}."),
+    }
+}
+
+/// The time since which no audit record is missing, or `None` if the whole log is available. From before that time,
+/// the managers keep only the changes by operators.
+fn audit_log_complete_since_ms(records: &[&AuditRecord]) -> Option<i64> {
+    let newest_run = records.chunk_by(|older, newer| older.sequence + 1 == newer.sequence).next_back()?;
+    let first_record = newest_run[0];
+    if first_record.sequence > 1 { Some(first_record.at_ms) } else { None }
+}
+
+/// The audit records from the creation of the value until another secret was created with the same name.
+fn records_during_lifetime<'a, 'b>(
+    leaked: &Leaked<'_>,
+    created_at_ms: i64,
+    records: &'a [&'b AuditRecord],
+) -> &'a [&'b AuditRecord] {
+    let start = records.iter().position(|record| record.at_ms >= created_at_ms).unwrap_or(records.len());
+    let since_creation = &records[start..];
+    let Some(removed_at_ms) = leaked.removed_at_ms else { return since_creation };
+
+    let name_reused_at = since_creation.iter().position(|record| {
+        record.at_ms >= removed_at_ms
+            && record.action == "secret.create"
+            && record.object.eq_ignore_ascii_case(&leaked.secret.name)
+    });
+    &since_creation[..name_reused_at.unwrap_or(since_creation.len())]
+}
+
+/// The suspect machines that may still have one of the secret's `versions`.
+fn find_suspect_machines(
+    view: &ClusterView,
+    secret: &Secret,
+    versions: &[&Version],
+    records: &[&AuditRecord],
+) -> Vec<SuspectMachine> {
+    let mut machines: Vec<SuspectMachine> = copies::suspect_machines(view)
+        .filter(|machine| versions.iter().any(|version| copies::may_have_value(machine, &secret.id, version)))
+        .cloned()
+        .collect();
+    // A machine lists its write-offs by secret id. If the id of a removed secret is unknown, the audit log is searched.
     if secret.id.is_empty() {
-        let is_written_off = |machine: &SuspectMachine, version: &Version| {
-            records.iter().any(|record| {
-                let Some(Event::WrittenOff { versions, place, .. }) = record.event() else { return false };
-                place == machine.place && versions.includes(&secret.name, version.number)
-            })
-        };
-        machines.retain(|machine| !same.iter().all(|version| is_written_off(machine, version)));
+        machines.retain(|machine| !versions.iter().all(|version| has_write_off(records, machine, secret, version)));
     }
     machines
 }
 
-fn period(from_ms: i64, until_ms: Option<i64>) -> String {
-    format!("{} until {}", when(from_ms), until_ms.map_or_else(|| "now".to_owned(), when))
+/// Whether the audit log shows that an admin wrote off this version for the machine.
+fn has_write_off(records: &[&AuditRecord], machine: &SuspectMachine, secret: &Secret, version: &Version) -> bool {
+    records.iter().any(|record| {
+        let Some(Event::WrittenOff { versions, place: location, .. }) = record.event() else { return false };
+        location == machine.place && versions.includes(&secret.name, version.number)
+    })
 }
 
-fn when(at_ms: i64) -> String {
+/// Formats a period as `3 Nov 09:12 until 4 Nov 10:00`, or as `3 Nov 09:12 until now` if it has no end.
+fn format_period(from_ms: i64, until_ms: Option<i64>) -> String {
+    let end = match until_ms {
+        Some(until_ms) => format_time(until_ms),
+        None => "now".to_owned(),
+    };
+    format!("{} until {end}", format_time(from_ms))
+}
+
+/// Formats a time for use in a sentence. A time of 0 was not recorded.
+fn format_time(at_ms: i64) -> String {
     if at_ms == 0 { "an unknown time".to_owned() } else { time::day_and_minute(at_ms) }
 }

@@ -1,127 +1,162 @@
-//! Finds the secret that a report is about. What the cluster no longer lists is rebuilt from the audit records.
+//! Finds the secret and the version that a leak is about. A secret or a version that the cluster no longer lists is
+//! reconstructed from the audit log.
 
 use std::borrow::Cow;
 
 use wardroom_api::ClusterView;
-use wardroom_api::audit::Event;
+use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{AuditRecord, Credential, CredentialStage, Secret, Version, VersionState};
 
 use crate::credentials;
 
-/// A secret with one of its versions, whether or not they still exist.
+/// A secret and its leaked version. Either may have been reconstructed, in which case unknown times are 0.
+// RENAME: LeakedVersion
 pub struct Leaked<'a> {
     pub secret: Cow<'a, Secret>,
     pub version: Version,
-    /// When the whole secret was removed.
+    /// When the whole secret was removed, if it was.
     pub removed_at_ms: Option<i64>,
-    /// Whether all versions are meant, because no version was named and they were revoked together.
+    /// Whether the leak covers all versions, because the user named none and they were revoked together.
+    // RENAME: covers_all_versions
     pub is_whole: bool,
 }
 
 impl<'a> Leaked<'a> {
-    /// Takes the newest secret of that name that has had this version. 0 stands for the current or the last one.
-    /// `records` are oldest first. A time that is not on record is 0.
+    /// Finds version `number` in the newest secret with this name that has had such a version. A `number` of 0 selects
+    /// the current version, or else the last one. `records` must be sorted oldest first.
     pub fn find(view: &'a ClusterView, name: &str, number: u32, records: &[&AuditRecord]) -> Option<Self> {
-        let mut recorded = replay(name, records);
+        let mut past_secrets = reconstruct_secrets(name, records);
         if let Some(secret) = view.secret_named(name) {
-            let last = secret.current_version().or(secret.versions.last());
-            if let Some(version) = if number == 0 { last } else { secret.version(number) } {
-                let is_revoked = !secret.versions.iter().any(Version::has_value);
-                let is_whole = number == 0 && secret.current == 0 && (is_revoked || !secret.credentials.is_empty());
-                let version = version.clone();
-                return Some(Self { secret: Cow::Borrowed(secret), version, removed_at_ms: None, is_whole });
+            if let Some(leaked) = Self::from_listed_version(secret, number) {
+                return Some(leaked);
             }
-            let own = recorded.pop_if(|newest| newest.removed_at_ms.is_none());
-            if let Some(version) = unlisted(view, secret, number, own.as_ref()) {
-                let mut secret = secret.clone();
-                secret.versions.insert(secret.versions.partition_point(|it| it.number < number), version.clone());
-                return Some(Self { secret: Cow::Owned(secret), version, removed_at_ms: None, is_whole: false });
+            // The newest reconstructed secret is this same secret, unless the log shows that it was removed.
+            let reconstructed = past_secrets.pop_if(|newest| newest.removed_at_ms.is_none());
+            if let Some(version) = reconstruct_version(view, secret, number, reconstructed.as_ref()) {
+                return Some(Self::from_unlisted_version(secret, version));
             }
         }
-        recorded.into_iter().rev().find_map(|Recorded { mut secret, removed_at_ms }| {
-            let version = if number == 0 { secret.versions.last() } else { secret.version(number) }?.clone();
-            // Only the copies that are left still have the id.
-            let mut copies =
-                view.file_records.values().chain(view.insertions.values()).chain(view.unconfirmed_copies.values());
-            let left = copies.find(|it| it.secret_name == secret.name && !view.secrets.contains_key(&it.secret_id));
-            secret.id = left.map(|copy| copy.secret_id.clone()).unwrap_or_default();
-            let open: Vec<_> =
-                credentials::of_removed(view).filter(|it| it.secret_name == secret.name).cloned().collect();
-            secret.credentials.extend(open);
-            let is_whole = number == 0 && !secret.credentials.is_empty();
-            Some(Self { secret: Cow::Owned(secret), version, removed_at_ms, is_whole })
-        })
+        past_secrets.into_iter().rev().find_map(|past_secret| Self::from_removed_secret(view, past_secret, number))
+    }
+
+    /// Selects a version that an existing secret still lists. A `number` of 0 selects the current or the last version.
+    fn from_listed_version(secret: &'a Secret, number: u32) -> Option<Self> {
+        let version =
+            if number == 0 { secret.current_version().or(secret.versions.last())? } else { secret.version(number)? };
+        let are_all_revoked = !secret.versions.iter().any(Version::has_value);
+        let is_whole = number == 0 && secret.current == 0 && (are_all_revoked || !secret.credentials.is_empty());
+        Some(Self { secret: Cow::Borrowed(secret), version: version.clone(), removed_at_ms: None, is_whole })
+    }
+
+    /// Inserts a reconstructed version into a copy of the existing secret.
+    fn from_unlisted_version(secret: &Secret, version: Version) -> Self {
+        let mut secret = secret.clone();
+        let position = secret.versions.partition_point(|listed| listed.number < version.number);
+        secret.versions.insert(position, version.clone());
+        Self { secret: Cow::Owned(secret), version, removed_at_ms: None, is_whole: false }
+    }
+
+    /// Selects a version of a secret that only the audit log knows. A `number` of 0 selects the last version.
+    fn from_removed_secret(view: &ClusterView, reconstructed: ReconstructedSecret, number: u32) -> Option<Self> {
+        let ReconstructedSecret { mut secret, removed_at_ms } = reconstructed;
+        let version = if number == 0 { secret.versions.last()? } else { secret.version(number)? };
+        let version = version.clone();
+
+        secret.id = find_removed_secret_id(view, &secret.name).unwrap_or_default();
+        let open_credentials =
+            credentials::of_removed_secrets(view).filter(|credential| credential.secret_name == secret.name);
+        secret.credentials.extend(open_credentials.cloned());
+
+        let is_whole = number == 0 && !secret.credentials.is_empty();
+        Some(Self { secret: Cow::Owned(secret), version, removed_at_ms, is_whole })
     }
 }
 
-/// A version that the secret no longer lists. On a Docker Swarm, the rotation that has erased it knows when.
-fn unlisted(view: &ClusterView, secret: &Secret, number: u32, recorded: Option<&Recorded>) -> Option<Version> {
+/// The id of a removed secret. The audit log has only its name, so the id is known only if a copy of it remains.
+fn find_removed_secret_id(view: &ClusterView, name: &str) -> Option<String> {
+    let mut copies = view.file_records.values().chain(view.insertions.values()).chain(view.unconfirmed_copies.values());
+    let copy = copies.find(|copy| copy.secret_name == name && !view.secrets.contains_key(&copy.secret_id))?;
+    Some(copy.secret_id.clone())
+}
+
+/// Reconstructs a version that an existing secret no longer lists, from the audit log or from the rotation that
+/// replaced it. Returns `None` if neither knows the version.
+fn reconstruct_version(
+    view: &ClusterView,
+    secret: &Secret,
+    number: u32,
+    reconstructed: Option<&ReconstructedSecret>,
+) -> Option<Version> {
     let rotation = view.rotations.of(&secret.id).find(|rotation| rotation.from == number);
-    let on_record = recorded.and_then(|recorded| recorded.secret.version(number)).cloned();
-    let mut version = on_record.or_else(|| rotation.map(|_| gone(number)))?;
-    if let Some(rotation) = rotation.filter(|rotation| rotation.erases_old && version.state_since_ms == 0) {
+    let mut version = match reconstructed.and_then(|reconstructed| reconstructed.secret.version(number)) {
+        Some(version) => version.clone(),
+        None if rotation.is_some() => destroyed_version(number),
+        None => return None,
+    };
+    // On a Docker Swarm, only the rotation that erased the version may know when that happened.
+    if let Some(rotation) = rotation
+        && rotation.erases_old
+        && version.state_since_ms == 0
+    {
         version.state_since_ms = rotation.finished_at_ms;
     }
     Some(version)
 }
 
-/// One of the secrets that have had a name, as far as the records tell.
-struct Recorded {
-    secret: Secret,
-    removed_at_ms: Option<i64>,
-}
-
-fn gone(number: u32) -> Version {
+/// A destroyed version of which only the number is known.
+fn destroyed_version(number: u32) -> Version {
     Version { number, state: VersionState::Destroyed.into(), ..Version::default() }
 }
 
-/// The secrets that have had this name, oldest first. All their versions count as destroyed.
-fn replay(name: &str, records: &[&AuditRecord]) -> Vec<Recorded> {
-    let mut all: Vec<Recorded> = Vec::new();
+/// A destroyed version whose creation time and author come from the audit record that created it.
+fn version_created_by(record: &AuditRecord, number: u32, name: &str) -> Version {
+    Version {
+        name: name.to_owned(),
+        created_at_ms: record.at_ms,
+        created_by: record.actor.clone(),
+        ..destroyed_version(number)
+    }
+}
+
+/// Replays the audit log to reconstruct every secret that has had this name, oldest first. All their versions are
+/// marked as destroyed.
+fn reconstruct_secrets(name: &str, records: &[&AuditRecord]) -> Vec<ReconstructedSecret> {
+    let mut secrets: Vec<ReconstructedSecret> = Vec::new();
     for record in records.iter().filter(|record| record.outcome == "ok") {
-        if let Some(Event::Destroyed { versions: destroyed, .. }) = record.event() {
-            for version in all.last_mut().into_iter().flat_map(|newest| &mut newest.secret.versions) {
-                let is_meant = match destroyed.number {
-                    Some(number) => number == version.number && destroyed.secret.eq_ignore_ascii_case(name),
-                    // A Docker Swarm records Docker's name of the version.
-                    None => destroyed.secret.eq_ignore_ascii_case(&version.name),
-                };
-                if is_meant {
-                    version.state_since_ms = record.at_ms;
-                }
+        if let Some(newest) = secrets.last_mut() {
+            if let Some(Event::Destroyed { versions, .. }) = record.event() {
+                newest.set_destruction_time(name, &versions, record.at_ms);
+            }
+            if let Some(credential) = credential_ended_by(record, name) {
+                newest.add_ended_credential(credential);
             }
         }
-        if let (Some(closed), Some(newest)) = (closed_by(record, name), all.last_mut()) {
-            let is_given_up =
-                |it: &Credential| it.stage() == CredentialStage::WrittenOff && it.version == closed.version;
-            // An account can be taken up again, and a key cannot.
-            newest.secret.credentials.retain(|earlier| credentials::is_key(&closed) || !is_given_up(earlier));
-            newest.secret.credentials.push(closed);
-        }
+
         let is_change = ["secret.create", "secret.rotate", "secret.remove"].contains(&record.action.as_str());
         if !is_change || !record.object.eq_ignore_ascii_case(name) {
             continue;
         }
-        let mut newest =
-            all.pop_if(|it| it.removed_at_ms.is_none() && record.action != "secret.create").unwrap_or(Recorded {
-                secret: Secret { name: record.object.clone(), ..Secret::default() },
-                removed_at_ms: None,
-            });
-        newest.take(record);
-        all.push(newest);
+        // The record of a secret's creation may be missing, so any other change can start a new secret too.
+        let continued = secrets.pop_if(|newest| newest.removed_at_ms.is_none() && record.action != "secret.create");
+        let mut newest = continued.unwrap_or_else(|| ReconstructedSecret::new(&record.object));
+        newest.apply_change(record);
+        secrets.push(newest);
     }
-    all
+    secrets
 }
 
-/// The credential of the named secret that the record has closed, or given up on.
-fn closed_by(record: &AuditRecord, name: &str) -> Option<Credential> {
+/// The credential of the secret `name` that this audit record reports as closed or written off, if any.
+fn credential_ended_by(record: &AuditRecord, name: &str) -> Option<Credential> {
     let (secret, version, accounts, stage) = match record.event()? {
         Event::Retired { secret, version, .. } => (secret, version, Vec::new(), CredentialStage::Closed),
         Event::Disconnected { secret, version, accounts, .. } => (secret, version, accounts, CredentialStage::Closed),
         Event::GivenUp { secret, version, .. } => (secret, version, Vec::new(), CredentialStage::WrittenOff),
         _ => return None,
     };
-    secret.eq_ignore_ascii_case(name).then(|| Credential {
+    if !secret.eq_ignore_ascii_case(name) {
+        return None;
+    }
+    Some(Credential {
         secret_name: secret.to_owned(),
         version,
         accounts: accounts.into_iter().map(str::to_owned).collect(),
@@ -131,34 +166,72 @@ fn closed_by(record: &AuditRecord, name: &str) -> Option<Credential> {
     })
 }
 
-impl Recorded {
-    fn take(&mut self, record: &AuditRecord) {
+/// A secret as far as the audit log describes it.
+struct ReconstructedSecret {
+    secret: Secret,
+    removed_at_ms: Option<i64>,
+}
+
+impl ReconstructedSecret {
+    fn new(name: &str) -> Self {
+        Self { secret: Secret { name: name.to_owned(), ..Secret::default() }, removed_at_ms: None }
+    }
+
+    /// Records when a version was destroyed, if `destroyed` refers to a version of this secret, which is called `name`.
+    fn set_destruction_time(&mut self, name: &str, destroyed: &Versions<'_>, at_ms: i64) {
+        for version in &mut self.secret.versions {
+            let is_destroyed = match destroyed.number {
+                Some(number) => number == version.number && destroyed.secret.eq_ignore_ascii_case(name),
+                // A Docker Swarm records Docker's name of the version, such as `db_v2`, and no number.
+                None => destroyed.secret.eq_ignore_ascii_case(&version.name),
+            };
+            if is_destroyed {
+                version.state_since_ms = at_ms;
+            }
+        }
+    }
+
+    /// Adds a credential that was closed or written off.
+    fn add_ended_credential(&mut self, ended: Credential) {
+        // The withdrawal of an account can be resumed after a write-off, and its result then replaces the write-off.
+        if !credentials::is_key(&ended) {
+            self.secret
+                .credentials
+                .retain(|earlier| earlier.stage() != CredentialStage::WrittenOff || earlier.version != ended.version);
+        }
+        self.secret.credentials.push(ended);
+    }
+
+    /// Applies the audit record of a creation, rotation or removal. If the earlier records are missing, the version
+    /// that must have existed before is added too.
+    fn apply_change(&mut self, record: &AuditRecord) {
         let versions = &mut self.secret.versions;
-        let new = |number, name: &str| Version {
-            name: name.to_owned(),
-            created_at_ms: record.at_ms,
-            created_by: record.actor.clone(),
-            ..gone(number)
-        };
         match (record.action.as_str(), record.event()) {
-            ("secret.create", _) => versions.push(new(1, &record.object)),
+            ("secret.create", _) => versions.push(version_created_by(record, 1, &record.object)),
             (_, Some(Event::Rotated { from, to, name, same_as, .. })) => {
-                if versions.is_empty() {
-                    versions.extend(from.map(gone));
+                if versions.is_empty()
+                    && let Some(from) = from
+                {
+                    versions.push(destroyed_version(from));
                 }
-                let earlier = versions.iter().find(|version| Some(version.number) == same_as);
-                let same_as = earlier.map_or(0, Version::first_with_value);
-                versions.push(Version { same_as, ..new(to, name) });
+                let same_as = match versions.iter().find(|version| Some(version.number) == same_as) {
+                    Some(earlier) => earlier.first_with_value(),
+                    None => 0,
+                };
+                versions.push(Version { same_as, ..version_created_by(record, to, name) });
             }
             (_, Some(Event::RotatedOnSwarm { from, to, .. })) => {
                 if versions.is_empty() {
-                    versions.push(Version { name: from.to_owned(), ..gone(number_in(from).unwrap_or(1)) });
+                    let number = parse_version_number(from).unwrap_or(1);
+                    versions.push(Version { name: from.to_owned(), ..destroyed_version(number) });
                 }
-                versions.extend(number_in(to).map(|number| new(number, to)));
+                if let Some(number) = parse_version_number(to) {
+                    versions.push(version_created_by(record, number, to));
+                }
             }
             ("secret.remove", _) => {
                 if versions.is_empty() {
-                    versions.push(gone(1));
+                    versions.push(destroyed_version(1));
                 }
                 for version in versions.iter_mut().filter(|version| version.state_since_ms == 0) {
                     version.state_since_ms = record.at_ms;
@@ -170,7 +243,8 @@ impl Recorded {
     }
 }
 
-/// The number in Docker's name of a version: 2 of `db_v2`.
-fn number_in(name: &str) -> Option<u32> {
-    name.rsplit_once("_v")?.1.parse().ok()
+/// Parses the number from Docker's name of a version, such as 2 from `db_v2`.
+fn parse_version_number(name: &str) -> Option<u32> {
+    let (_, number) = name.rsplit_once("_v")?;
+    number.parse().ok()
 }

@@ -1,55 +1,73 @@
-//! Writes an exposure as Markdown, for a ticket.
+//! Writes an exposure as a Markdown report, which the user can paste into a ticket.
 
 use super::Exposure;
 use crate::time;
 
 impl Exposure {
-    pub fn markdown(&self, cluster: &str, now_ms: i64) -> String {
-        let state = self.state();
+    /// Renders the whole exposure as a Markdown document.
+    // RENAME: to_markdown
+    pub fn markdown(&self, cluster_name: &str, now_ms: i64) -> String {
         let mut lines = vec![
-            format!("# Leak of {} {}: {state}", escaped(&self.secret), self.version_names()),
+            format!("# Leak of {} {}: {}", escape_markdown(&self.secret), self.version_names(), self.state()),
             String::new(),
-            format!("Cluster {}, {} UTC. All times are UTC.", escaped(cluster), time::date(now_ms)),
+            format!("Cluster {}, {} UTC. All times are UTC.", escape_markdown(cluster_name), time::date(now_ms)),
             String::new(),
             format!("## Who had the value, {}", self.period()),
             String::new(),
         ];
-        if self.holders.is_empty() {
-            lines.push(self.without_holders().to_owned());
-        } else {
-            lines.extend(["| who | where | when | now |".to_owned(), "|---|---|---|---|".to_owned()]);
-        }
-        for holder in &self.holders {
-            let cells = [holder.who(), holder.machines(), holder.period(), holder.state()];
-            lines.push(format!("| {} |", cells.map(|cell| escaped(&cell)).join(" | ")));
-        }
+        self.write_holders_table(&mut lines);
         lines.push(String::new());
-        lines.extend(self.others.iter().map(|sentence| format!("- {}", escaped(sentence))));
+        lines.extend(self.others.iter().map(|sentence| list_item(sentence)));
+
         if !self.backups.is_empty() {
             lines.push("\n## Backups that contain the value\n".to_owned());
-            lines.extend(self.backups.iter().map(|backup| format!("- {}", escaped(&backup.text()))));
+            lines.extend(self.backups.iter().map(|backup| list_item(&backup.text())));
         }
+
         lines.push(format!("\n## Steps to close the leak: {} of {}\n", self.steps_done(), self.steps.len()));
+        self.write_checklist(&mut lines);
+
+        lines.push("\n## What wardroom cannot know or do\n".to_owned());
+        lines.extend(self.limits.iter().map(|sentence| list_item(sentence)));
+        lines.join("\n") + "\n"
+    }
+
+    fn write_holders_table(&self, lines: &mut Vec<String>) {
+        if self.holders.is_empty() {
+            lines.push(self.without_holders().to_owned());
+            return;
+        }
+        lines.push("| who | where | when | now |".to_owned());
+        lines.push("|---|---|---|---|".to_owned());
+        for holder in &self.holders {
+            let cells = [holder.who(), holder.machines(), holder.period(), holder.state()];
+            lines.push(format!("| {} |", cells.map(|cell| escape_markdown(&cell)).join(" | ")));
+        }
+    }
+
+    fn write_checklist(&self, lines: &mut Vec<String>) {
         for step in &self.steps {
             let mark = if step.is_done { 'x' } else { ' ' };
-            lines.push(format!("- [{mark}] {}: {}", step.goal.text(), escaped(&step.proof)));
+            lines.push(format!("- [{mark}] {}: {}", step.goal.text(), escape_markdown(&step.proof)));
             if !step.sql.is_empty() {
-                lines.push(format!("  - To do it yourself: {}", escaped(&step.sql)));
+                lines.push(format!("  - To do it yourself: {}", escape_markdown(&step.sql)));
             }
         }
-        lines.push("\n## What wardroom cannot know or do\n".to_owned());
-        lines.extend(self.limits.iter().map(|sentence| format!("- {}", escaped(sentence))));
-        lines.join("\n") + "\n"
     }
 }
 
-/// Keeps the names that users have chosen from becoming links, mentions or markup.
-fn escaped(text: &str) -> String {
+fn list_item(text: &str) -> String {
+    format!("- {}", escape_markdown(text))
+}
+
+/// Escapes a text so that names which users have chosen cannot become links, mentions or markup. Control characters are
+/// replaced with spaces.
+fn escape_markdown(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     let mut previous = ' ';
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
-        // Within a word, an underscore is no markup.
+        // Markdown does not treat an underscore inside a word as markup.
         let is_in_word = previous.is_alphanumeric() && characters.peek().is_some_and(|next| next.is_alphanumeric());
         if "\\`*[]<>|#@~&!".contains(character) || (character == '_' && !is_in_word) {
             escaped.push('\\');

@@ -22,7 +22,8 @@ fn exposure(view: &ClusterView, number: u32, records: &[AuditRecord]) -> Exposur
     let records: Vec<&AuditRecord> = records.iter().collect();
     let leaked = Leaked::find(view, "db", number, &records).expect("the test has made it");
     // Each record is an entry of its own.
-    let indexed: Vec<_> = records.iter().map(|it| AuditRecord { index: it.sequence, ..(*it).clone() }).collect();
+    let indexed: Vec<_> =
+        records.iter().map(|record| AuditRecord { index: record.sequence, ..(*record).clone() }).collect();
     Exposure::of(view, &leaked, &indexed.iter().collect::<Vec<_>>(), 0)
 }
 

@@ -1,19 +1,19 @@
-//! Relates audit records to each other: which change has caused a delivery, what each actor did last, and how many
-//! records each day has.
+//! Relates audit records to each other: which change caused a delivery, what each actor did last, and how many records
+//! each day has.
 
 use std::collections::{BTreeMap, HashMap};
 
-use wardroom_api::audit::{Event, ReceiptKind};
+use wardroom_api::audit::{Event, Receipt, ReceiptKind};
 use wardroom_api::service_of;
 use wardroom_api::v1::AuditRecord;
 
 use crate::{format, time};
 
-/// A receipt that comes later than this after a change has another cause, such as the restart of a task.
-const CAUSES_WITHIN_MS: i64 = 15 * 60_000;
+/// A receipt is attributed to a change only within this time. A later one has another cause, such as a task's restart.
+const MAX_EFFECT_DELAY_MS: i64 = 15 * 60_000;
 
-/// What the cluster does by itself all day. These are only listed among all records, unless they have failed.
-const ROUTINE: [&str; 11] = [
+/// The actions that the cluster performs by itself all the time.
+const ROUTINE_ACTIONS: [&str; 11] = [
     "dek.done",
     "node.address",
     "node.certificate",
@@ -27,8 +27,10 @@ const ROUTINE: [&str; 11] = [
     "service.update.done",
 ];
 
+/// Whether the record reports successful routine work of the cluster. Lists hide such records by default.
 pub fn is_routine(record: &AuditRecord) -> bool {
-    // Workers are unknown until they have connected to a new leader. One that does not is reported as down.
+    // After an election, each worker is "unknown" until it has connected to the new leader. A worker that fails to
+    // connect is reported as "down", which is not routine.
     let is_reconnect = matches!(
         record.event(),
         Some(
@@ -36,13 +38,13 @@ pub fn is_routine(record: &AuditRecord) -> bool {
                 | Event::NodeState { from: "unknown", to: "ready", .. }
         )
     );
-    record.outcome == "ok" && (is_reconnect || ROUTINE.contains(&record.action.as_str()))
+    record.outcome == "ok" && (is_reconnect || ROUTINE_ACTIONS.contains(&record.action.as_str()))
 }
 
 /// The receipts that one change has caused.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// Their sequence numbers, oldest first.
+    /// The sequence numbers of the receipts' audit records, oldest first.
     pub records: Vec<u64>,
     deliveries: usize,
     reads: usize,
@@ -59,72 +61,101 @@ impl Effects {
         }
     }
 
-    /// `3 deliveries, 3 reads`.
+    /// Counts the receipts by kind, such as `3 deliveries, 3 reads`.
     pub fn text(&self) -> String {
-        let deliveries = match self.deliveries {
-            0 => None,
-            1 => Some("1 delivery".to_owned()),
-            several => Some(format!("{} deliveries", format::number(several))),
-        };
-        let others = [(self.reads, "read"), (self.erasures, "erasure")].into_iter().filter(|(count, _)| *count > 0);
-        let parts: Vec<String> = deliveries.into_iter().chain(others.map(|(n, noun)| format::count(n, noun))).collect();
+        let mut parts = Vec::new();
+        match self.deliveries {
+            0 => {}
+            1 => parts.push("1 delivery".to_owned()),
+            count => parts.push(format!("{} deliveries", format::number(count))),
+        }
+        if self.reads > 0 {
+            parts.push(format::count(self.reads, "read"));
+        }
+        if self.erasures > 0 {
+            parts.push(format::count(self.erasures, "erasure"));
+        }
         parts.join(", ")
     }
 }
 
+/// The relations between audit records that screens need, computed in one pass over the log.
 #[derive(Debug, Default)]
 pub struct AuditIndex {
-    /// By the sequence number of their cause.
+    /// The receipts that each change has caused, by the sequence number of the change.
     pub effects: HashMap<u64, Effects>,
-    /// The newest record of each actor.
+    /// The sequence number of each actor's newest record.
+    // RENAME: last_record_by_actor
     pub last_of_actor: HashMap<String, u64>,
-    /// When each name was last given to a new operator, or 0 if that is not on record. A renewal does not count.
+    /// When an operator was last added under each name, or 0 if that is not recorded. A renewal does not count.
+    // RENAME: operator_added_at_ms
     pub operator_since_ms: HashMap<String, i64>,
-    /// The number of records that are no routine, by the beginning of their day.
+    /// The number of records on each day, by the start of the day. Routine records are not counted.
+    // RENAME: records_per_day
     pub per_day: BTreeMap<i64, u32>,
 }
 
+/// The latest change of each object, by the object's kind and name, such as `("secret", "db")`.
+type LatestChanges<'a> = HashMap<(&'a str, &'a str), &'a AuditRecord>;
+
 impl AuditIndex {
-    /// `records` are in their order.
+    /// Builds the index from audit records that are sorted oldest first.
+    // RENAME: build
     pub fn of<'a>(records: impl Iterator<Item = &'a AuditRecord>) -> Self {
         let mut index = Self::default();
-        let mut last_of_actor = HashMap::new();
-        // By the kind of the object, which begins the action, and by its name.
-        let mut last_change: HashMap<(&str, &str), &AuditRecord> = HashMap::new();
-        let mut previous = None;
+        // This map borrows its keys, so that each actor's name is copied only once, at the end.
+        let mut last_by_actor: HashMap<&str, u64> = HashMap::new();
+        let mut latest_changes = LatestChanges::new();
+        let mut previous_record = None;
+
         for record in records {
             if record.action == "operator.add" {
-                let since_ms = index.operator_since_ms.entry(record.object.clone()).or_default();
-                if !previous.is_some_and(|previous| is_renewal(previous, record)) {
-                    *since_ms = record.at_ms;
-                }
+                index.add_operator(record, previous_record);
             }
-            previous = Some(record);
-            last_of_actor.insert(record.actor.as_str(), record.sequence);
-            if let Some(receipt) = record.receipt().filter(|receipt| !receipt.has_failed) {
-                let service = service_of(receipt.task);
-                let objects = [("secret", receipt.secret), ("service", service), ("node", receipt.hostname)];
-                let changes = objects.iter().filter_map(|object| last_change.get(object));
-                let cause = changes.max_by_key(|change| change.sequence);
-                if let Some(cause) = cause.filter(|cause| record.at_ms - cause.at_ms < CAUSES_WITHIN_MS) {
-                    index.effects.entry(cause.sequence).or_default().add(record.sequence, receipt.kind);
+            previous_record = Some(record);
+            last_by_actor.insert(&record.actor, record.sequence);
+
+            if let Some(receipt) = record.receipt()
+                && !receipt.has_failed
+            {
+                if let Some(cause) = find_cause(&latest_changes, &receipt, record.at_ms) {
+                    index.effects.entry(cause).or_default().add(record.sequence, receipt.kind);
                 }
             } else if !is_routine(record) {
                 *index.per_day.entry(time::midnight(record.at_ms)).or_default() += 1;
-                last_change.extend(changed_object(record).map(|object| (object, record)));
+                if let Some(object) = changed_object(record) {
+                    latest_changes.insert(object, record);
+                }
             }
         }
-        index.last_of_actor = last_of_actor.into_iter().map(|(actor, last)| (actor.to_owned(), last)).collect();
+
+        index.last_of_actor = last_by_actor.into_iter().map(|(actor, sequence)| (actor.to_owned(), sequence)).collect();
         index
+    }
+
+    /// Remembers when `record` added an operator, unless it only completes a renewal that `previous_record` began.
+    fn add_operator(&mut self, record: &AuditRecord, previous_record: Option<&AuditRecord>) {
+        let added_at_ms = self.operator_since_ms.entry(record.object.clone()).or_default();
+        if !previous_record.is_some_and(|previous| is_renewal(previous, record)) {
+            *added_at_ms = record.at_ms;
+        }
     }
 }
 
-/// A renewal is one change that removes an operator and adds it again.
+/// The sequence number of the change that probably caused a receipt: the latest change of its secret, service or node,
+/// if that change is recent enough.
+fn find_cause(latest_changes: &LatestChanges<'_>, receipt: &Receipt<'_>, receipt_at_ms: i64) -> Option<u64> {
+    let objects = [("secret", receipt.secret), ("service", service_of(receipt.task)), ("node", receipt.hostname)];
+    let change = objects.iter().filter_map(|object| latest_changes.get(object)).max_by_key(|change| change.sequence)?;
+    if receipt_at_ms - change.at_ms < MAX_EFFECT_DELAY_MS { Some(change.sequence) } else { None }
+}
+
+/// Whether two consecutive records are a renewal, which removes an operator and adds it again at the same time.
 fn is_renewal(previous: &AuditRecord, added: &AuditRecord) -> bool {
     previous.action == "operator.rm" && previous.object == added.object && previous.at_ms == added.at_ms
 }
 
-/// The kind and name of the object, if the record is of a change that moves files.
+/// The kind and the name of the object that the record changes, if such a change can cause deliveries or erasures.
 fn changed_object(record: &AuditRecord) -> Option<(&'static str, &str)> {
     let kind = match record.action.as_str() {
         "secret.rotate" | "secret.revoke" | "secret.shred" | "rotation.cancel" | "rotation.rollback" => "secret",
@@ -137,7 +168,6 @@ fn changed_object(record: &AuditRecord) -> Option<(&'static str, &str)> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use wardroom_api::audit::Receipt;
     use wardroom_api::audit::ReceiptKind::{Delivery, Erasure, Read};
 
     use super::*;
@@ -150,14 +180,12 @@ pub(crate) mod tests {
         Event::Receipt(Receipt { kind, has_failed: false, secret, version, hostname, task, note: "" }).into()
     }
 
-    /// Numbers the records, and dates each to its minute.
+    /// Numbers the records from 1, and sets the time of each to the minute that it is paired with.
     pub(crate) fn records(lines: &[(i64, AuditRecord)]) -> Vec<AuditRecord> {
-        let record = |(sequence, (minute, record)): (u64, (i64, AuditRecord))| AuditRecord {
-            sequence,
-            at_ms: minute * 60_000,
-            ..record
-        };
-        (1..).zip(lines.to_vec()).map(record).collect()
+        let numbered = (1..).zip(lines.to_vec());
+        numbered
+            .map(|(sequence, (minute, record))| AuditRecord { sequence, at_ms: minute * 60_000, ..record })
+            .collect()
     }
 
     #[test]

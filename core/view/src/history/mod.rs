@@ -9,10 +9,10 @@ use wardroom_api::{CONFIG, ClusterView, SOURCE};
 use crate::managers::elections;
 use crate::{format, time};
 
-/// How long after an election its step-down may be recorded.
-const HAND_OVER_NOTED_MS: i64 = 10_000;
+/// A step-down counts as the cause of an election if it is recorded at most this long after the election.
+const STEP_DOWN_RECORD_DELAY_MS: i64 = 10_000;
 
-/// The text for each audited action, which is followed by the object.
+/// The verb phrase for each audited action. In a sentence, the record's object follows it.
 const VERBS: &[(&str, &str)] = &[
     ("alert.add", "saved the receiver"),
     ("alert.mute", "muted"),
@@ -99,11 +99,13 @@ const VERBS: &[(&str, &str)] = &[
     ("unlock-key.rotate", "created a new unlock key for"),
 ];
 
-/// A record in three parts: `rotated`, `db_password`, ` to v2`.
+/// An audit record as a sentence in three parts, such as `rotated`, `db_password` and ` to v2`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sentence {
     pub verb: String,
     pub object: String,
+    /// The text after the object, including its leading space or colon. May be empty.
+    // RENAME: suffix
     pub rest: String,
 }
 
@@ -114,13 +116,15 @@ impl Sentence {
 }
 
 /// Converts an audit record to a sentence, with hostnames instead of node ids.
+// RENAME: describe_record
 pub fn sentence(view: &ClusterView, record: &AuditRecord) -> Sentence {
-    let mut sentence = plain_sentence(record);
+    let mut sentence = basic_sentence(record);
     if let Some(event) = record.event() {
-        add_facts(view, &mut sentence, &event);
+        add_event_details(view, &mut sentence, &event);
     }
     sentence.object = format::with_hostnames(view, &sentence.object);
-    // The records call the number of an unlock key its epoch, and the console calls it its generation.
+
+    // The records call the number of an unlock key its epoch, but the console calls it its generation.
     if record.action.starts_with("unlock-key.")
         && let Some(UnlockEpoch(epoch)) = UnlockEpoch::parse(&record.object)
     {
@@ -130,65 +134,67 @@ pub fn sentence(view: &ClusterView, record: &AuditRecord) -> Sentence {
         && let Some(AutolockTurnedOn { epoch, dek_order }) = AutolockTurnedOn::parse(&record.detail)
     {
         sentence.rest = format!(": off -> on: unlock key generation {epoch}");
-        if let Some(order) = dek_order {
-            sentence.rest = format!("{}, DEK order {order}", sentence.rest);
+        if let Some(dek_order) = dek_order {
+            sentence.rest = format!("{}, DEK order {dek_order}", sentence.rest);
         }
     }
     sentence
 }
 
-/// The sentence that the action and the object give.
-fn plain_sentence(record: &AuditRecord) -> Sentence {
+/// Builds a sentence from the record's action and object. For some actions, the record's detail is appended as it is.
+fn basic_sentence(record: &AuditRecord) -> Sentence {
     let mut verb = match VERBS.iter().find(|(action, _)| *action == record.action) {
         Some((_, verb)) => (*verb).to_owned(),
         None => record.action.replace('.', " "),
     };
     let mut object = record.object.as_str();
-    let mut rest = String::new();
+    let mut suffix = String::new();
     match record.action.as_str() {
         "secret.create" | "secret.remove" => {
             let (noun, name) = noun_and_name(object);
             verb = format!("{verb} {noun}");
             object = name;
         }
-        // Its beginning and its end have the same action.
+        // The start and the end of a rollback have the same action. The start has the outcome "failed".
         "rotation.rollback" if record.outcome == "failed" => "started to roll back".clone_into(&mut verb),
         "node.state" | "node.role" | "node.availability" | "service.update" | "secret.update" | "cluster.update"
         | "cluster.autolock" | "operator.update" | "team.create" | "team.update"
             if !record.detail.is_empty() =>
         {
-            rest = format!(": {}", record.detail);
+            suffix = format!(": {}", record.detail);
         }
         _ => {}
     }
-    Sentence { verb, object: object.to_owned(), rest }
+    Sentence { verb, object: object.to_owned(), rest: suffix }
 }
 
-/// Configs and the credentials of sources are stored as secrets, under names such as `config/web_conf`.
-fn noun_and_name(secret: &str) -> (&'static str, &str) {
-    if let Some(name) = secret.strip_prefix(CONFIG) {
+/// Splits a stored name such as `config/web_conf` into the noun and the name that users know. Configs and the
+/// credentials of sources are stored as secrets with such a prefix.
+fn noun_and_name(stored_name: &str) -> (&'static str, &str) {
+    if let Some(name) = stored_name.strip_prefix(CONFIG) {
         ("config", name)
-    } else if let Some(name) = secret.strip_prefix(SOURCE) {
+    } else if let Some(name) = stored_name.strip_prefix(SOURCE) {
         ("source", name)
     } else {
-        ("secret", secret)
+        ("secret", stored_name)
     }
 }
 
-fn add_facts(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
+/// Makes the sentence more specific with the fields of the record's event, such as a version, a task or a role.
+fn add_event_details(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
     if let Some(versions) = event.versions() {
         versions.secret.clone_into(&mut sentence.object);
         sentence.rest = versions.number.map(|number| format!(" v{number}")).unwrap_or_default();
     }
     match event {
         Event::Receipt(receipt) if receipt.hostname == DOCKER_SWARM => {
-            let place = match receipt.task {
+            let location = match receipt.task {
                 Receipt::SWARM_STORE => "Docker's store".to_owned(),
                 service => format!("Swarm service {service}"),
             };
             let preposition = if receipt.kind == ReceiptKind::Erasure { "removed from" } else { "in" };
             "reported".clone_into(&mut sentence.verb);
-            sentence.rest = format!("{} {preposition} {place}", sentence.rest);
+            sentence.rest = format!("{} {preposition} {location}", sentence.rest);
         }
         Event::Receipt(receipt) => {
             let preposition = if receipt.kind == ReceiptKind::Read { "in" } else { "for" };
@@ -201,16 +207,16 @@ fn add_facts(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
         }
         Event::Rotated { to, .. } => sentence.rest = format!(" to v{to}"),
         Event::RotatedOnSwarm { to, .. } => sentence.rest = format!(" to {to}"),
-        Event::CopyErased { place, .. } | Event::WrittenOff { place, .. } => {
-            sentence.rest = format!("{} in {place}", sentence.rest);
+        Event::CopyErased { place: location, .. } | Event::WrittenOff { place: location, .. } => {
+            sentence.rest = format!("{} in {location}", sentence.rest);
         }
         Event::OperatorAdded { role, .. } | Event::OperatorRemoved { role, .. } => {
             sentence.rest = format!(" as {role}");
         }
         Event::ServiceUpdated { changes, .. } => {
-            if let Some((verb, rest)) = update(changes) {
+            if let Some((verb, suffix)) = describe_single_change(changes) {
                 verb.clone_into(&mut sentence.verb);
-                sentence.rest = rest;
+                sentence.rest = suffix;
             }
         }
         Event::Denied { method, call } => {
@@ -226,17 +232,18 @@ fn add_facts(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
 }
 
 fn receipt_verb(receipt: &Receipt<'_>) -> &'static str {
-    match (receipt.kind, receipt.has_failed) {
-        (ReceiptKind::Delivery, false) => "received",
-        (ReceiptKind::Delivery, true) => "did not receive",
-        (ReceiptKind::Read, _) => "read",
-        (ReceiptKind::Erasure, false) => "erased",
-        (ReceiptKind::Erasure, true) => "could not confirm the erasure of",
+    match receipt.kind {
+        ReceiptKind::Delivery if receipt.has_failed => "did not receive",
+        ReceiptKind::Delivery => "received",
+        ReceiptKind::Read => "read",
+        ReceiptKind::Erasure if receipt.has_failed => "could not confirm the erasure of",
+        ReceiptKind::Erasure => "erased",
     }
 }
 
-/// What an update has changed in the service, if it is one thing: `scaled web 3 -> 36`, `let web read db_password`.
-fn update(changes: &[ServiceChange]) -> Option<(&'static str, String)> {
+/// If a service update only scales the service or changes one grant, returns the texts before and after the service's
+/// name in a sentence such as `scaled web 3 -> 36` or `let web read db_password`.
+fn describe_single_change(changes: &[ServiceChange]) -> Option<(&'static str, String)> {
     match changes {
         [ServiceChange::Scaled { from, to }] => Some(("scaled", format!(" {from} -> {to}"))),
         [ServiceChange::GrantAdded { secret, .. }] => Some(("let", format!(" read {secret}"))),
@@ -245,30 +252,36 @@ fn update(changes: &[ServiceChange]) -> Option<(&'static str, String)> {
     }
 }
 
-/// The name of an actor: `ada` for `admin:ada`, and the hostname for a node.
+/// The name to show for an actor: `ada` for `admin:ada`, and the hostname for a node.
+// RENAME: actor_name
 pub fn who<'a>(view: &'a ClusterView, actor: &'a str) -> &'a str {
-    let name = actor.split_once(':').map_or(actor, |(_, name)| name);
+    let name = match actor.split_once(':') {
+        Some((_role, name)) => name,
+        None => actor,
+    };
     view.hostname(name)
 }
 
-/// ` by ada`, or nothing if the actor is not known, as on a Docker Swarm.
+/// A suffix such as ` by ada`. Empty if the actor is not known, as on a Docker Swarm.
+// RENAME: by_actor
 pub fn by(view: &ClusterView, actor: &str) -> String {
     if actor.is_empty() { String::new() } else { format!(" by {}", who(view, actor)) }
 }
 
-/// Checks that every record contains the hash of the previous one. Returns the number of records that do, or the first
-/// that does not.
+/// Checks that the view's audit records are consecutive, and that each contains the hash of the previous one. Returns
+/// the number of records, or as the error the sequence number of the first record that breaks the chain.
+// RENAME: verify_audit_chain
 pub fn chain(view: &ClusterView) -> Result<usize, u64> {
-    let pairs = view.audit.values().zip(view.audit.values().skip(1));
-    let follows =
-        |a: &AuditRecord, b: &AuditRecord| b.previous == a.hash && a.sequence.checked_add(1) == Some(b.sequence);
-    match pairs.into_iter().find(|(a, b)| !follows(a, b)) {
-        Some((_, broken)) => Err(broken.sequence),
-        None => Ok(view.audit.len()),
+    for (earlier, later) in view.audit.values().zip(view.audit.values().skip(1)) {
+        let is_consecutive = earlier.sequence.checked_add(1) == Some(later.sequence);
+        if !is_consecutive || later.previous != earlier.hash {
+            return Err(later.sequence);
+        }
     }
+    Ok(view.audit.len())
 }
 
-/// Why a leader's term has begun.
+/// Why a leader's term began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TermCause {
     /// The previous leader was asked to step down.
@@ -279,59 +292,78 @@ pub enum TermCause {
     LeaderLost,
 }
 
-/// A period in which one manager led.
+/// A period in which one manager was the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderTerm {
+    /// The node id of the leader.
     pub leader: String,
     pub term: u64,
     pub from_ms: i64,
-    /// `None` while it still leads.
+    /// `None` while the manager is still the leader.
     pub until_ms: Option<i64>,
     /// `None` for the oldest term that is known.
     pub cause: Option<TermCause>,
-    /// The time without a leader before this term, from the last heartbeat of the previous one. No change was possible.
+    /// How long the cluster had no leader before this term, counted from the previous leader's last heartbeat.
     pub gap_ms: u64,
 }
 
-/// The past leaders, oldest first.
+/// The terms of the current and past leaders, oldest first.
 pub fn leader_terms(view: &ClusterView) -> Vec<LeaderTerm> {
-    let known = elections(view);
-    let leads = view.leader().is_some();
-    let reign = |(at, election): (usize, &Election)| {
-        let next = known.get(at + 1);
-        let until = next.map(|next| next.at_ms.saturating_sub(i64::try_from(next.gap_ms).unwrap_or(0)));
-        let lost = (!leads && next.is_none()).then(|| view.managers.get(&election.leader).map_or(0, |it| it.at_ms));
-        LeaderTerm {
+    let elections = elections(view);
+    let mut terms = Vec::with_capacity(elections.len());
+    let mut previous_election = None;
+    for (position, election) in elections.iter().enumerate() {
+        terms.push(LeaderTerm {
             leader: election.leader.clone(),
             term: election.term,
             from_ms: election.at_ms,
-            until_ms: until.or(lost),
-            cause: match at.checked_sub(1).map(|before| &known[before]) {
-                None => None,
-                Some(_) if was_handed_over(view, election) => Some(TermCause::StepDown),
-                Some(before) if before.leader == election.leader => Some(TermCause::Reelection),
-                Some(_) => Some(TermCause::LeaderLost),
-            },
+            until_ms: term_end_ms(view, election, elections.get(position + 1)),
+            cause: previous_election.map(|previous| term_cause(view, previous, election)),
             gap_ms: election.gap_ms,
-        }
-    };
-    known.iter().enumerate().map(reign).collect()
-}
-
-fn was_handed_over(view: &ClusterView, election: &Election) -> bool {
-    let name = view.hostname(&election.leader);
-    let recent = view.audit.values().rev().take_while(|record| record.at_ms >= election.at_ms);
-    recent
-        .filter(|record| record.at_ms - election.at_ms < HAND_OVER_NOTED_MS)
-        .any(|record| record.action == "leader.step-down" && record.object == name)
-}
-
-/// `0.4 s without a leader`
-pub fn gap(gap_ms: u64) -> String {
-    match gap_ms {
-        0 => String::new(),
-        gap => format!("{} without a leader", time::precise(gap)),
+        });
+        previous_election = Some(election);
     }
+    terms
+}
+
+/// When the term that began with `election` ended, or `None` if it is still going on.
+fn term_end_ms(view: &ClusterView, election: &Election, next_election: Option<&Election>) -> Option<i64> {
+    if let Some(next) = next_election {
+        return Some(next.at_ms.saturating_sub(i64::try_from(next.gap_ms).unwrap_or(0)));
+    }
+    if view.leader().is_some() {
+        return None;
+    }
+    // The leader is gone and has no successor yet, so its last status is the last sign of its term.
+    match view.managers.get(&election.leader) {
+        Some(last_status) => Some(last_status.at_ms),
+        None => Some(0),
+    }
+}
+
+fn term_cause(view: &ClusterView, previous_election: &Election, election: &Election) -> TermCause {
+    if was_handed_over(view, election) {
+        TermCause::StepDown
+    } else if previous_election.leader == election.leader {
+        TermCause::Reelection
+    } else {
+        TermCause::LeaderLost
+    }
+}
+
+/// Whether the audit log shows, shortly after the election, that the previous leader handed over to the winner.
+fn was_handed_over(view: &ClusterView, election: &Election) -> bool {
+    let winner = view.hostname(&election.leader);
+    let records_since_election = view.audit.values().rev().take_while(|record| record.at_ms >= election.at_ms);
+    records_since_election
+        .filter(|record| record.at_ms - election.at_ms < STEP_DOWN_RECORD_DELAY_MS)
+        .any(|record| record.action == "leader.step-down" && record.object == winner)
+}
+
+/// Describes the time before an election, such as `400ms without a leader`. Empty if `gap_ms` is 0.
+// RENAME: describe_leaderless_time
+pub fn gap(gap_ms: u64) -> String {
+    if gap_ms == 0 { String::new() } else { format!("{} without a leader", time::precise(gap_ms)) }
 }
 
 #[cfg(test)]

@@ -1,23 +1,29 @@
-//! Determines how far each node has applied a new root, new DEKs or a new unlock key. All these changes have the same
-//! type: the nodes that are done, those that are not, and those that are down. The Keys screen and the wizards show it.
+//! Tracks how far each node has applied a change of keys: a new root certificate, new DEKs (disk keys) or a new unlock
+//! key. All of them are described by a [`KeyChange`], which the console and the commands show as progress.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{DekOrder, DekReason};
+use wardroom_api::v1::{DekOrder, DekReason, Node};
 
 use crate::{format, keys, members, time};
 
-/// The share of the new unlock key in the progress bar of a DEK rotation. It is the first step.
-const WRAPPED: u64 = 1;
-/// Longer times are shown in minutes, hours and days.
-const EXACT_MS: i64 = 3_600_000;
+/// The number of steps that switching to a new unlock key adds to the start of a DEK rotation.
+const UNLOCK_KEY_STEPS: u64 = 1;
+/// A duration below this limit is shown exactly. A longer one is shown in whole hours or days.
+const PRECISE_DURATION_LIMIT_MS: i64 = 3_600_000;
 
+/// How far one node has applied a change of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeProgress {
+    // RENAME: hostname
     pub name: String,
+    // RENAME: steps_done
     pub done: u64,
+    // RENAME: total_steps
     pub total: u64,
-    /// Whether the node does not respond.
+    // RENAME: is_unreachable
     pub away: bool,
+    /// The node's state as it is shown to the user, such as `not started`.
+    // RENAME: status_text
     pub words: String,
 }
 
@@ -27,63 +33,97 @@ impl NodeProgress {
     }
 }
 
+/// A root rotation or a DEK rotation, with the progress of each node that takes part in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyChange {
-    /// `root`, or `order/7`.
+    /// Identifies the change: `root` for the root rotation, or `order/7` for DEK rotation 7.
     pub key: String,
+    // RENAME: description
     pub what: String,
     pub at_ms: i64,
+    /// The actor who started a DEK rotation. Empty for a root rotation.
+    // RENAME: started_by
     pub by: String,
+    /// The Raft index at which a DEK rotation was started. 0 for a root rotation.
     pub index: u64,
-    /// The nodes that are not done come first.
+    /// The progress of each node. The nodes that are not done come first.
+    // RENAME: nodes
     pub parts: Vec<NodeProgress>,
 }
 
 impl KeyChange {
+    /// The number of nodes that have applied the change.
+    // RENAME: done_count
     pub fn done(&self) -> usize {
-        self.parts.iter().filter(|part| part.is_done()).count()
+        self.parts.iter().filter(|node| node.is_done()).count()
     }
 
     pub fn is_done(&self) -> bool {
         self.done() == self.parts.len()
     }
 
-    /// The names of the nodes that are not done, and of those among them that are down.
+    /// Returns the hostnames of the nodes that are not done, and separately those of them that are unreachable.
+    // RENAME: pending_hostnames
     pub fn owing(&self) -> (Vec<&str>, Vec<&str>) {
-        let owing = || self.parts.iter().filter(|part| !part.is_done());
-        let names = owing().map(|part| part.name.as_str()).collect();
-        let away = owing().filter(|part| part.away).map(|part| part.name.as_str()).collect();
-        (names, away)
+        let mut pending = Vec::new();
+        let mut unreachable = Vec::new();
+        for node in self.parts.iter().filter(|node| !node.is_done()) {
+            pending.push(node.name.as_str());
+            if node.away {
+                unreachable.push(node.name.as_str());
+            }
+        }
+        (pending, unreachable)
     }
 
-    /// The numbers of done and of all nodes, shown as `2/3`.
+    /// Returns the number of nodes that are done and the number of all nodes.
+    // RENAME: done_and_total
     pub fn share(&self) -> (u64, u64) {
         (self.done() as u64, self.parts.len() as u64)
     }
 }
 
-/// The current and recent changes: a new root first, then DEK rotations, newest first.
+/// The current and recent changes of keys: an unfinished root rotation first, then the DEK rotations, newest first.
 pub fn key_changes(view: &ClusterView) -> Vec<KeyChange> {
-    let retiring = view.cluster.as_ref().is_some_and(|cluster| !cluster.retiring.is_empty());
-    let orders = keys::of_cluster(view).into_iter().flat_map(|keys| keys.orders.iter().rev());
-    let root = retiring.then(|| root(view));
-    root.into_iter().chain(orders.map(|it| order(view, it))).collect()
+    let mut changes = Vec::new();
+    if view.cluster.as_ref().is_some_and(|cluster| !cluster.retiring.is_empty()) {
+        changes.push(root(view));
+    }
+    changes.extend(dek_rotations(view));
+    changes
 }
 
-/// The DEK rotation with that number. The managers forget the oldest complete ones.
+/// The current and recent DEK rotations, newest first.
+pub(crate) fn dek_rotations(view: &ClusterView) -> impl Iterator<Item = KeyChange> {
+    dek_orders(view).iter().rev().map(move |dek_order| dek_rotation(view, dek_order))
+}
+
+/// The orders to rotate the DEKs that the managers still list, oldest first.
+fn dek_orders(view: &ClusterView) -> &[DekOrder] {
+    match keys::of_cluster(view) {
+        Some(cluster_keys) => &cluster_keys.orders,
+        None => &[],
+    }
+}
+
+/// Finds a DEK rotation by its number. The managers forget the oldest completed rotations, so it may be missing.
+// RENAME: find_dek_rotation
 pub fn numbered(view: &ClusterView, number: u64) -> Option<KeyChange> {
-    let orders = &keys::of_cluster(view)?.orders;
-    let found = orders.iter().find(|order| order.number == number)?;
-    Some(order(view, found))
+    let dek_order = dek_orders(view).iter().find(|dek_order| dek_order.number == number)?;
+    Some(dek_rotation(view, dek_order))
 }
 
-/// The number of the latest DEK rotation that came with a new unlock key.
+/// The number of the latest DEK rotation that was caused by a new unlock key.
+// RENAME: latest_unlock_key_rotation
 pub fn of_unlock_key(view: &ClusterView) -> Option<u64> {
-    let new_key = |it: &&DekOrder| matches!(it.reason(), DekReason::Autolock | DekReason::UnlockKey);
-    let orders = &keys::of_cluster(view)?.orders;
-    Some(orders.iter().rfind(new_key)?.number)
+    let latest = dek_orders(view)
+        .iter()
+        .rfind(|dek_order| matches!(dek_order.reason(), DekReason::Autolock | DekReason::UnlockKey))?;
+    Some(latest.number)
 }
 
+/// Finds the change with this [`KeyChange::key`].
+// RENAME: find_by_key
 pub fn with_key(view: &ClusterView, key: &str) -> Option<KeyChange> {
     match key.strip_prefix("order/") {
         Some(number) => numbered(view, number.parse().ok()?),
@@ -91,114 +131,142 @@ pub fn with_key(view: &ClusterView, key: &str) -> Option<KeyChange> {
     }
 }
 
-/// The root certificate's replacement, with the issuer of each node's certificate.
+/// The progress of the root rotation. A node is done once its certificate is from the current root.
+// RENAME: root_rotation
 pub fn root(view: &ClusterView) -> KeyChange {
-    let retiring = view.cluster.iter().flat_map(|cluster| &cluster.retiring);
-    let older = |issuer: &str| members::is_under_older_root(view, issuer);
-    let parts = view.nodes.values().map(|node| {
-        let done = !older(&node.certificate_issuer);
-        let away = members::is_down(node);
-        let words = match (done, away) {
-            (true, _) => "has a certificate from the new root",
-            (false, true) => "DOWN ! renews when it is back",
-            (false, false) => "still uses the old root CA",
-        };
-        NodeProgress { name: node.hostname.clone(), done: u64::from(done), total: 1, away, words: words.to_owned() }
-    });
+    let started_at_ms = match &view.cluster {
+        Some(cluster) => cluster.retiring.iter().map(|root| root.since_ms).min().unwrap_or(0),
+        None => 0,
+    };
+    let nodes = view.nodes.values().map(|node| root_rotation_progress(view, node)).collect();
     KeyChange {
         key: "root".into(),
         what: "new root CA".into(),
-        at_ms: retiring.map(|root| root.since_ms).min().unwrap_or(0),
+        at_ms: started_at_ms,
         by: String::new(),
         index: 0,
-        parts: owing_first(parts.collect()),
+        parts: sort_pending_first(nodes),
     }
 }
 
-fn owing_first(mut parts: Vec<NodeProgress>) -> Vec<NodeProgress> {
-    parts.sort_by(|a, b| (a.is_done(), &a.name).cmp(&(b.is_done(), &b.name)));
-    parts
+fn root_rotation_progress(view: &ClusterView, node: &Node) -> NodeProgress {
+    let is_down = members::is_down(node);
+    let (steps_done, status) = if !members::is_under_older_root(view, &node.certificate_issuer) {
+        (1, "has a certificate from the new root")
+    } else if is_down {
+        (0, "DOWN ! renews when it is back")
+    } else {
+        (0, "still uses the old root CA")
+    };
+    NodeProgress { name: node.hostname.clone(), done: steps_done, total: 1, away: is_down, words: status.to_owned() }
 }
 
-/// `shred of db_password v2 v3`, `new unlock key`.
-fn reason(order: &DekOrder) -> String {
-    match order.reason() {
+fn sort_pending_first(mut nodes: Vec<NodeProgress>) -> Vec<NodeProgress> {
+    nodes.sort_by(|a, b| (a.is_done(), &a.name).cmp(&(b.is_done(), &b.name)));
+    nodes
+}
+
+/// Describes why the DEKs are rotated, such as `shred db_password v2 v3` or `new unlock key`.
+fn describe_reason(dek_order: &DekOrder) -> String {
+    match dek_order.reason() {
         DekReason::Autolock => "autolock turned on".to_owned(),
         DekReason::UnlockKey => "new unlock key".to_owned(),
-        DekReason::Shred => format!("shred {}{}", order.secret_name, versions(&order.versions)),
+        DekReason::Shred => format!("shred {}{}", dek_order.secret_name, versions_suffix(&dek_order.versions)),
         DekReason::Demand | DekReason::Unspecified => "new disk keys".to_owned(),
     }
 }
 
-fn versions(numbers: &[u32]) -> String {
-    match numbers {
-        [] => String::new(),
-        few if few.len() <= 3 => {
-            let words: Vec<String> = few.iter().map(|number| format!(" v{number}")).collect();
-            words.concat()
-        }
-        many => format!(" {}", format::count(many.len(), "version")),
+/// The text that follows a secret's name: up to three versions, such as ` v2 v3`, or a count, such as ` 9 versions`.
+fn versions_suffix(numbers: &[u32]) -> String {
+    if numbers.len() > 3 {
+        return format!(" {}", format::count(numbers.len(), "version"));
     }
+    let names: Vec<String> = numbers.iter().map(|number| format!(" v{number}")).collect();
+    names.concat()
 }
 
-fn order(view: &ClusterView, order: &DekOrder) -> KeyChange {
-    // Only the latest change of the unlock key requires a certain key now.
-    let wraps = of_unlock_key(view) == Some(order.number);
-    let done = order.done.iter().map(|done| {
-        let took = done.at_ms.saturating_sub(order.at_ms).max(0);
-        let after = if took < EXACT_MS { time::precise(took.unsigned_abs()) } else { time::span(took) };
-        NodeProgress {
-            name: view.hostname(&done.node_id).to_owned(),
-            done: 1,
-            total: 1,
-            away: false,
-            words: format!("done after {after}"),
-        }
-    });
-    let owing = order.owing.iter().map(|id| owing(view, order.number, id, wraps));
+/// The progress of all managers with one order to rotate their DEKs.
+fn dek_rotation(view: &ClusterView, dek_order: &DekOrder) -> KeyChange {
+    // Managers switch only to the latest unlock key, so the rotations for earlier unlock keys do not have that step.
+    let changes_unlock_key = of_unlock_key(view) == Some(dek_order.number);
+
+    let mut managers = Vec::with_capacity(dek_order.done.len() + dek_order.owing.len());
+    for completion in &dek_order.done {
+        let duration_ms = completion.at_ms.saturating_sub(dek_order.at_ms).max(0);
+        managers.push(finished_manager_progress(view, &completion.node_id, duration_ms));
+    }
+    for node_id in &dek_order.owing {
+        managers.push(pending_manager_progress(view, dek_order.number, node_id, changes_unlock_key));
+    }
+
     KeyChange {
-        key: format!("order/{}", order.number),
-        what: reason(order),
-        at_ms: order.at_ms,
-        by: order.by.clone(),
-        index: order.index,
-        parts: owing_first(done.chain(owing).collect()),
+        key: format!("order/{}", dek_order.number),
+        what: describe_reason(dek_order),
+        at_ms: dek_order.at_ms,
+        by: dek_order.by.clone(),
+        index: dek_order.index,
+        parts: sort_pending_first(managers),
     }
 }
 
-/// The progress of a manager that has not destroyed its earlier DEK yet.
-fn owing(view: &ClusterView, number: u64, node_id: &str, wraps: bool) -> NodeProgress {
-    let extra = if wraps { WRAPPED } else { 0 };
-    let mut part = NodeProgress {
+fn finished_manager_progress(view: &ClusterView, node_id: &str, duration_ms: i64) -> NodeProgress {
+    let duration = if duration_ms < PRECISE_DURATION_LIMIT_MS {
+        time::precise(duration_ms.unsigned_abs())
+    } else {
+        time::span(duration_ms)
+    };
+    NodeProgress {
+        name: view.hostname(node_id).to_owned(),
+        done: 1,
+        total: 1,
+        away: false,
+        words: format!("done after {duration}"),
+    }
+}
+
+/// The progress of a manager that has not finished DEK rotation `order_number`, so that it still has its earlier DEK.
+fn pending_manager_progress(
+    view: &ClusterView,
+    order_number: u64,
+    node_id: &str,
+    changes_unlock_key: bool,
+) -> NodeProgress {
+    let unlock_key_steps = if changes_unlock_key { UNLOCK_KEY_STEPS } else { 0 };
+    let mut progress = NodeProgress {
         name: view.hostname(node_id).to_owned(),
         done: 0,
-        total: u64::try_from(keys::STEPS.len()).unwrap_or(1) + extra,
+        total: u64::try_from(keys::STEPS.len()).unwrap_or(1) + unlock_key_steps,
         away: view.lost_managers.contains_key(node_id) || view.nodes.get(node_id).is_some_and(members::is_down),
         words: "not started".to_owned(),
     };
-    if part.away {
-        part.words = "DOWN ! continues when it is back".into();
-        return part;
+    if progress.away {
+        progress.words = "DOWN ! continues when it is back".into();
+        return progress;
     }
-    let Some(found) = keys::of_manager(view, node_id) else { return part };
-    if wraps && found.unlock_epoch() < keys::unlock_epoch(view) {
-        part.words = format!("still uses unlock key {}", found.unlock_epoch());
+    let Some(manager) = keys::of_manager(view, node_id) else { return progress };
+
+    if changes_unlock_key && manager.unlock_epoch() < keys::unlock_epoch(view) {
+        progress.words = format!("still uses unlock key {}", manager.unlock_epoch());
     } else {
-        part.done = extra;
+        progress.done = unlock_key_steps;
     }
-    if let Some(pending) = found.pending().filter(|pending| pending.pending_dek_order >= number) {
-        let step = keys::step_number(&pending.step);
-        part.done += step.saturating_sub(1);
-        part.words =
-            format!("disk key {}, step {step} of {}: {}", pending.pending_dek_epoch, keys::STEPS.len(), pending.step);
-    } else if found.live().is_some_and(|live| live.dek_order >= number) {
-        part.done = part.total - 1;
-        part.words = "finishing".into();
+
+    if let Some(status) = manager.pending()
+        && status.pending_dek_order >= order_number
+    {
+        let step = keys::step_number(&status.step);
+        progress.done += step.saturating_sub(1);
+        progress.words =
+            format!("disk key {}, step {step} of {}: {}", status.pending_dek_epoch, keys::STEPS.len(), status.step);
+    } else if manager.live().is_some_and(|status| status.dek_order >= order_number) {
+        progress.done = progress.total - 1;
+        progress.words = "finishing".into();
     }
-    if let Some(trouble) = found.trouble() {
-        part.words = format!("{trouble} !");
+
+    if let Some(problem) = manager.trouble() {
+        progress.words = format!("{problem} !");
     }
-    part
+    progress
 }
 
 #[cfg(test)]
@@ -213,11 +281,11 @@ mod tests {
             versions: vec![2, 3],
             ..Default::default()
         };
-        assert_eq!(reason(&order), "shred db v2 v3");
+        assert_eq!(describe_reason(&order), "shred db v2 v3");
         order.versions = (1..=9).collect();
-        assert_eq!(reason(&order), "shred db 9 versions");
+        assert_eq!(describe_reason(&order), "shred db 9 versions");
         order.versions.clear();
-        assert_eq!(reason(&order), "shred db");
+        assert_eq!(describe_reason(&order), "shred db");
     }
 
     #[test]
@@ -229,15 +297,15 @@ mod tests {
             away: name == "c",
             words: String::new(),
         };
-        let found = KeyChange {
+        let change = KeyChange {
             key: "root".into(),
             what: String::new(),
             at_ms: 0,
             by: String::new(),
             index: 0,
-            parts: owing_first(vec![part("a", 1), part("c", 0), part("b", 0)]),
+            parts: sort_pending_first(vec![part("a", 1), part("c", 0), part("b", 0)]),
         };
-        assert_eq!(found.owing(), (vec!["b", "c"], vec!["c"]));
-        assert_eq!((found.share(), found.is_done()), ((1, 3), false));
+        assert_eq!(change.owing(), (vec!["b", "c"], vec!["c"]));
+        assert_eq!((change.share(), change.is_done()), ((1, 3), false));
     }
 }

@@ -1,173 +1,219 @@
-//! Finds the epochs of each manager's DEK and unlock key, from its live status or last report.
+//! Finds out which DEK (disk key) and unlock key each manager uses, from its live status or its last report. A key is
+//! identified by its epoch, which is its sequence number.
 
 pub mod changes;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Cluster, ClusterKeys, KeyStatus, ManagerKeys, Node};
+use wardroom_api::v1::{Cluster, ClusterKeys, KeyStatus, ManagerKeys, Node, Secret};
 
 use crate::managers::managers;
+use crate::time::DAY;
 
-const DAY_MS: i64 = 86_400_000;
-/// The age at which a DEK is replaced automatically. An older one waits for something.
-pub const DEK_LIFETIME_MS: i64 = 90 * DAY_MS;
+/// The age at which a manager replaces its DEK automatically.
+pub const DEK_LIFETIME_MS: i64 = 90 * DAY;
 /// The steps of a DEK rotation on one manager, in order.
+// RENAME: DEK_ROTATION_STEPS
 pub const STEPS: [&str; 6] = ["begin", "roll", "snapshot", "purge", "node key", "finish"];
 
-/// The number of a step, from 1. An unknown step counts as the first.
+/// The position of a step in a DEK rotation, counted from 1. An unknown step counts as the first.
 pub fn step_number(step: &str) -> u64 {
-    let at = STEPS.iter().position(|known| *known == step).unwrap_or(0);
-    u64::try_from(at + 1).unwrap_or(1)
+    let index = STEPS.iter().position(|name| *name == step).unwrap_or(0);
+    u64::try_from(index + 1).unwrap_or(1)
 }
 
+/// What is known about the keys of one manager.
 #[derive(Clone, Copy, Debug)]
 pub struct ManagerKeyInfo<'a> {
     pub node: &'a Node,
-    /// Whether the manager does not respond. Then its last report is used.
+    /// Whether the manager is unreachable. If so, the methods use what it reported last.
+    // RENAME: is_unreachable
     pub unreachable: bool,
-    live: Option<&'a KeyStatus>,
-    reported: Option<&'a ManagerKeys>,
+    /// The last status that the manager sent to this client.
+    last_status: Option<&'a KeyStatus>,
+    /// What the manager last reported to the replicated state.
+    last_report: Option<&'a ManagerKeys>,
 }
 
 impl<'a> ManagerKeyInfo<'a> {
-    /// The live status; `None` while the manager does not respond.
+    /// The current status of the manager's keys, or `None` while the manager is unreachable.
+    // RENAME: live_status
     pub fn live(&self) -> Option<&'a KeyStatus> {
-        self.live.filter(|_| !self.unreachable)
+        if self.unreachable { None } else { self.last_status }
     }
 
+    /// Whether the manager has ever sent a status or a report about its keys.
+    // RENAME: has_reported
     pub fn is_known(&self) -> bool {
-        self.live.is_some() || self.reported.is_some()
+        self.last_status.is_some() || self.last_report.is_some()
     }
 
-    /// A value of the live status. While the manager does not respond, that of its last report; without a report, that
-    /// of its last status.
-    fn either<T>(&self, live: impl Fn(&'a KeyStatus) -> T, reported: impl Fn(&'a ManagerKeys) -> T) -> Option<T> {
-        let now = self.live().map(&live);
-        now.or_else(|| self.reported.map(reported)).or_else(|| self.live.map(live))
+    /// Reads a field from the best available source: the live status, or else the last report, or else the last status.
+    fn read_field<T>(
+        &self,
+        from_status: impl Fn(&'a KeyStatus) -> T,
+        from_report: impl Fn(&'a ManagerKeys) -> T,
+    ) -> Option<T> {
+        if let Some(status) = self.live() {
+            return Some(from_status(status));
+        }
+        if let Some(report) = self.last_report {
+            return Some(from_report(report));
+        }
+        self.last_status.map(from_status)
     }
 
-    /// The epoch of the unlock key that encrypts this manager's keys.
+    /// The epoch of the unlock key that encrypts this manager's keys, or 0 if it is unknown.
     pub fn unlock_epoch(&self) -> u32 {
-        self.either(|it| it.kek_epoch, |it| it.unlock_key_epoch).unwrap_or(0)
+        self.read_field(|status| status.kek_epoch, |report| report.unlock_key_epoch).unwrap_or(0)
     }
 
     /// Whether the manager needs the unlock key to read its disk.
+    // RENAME: needs_unlock_key
     pub fn locks(&self) -> bool {
-        self.either(|it| it.autolock, |it| it.locks).unwrap_or(false)
+        self.read_field(|status| status.autolock, |report| report.locks).unwrap_or(false)
     }
 
+    /// The epoch of the manager's DEK, or 0 if it is unknown.
     pub fn dek_epoch(&self) -> u32 {
-        self.either(|it| it.dek_epoch, |it| it.dek_epoch).unwrap_or(0)
+        self.read_field(|status| status.dek_epoch, |report| report.dek_epoch).unwrap_or(0)
     }
 
+    /// When the manager's DEK was created, or 0 if that is unknown.
+    // RENAME: dek_created_at_ms
     pub fn dek_since_ms(&self) -> i64 {
-        self.either(|it| it.dek_created_at_ms, |it| it.dek_created_at_ms).unwrap_or(0)
+        self.read_field(|status| status.dek_created_at_ms, |report| report.dek_created_at_ms).unwrap_or(0)
     }
 
-    /// When the DEK is old enough to be replaced; 0 if that is unknown.
+    /// When the manager's DEK is old enough to be replaced, or 0 if that is unknown.
     pub fn dek_due_ms(&self) -> i64 {
-        match (self.live().map_or(0, |live| live.dek_due_ms), self.dek_since_ms()) {
-            (0, 0) => 0,
-            (0, since) => since.saturating_add(DEK_LIFETIME_MS),
-            (due, _) => due,
+        if let Some(status) = self.live()
+            && status.dek_due_ms != 0
+        {
+            return status.dek_due_ms;
+        }
+        match self.dek_since_ms() {
+            0 => 0,
+            created_at_ms => created_at_ms.saturating_add(DEK_LIFETIME_MS),
         }
     }
 
-    /// The live status, while a DEK rotation runs on the manager.
+    /// The manager's live status if it is in the middle of a DEK rotation, and otherwise `None`.
+    // RENAME: dek_rotation_status
     pub fn pending(&self) -> Option<&'a KeyStatus> {
-        self.live().filter(|live| live.pending_dek_epoch > 0)
+        let status = self.live()?;
+        if status.pending_dek_epoch > 0 { Some(status) } else { None }
     }
 
-    /// Why the manager's keys are not as they should be.
+    /// The problem with its keys that the manager currently reports, if any.
+    // RENAME: problem
     pub fn trouble(&self) -> Option<&'a str> {
-        self.live().map(|live| live.trouble.as_str()).filter(|it| !it.is_empty())
+        let problem = &self.live()?.trouble;
+        if problem.is_empty() { None } else { Some(problem) }
     }
 
-    /// The epoch of the unlock key that opens this manager's disk, if it is not the current one.
+    /// The epoch of the unlock key that this manager needs, if that is not the cluster's current unlock key.
     pub fn outdated_unlock_key(&self, view: &ClusterView) -> Option<u32> {
-        let epoch = self.unlock_epoch();
-        let wanted = epoch_in_force(view);
-        (self.locks() && epoch > 0 && wanted > 0 && epoch != wanted).then_some(epoch)
+        let manager_epoch = self.unlock_epoch();
+        let cluster_epoch = confirmed_unlock_epoch(view);
+        let are_both_known = manager_epoch > 0 && cluster_epoch > 0;
+        if self.locks() && are_both_known && manager_epoch != cluster_epoch { Some(manager_epoch) } else { None }
     }
 }
 
-/// The keys of all managers, by name.
+/// The keys of all managers, sorted by hostname.
 pub fn of_managers(view: &ClusterView) -> Vec<ManagerKeyInfo<'_>> {
-    let reported = |id: &str| of_cluster(view)?.managers.iter().find(|reported| reported.node_id == id);
-    let found = managers(view).into_iter().map(|manager| ManagerKeyInfo {
-        node: manager.node,
-        unreachable: !manager.answers(),
-        live: manager.status.and_then(|status| status.keys.as_ref()),
-        reported: reported(&manager.node.id),
-    });
-    found.collect()
+    managers(view)
+        .into_iter()
+        .map(|manager| ManagerKeyInfo {
+            node: manager.node,
+            unreachable: !manager.answers(),
+            last_status: manager.status.and_then(|status| status.keys.as_ref()),
+            last_report: last_report(view, &manager.node.id),
+        })
+        .collect()
 }
 
+fn last_report<'a>(view: &'a ClusterView, node_id: &str) -> Option<&'a ManagerKeys> {
+    of_cluster(view)?.managers.iter().find(|report| report.node_id == node_id)
+}
+
+/// The keys of one manager, or `None` if the node is not a manager.
 pub fn of_manager<'a>(view: &'a ClusterView, node_id: &str) -> Option<ManagerKeyInfo<'a>> {
     of_managers(view).into_iter().find(|keys| keys.node.id == node_id)
 }
 
+/// What the replicated state records about keys. A Docker Swarm records nothing.
 pub fn of_cluster(view: &ClusterView) -> Option<&ClusterKeys> {
     view.cluster.as_ref()?.keys.as_ref()
 }
 
+// RENAME: is_autolock_on
 pub fn autolock(view: &ClusterView) -> bool {
     view.cluster.as_ref().is_some_and(|cluster| cluster.autolock)
 }
 
-/// Whether an operator has confirmed the latest unlock key. Before that, no disk needs it. The first key needs no
-/// confirmation.
+/// Whether the latest unlock key is in effect. A new key takes effect only after an operator has confirmed it, but the
+/// cluster's first key needs no confirmation.
 pub fn is_unlock_key_active(view: &ClusterView) -> bool {
-    of_cluster(view).is_none_or(|keys| keys.unlock_key_kept_at_ms > 0 || keys.unlock_key_epoch <= 1)
+    let Some(keys) = of_cluster(view) else { return true };
+    keys.unlock_key_kept_at_ms > 0 || keys.unlock_key_epoch <= 1
 }
 
-/// The epoch of the latest confirmed unlock key, which disks need now; 0 if it is unknown.
-fn epoch_in_force(view: &ClusterView) -> u32 {
+/// The epoch of the latest confirmed unlock key, which the managers should be using. Returns 0 if it is unknown.
+fn confirmed_unlock_epoch(view: &ClusterView) -> u32 {
     if is_unlock_key_active(view) {
         return unlock_epoch(view);
     }
-    let earlier = of_cluster(view).and_then(|keys| keys.earlier_epochs.iter().max());
-    earlier.copied().unwrap_or(0)
+    let Some(keys) = of_cluster(view) else { return 0 };
+    keys.earlier_epochs.iter().copied().max().unwrap_or(0)
 }
 
-/// The epoch of the latest unlock key in the cluster's state, otherwise the latest that a manager has.
+/// The epoch of the latest unlock key. If the replicated state has none, this is the highest epoch of any manager.
 pub fn unlock_epoch(view: &ClusterView) -> u32 {
-    match of_cluster(view).map_or(0, |keys| keys.unlock_key_epoch) {
-        0 => {
-            let live = view.managers.values().filter_map(|status| status.keys.as_ref());
-            live.map(|keys| keys.kek_epoch).max().unwrap_or(0)
-        }
-        epoch => epoch,
+    if let Some(keys) = of_cluster(view)
+        && keys.unlock_key_epoch != 0
+    {
+        return keys.unlock_key_epoch;
+    }
+    let statuses = view.managers.values().filter_map(|manager| manager.keys.as_ref());
+    statuses.map(|status| status.kek_epoch).max().unwrap_or(0)
+}
+
+/// How a manager protects the memory that holds its keys, such as `locked` or `plain`. Managers of earlier releases
+/// report only whether the pages are locked.
+pub fn memory_protection(status: &KeyStatus) -> &str {
+    if !status.memory.is_empty() {
+        &status.memory
+    } else if status.memory_locked {
+        "locked"
+    } else {
+        "plain"
     }
 }
 
-/// How the keys are kept in memory. Older managers only report whether the pages are locked.
-pub fn memory_of(live: &KeyStatus) -> &str {
-    match (live.memory.as_str(), live.memory_locked) {
-        ("", true) => "locked",
-        ("", false) => "plain",
-        (word, _) => word,
-    }
-}
-
-/// The number of the secret's sealed versions. Each has its own data key.
-pub fn data_keys(secret: &wardroom_api::v1::Secret) -> usize {
+/// The number of the secret's data keys. Each version whose encrypted value is still stored has one.
+// RENAME: data_key_count
+pub fn data_keys(secret: &Secret) -> usize {
     secret.versions.iter().filter(|version| !version.key_check.is_empty()).count()
 }
 
-/// The managers that respond but have another sealing root than the cluster, which is an error.
+/// The hostnames of the reachable managers whose master key differs from the cluster's. There should be none.
 pub fn mismatched_master_keys<'a>(view: &'a ClusterView, cluster: &Cluster) -> Vec<&'a str> {
-    let differs = |live: &KeyStatus| {
-        let check = &live.master_key_check;
-        !check.is_empty() && *check != cluster.master_key_check
-    };
-    let held = of_managers(view).into_iter();
-    held.filter(|keys| keys.live().is_some_and(differs)).map(|keys| keys.node.hostname.as_str()).collect()
+    let mut hostnames = Vec::new();
+    for manager in of_managers(view) {
+        let Some(status) = manager.live() else { continue };
+        if !status.master_key_check.is_empty() && status.master_key_check != cluster.master_key_check {
+            hostnames.push(manager.node.hostname.as_str());
+        }
+    }
+    hostnames
 }
 
-/// The number of certificates of nodes and operators, and the earliest expiry time.
+/// Returns the number of node and operator certificates, and the time at which the first of them expires.
+// RENAME: certificate_count_and_first_expiry
 pub fn certificates(view: &ClusterView) -> (usize, i64) {
     let nodes = view.nodes.values().map(|node| node.certificate_not_after_ms);
-    let operators = view.operators.values().map(|it| it.certificate_not_after_ms);
-    let ends: Vec<i64> = nodes.chain(operators).filter(|end| *end > 0).collect();
-    (ends.len(), ends.iter().copied().min().unwrap_or(0))
+    let operators = view.operators.values().map(|operator| operator.certificate_not_after_ms);
+    let expiry_times: Vec<i64> = nodes.chain(operators).filter(|at_ms| *at_ms > 0).collect();
+    (expiry_times.len(), expiry_times.iter().copied().min().unwrap_or(0))
 }

@@ -1,4 +1,4 @@
-//! Describes the grants that a change adds and takes away: where each secret goes, and who can newly read it.
+//! Describes the grants that a change adds and removes: where each secret goes, and who gains access to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,25 +6,29 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Grant, Plan, PlanAction, Secret, Service};
 
 use super::{PlanLine, Verb};
-use crate::{access, format, secrets};
+use crate::{access, copies, format, grants, secrets};
 
-/// A grant that a change adds or takes away.
+/// A grant that a change adds or removes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GrantEdit {
-    /// The name of a service, which the change may also create.
+    /// The name of the service. It may not exist yet, because the same change can create it.
     pub service: String,
     pub grant: Grant,
     pub is_added: bool,
-    /// The subject of the plan's step that says the same.
+    /// The subject of the step that describes this edit in the leader's plan.
+    // RENAME: step_subject
     pub step: String,
 }
 
 impl GrantEdit {
-    /// The grants that go, and then those that come. One that keeps its secret and its file is neither.
+    /// Compares two lists of grants, and returns the removed ones followed by the added ones. A grant that keeps its
+    /// secret and its target is not an edit, even if its other settings change.
     pub fn between(service: &str, before: &[Grant], after: &[Grant]) -> Vec<Self> {
-        let taken = before.iter().filter(|grant| !is_among(grant, after)).map(|grant| (grant, false));
-        let added = after.iter().filter(|grant| !is_among(grant, before)).map(|grant| (grant, true));
-        taken.chain(added).map(|(grant, is_added)| Self::new(service, grant.clone(), is_added)).collect()
+        let removed = before.iter().filter(|grant| !has_same_grant(after, grant));
+        let added = after.iter().filter(|grant| !has_same_grant(before, grant));
+        let mut edits: Vec<Self> = removed.map(|grant| Self::new(service, grant.clone(), false)).collect();
+        edits.extend(added.map(|grant| Self::new(service, grant.clone(), true)));
+        edits
     }
 
     pub fn new(service: &str, grant: Grant, is_added: bool) -> Self {
@@ -32,141 +36,180 @@ impl GrantEdit {
     }
 }
 
-fn is_among(grant: &Grant, others: &[Grant]) -> bool {
-    others
+/// Whether one of `grants` has the same secret and the same target as `grant`.
+fn has_same_grant(grants: &[Grant], grant: &Grant) -> bool {
+    grants
         .iter()
         .any(|other| other.secret_name.eq_ignore_ascii_case(&grant.secret_name) && other.target == grant.target)
 }
 
-/// The way of a secret into the files of one service.
+/// The path of a secret through one grant: from its version to a service's file on some workers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub secret: String,
-    /// 0 for a secret that has no value yet.
+    /// The secret's current version, or 0 if it has no value yet.
     pub version: u32,
-    /// The version that the service gets instead; 0 for none.
+    /// The version that the grant pins, or 0 if it uses the current version.
     pub pinned: u32,
     pub service: String,
     pub target: String,
+    /// The hostnames of the nodes that run the service's tasks.
     pub workers: Vec<String>,
     pub change: RouteChange,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RouteChange {
+    // RENAME: Unchanged
     Stays,
+    // RENAME: Removed
     TakenAway,
     Added,
 }
 
-/// The routes that change, sorted by secret. If they concern one secret, its other routes come first.
+/// The routes that the edits add or remove, sorted by secret. If all edits concern the same secret, its unchanged
+/// routes are included too, and come first.
 pub fn routes(edits: &[GrantEdit], view: &ClusterView) -> Vec<Route> {
     let mut routes = Vec::new();
     for edit in edits {
         let change = if edit.is_added { RouteChange::Added } else { RouteChange::TakenAway };
-        routes.push(route(view, &edit.service, &edit.grant, change));
+        routes.push(build_route(view, &edit.service, &edit.grant, change));
     }
-    if let Some(secret) = edits.first().and_then(|first| secret_of(view, &first.grant))
+
+    if let Some(first_edit) = edits.first()
+        && let Some(secret) = find_granted_secret(view, &first_edit.grant)
         && routes.iter().all(|route| route.secret == secret.name)
     {
-        for service in view.services_granted(&secret.id) {
-            let name = format::service_name(service);
-            let grants = service.spec.iter().flat_map(|spec| &spec.grants).filter(|it| it.secret_id == secret.id);
-            let staying =
-                grants.filter(|it| !edits.iter().any(|edit| edit.service == name && edit.grant.target == it.target));
-            routes.extend(staying.map(|grant| route(view, name, grant, RouteChange::Stays)));
-        }
+        routes.extend(unchanged_routes(view, secret, edits));
     }
     routes.sort_by(|a, b| (&a.secret, a.change, &a.service).cmp(&(&b.secret, b.change, &b.service)));
     routes
 }
 
-fn secret_of<'a>(view: &'a ClusterView, grant: &Grant) -> Option<&'a Secret> {
-    view.secrets.get(&grant.secret_id).or_else(|| view.secret_named(&grant.secret_name))
+/// The existing routes of the secret that none of the edits touches.
+fn unchanged_routes(view: &ClusterView, secret: &Secret, edits: &[GrantEdit]) -> Vec<Route> {
+    let mut routes = Vec::new();
+    for service in view.services_granted(&secret.id) {
+        let name = format::service_name(service);
+        for grant in grants::of_service(service).iter().filter(|grant| grant.secret_id == secret.id) {
+            let is_edited = edits.iter().any(|edit| edit.service == name && edit.grant.target == grant.target);
+            if !is_edited {
+                routes.push(build_route(view, name, grant, RouteChange::Stays));
+            }
+        }
+    }
+    routes
 }
 
-fn route(view: &ClusterView, service: &str, grant: &Grant, change: RouteChange) -> Route {
-    let secret = secret_of(view, grant);
-    let name = secret.map_or(&grant.secret_name, |secret| &secret.name);
+/// Finds the grant's secret by its id, or by its name if the id is not known, as in a grant that is not saved yet.
+fn find_granted_secret<'a>(view: &'a ClusterView, grant: &Grant) -> Option<&'a Secret> {
+    if let Some(secret) = view.secrets.get(&grant.secret_id) {
+        return Some(secret);
+    }
+    view.secret_named(&grant.secret_name)
+}
+
+fn build_route(view: &ClusterView, service_name: &str, grant: &Grant, change: RouteChange) -> Route {
+    let (secret_name, version) = match find_granted_secret(view, grant) {
+        Some(secret) => (&secret.name, secret.current),
+        None => (&grant.secret_name, 0),
+    };
+    let workers = match view.service_named(service_name) {
+        Some(service) => Vec::from_iter(worker_hostnames(view, service)),
+        None => Vec::new(),
+    };
     Route {
-        secret: name.clone(),
-        version: secret.map_or(0, |secret| secret.current),
+        secret: secret_name.clone(),
+        version,
         pinned: grant.pinned,
-        service: service.to_owned(),
-        target: if grant.target.is_empty() { name.clone() } else { grant.target.clone() },
-        workers: view.service_named(service).map(|found| Vec::from_iter(workers(view, found))).unwrap_or_default(),
+        service: service_name.to_owned(),
+        target: if grant.target.is_empty() { secret_name.clone() } else { grant.target.clone() },
+        workers,
         change,
     }
 }
 
-/// The hostnames of the nodes with the service's tasks.
-fn workers(view: &ClusterView, service: &Service) -> BTreeSet<String> {
-    let placed = view.tasks_of_service(&service.id).filter(|task| format::is_active(task) && !task.node_id.is_empty());
-    placed.map(|task| view.hostname(&task.node_id).to_owned()).collect()
+/// The hostnames of the nodes that have an active task of the service.
+fn worker_hostnames(view: &ClusterView, service: &Service) -> BTreeSet<String> {
+    view.tasks_of_service(&service.id)
+        .filter(|task| format::is_active(task) && !task.node_id.is_empty())
+        .map(|task| view.hostname(&task.node_id).to_owned())
+        .collect()
 }
 
-/// Takes the steps of these grants out of the plan, and returns one line for each verb instead.
+/// Removes the steps for these edits from the plan, and returns a few lines that summarize them: which services lose
+/// files, which get files, and who gains access.
 pub fn condense(plan: &mut Plan, edits: &[GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
     let subjects: BTreeSet<&String> = edits.iter().map(|edit| &edit.step).collect();
     plan.steps.retain(|step| step.action() == PlanAction::Keep || !subjects.contains(&step.subject));
     let changes_only_files = plan.steps.iter().all(|step| step.action() == PlanAction::Keep);
-    let (added, taken): (Vec<&GrantEdit>, Vec<&GrantEdit>) = edits.iter().partition(|edit| edit.is_added);
+
+    let (added, removed): (Vec<&GrantEdit>, Vec<&GrantEdit>) = edits.iter().partition(|edit| edit.is_added);
     let mut lines = Vec::new();
-    lines.extend(services_line(Verb::TakesFrom, &taken, "lose", "", view));
-    lines.extend(services_line(
-        Verb::Grants,
-        &added,
-        "get",
-        if changes_only_files { ", without a restart" } else { "" },
-        view,
-    ));
-    lines.extend(reach(&added, view));
+    if !removed.is_empty() {
+        lines.push(services_line(Verb::TakesFrom, &removed, "lose", "", view));
+    }
+    if !added.is_empty() {
+        let note = if changes_only_files { ", without a restart" } else { "" };
+        lines.push(services_line(Verb::Grants, &added, "get", note, view));
+    }
+    lines.extend(new_access_lines(&added, view));
     lines
 }
 
-/// `web   3 tasks get the file`.
-fn services_line(verb: Verb, edits: &[&GrantEdit], does: &str, how: &str, view: &ClusterView) -> Option<PlanLine> {
+/// Builds a line such as `web   3 tasks get the file` for the services of these edits. `task_verb` is what their tasks
+/// do, `get` or `lose`. `note` is appended if the number of tasks is known and not zero.
+fn services_line(verb: Verb, edits: &[&GrantEdit], task_verb: &str, note: &str, view: &ClusterView) -> PlanLine {
     let names: BTreeSet<&str> = edits.iter().map(|edit| edit.service.as_str()).collect();
-    if names.is_empty() {
-        return None;
-    }
     let files = if edits.len() == 1 { "the file" } else { "these files" };
-    let known: Vec<&Service> = names.iter().filter_map(|name| view.service_named(name)).collect();
-    let tasks = known.iter().flat_map(|service| view.tasks_of_service(&service.id)).filter(|it| format::is_active(it));
-    let text = match tasks.count() {
-        _ if known.len() < names.len() => format!("the tasks {does} {files}"),
-        0 => "no task runs now".to_owned(),
-        1 => format!("1 task {does}s {files}{how}"),
-        many => format!("{} {does} {files}{how}", format::count(many, "task")),
+    let existing_services: Vec<&Service> = names.iter().filter_map(|name| view.service_named(name)).collect();
+
+    let text = if existing_services.len() < names.len() {
+        format!("the tasks {task_verb} {files}")
+    } else {
+        let tasks = existing_services.iter().flat_map(|service| view.tasks_of_service(&service.id));
+        match tasks.filter(|task| format::is_active(task)).count() {
+            0 => "no task runs now".to_owned(),
+            1 => format!("1 task {task_verb}s {files}{note}"),
+            count => format!("{} {task_verb} {files}{note}", format::count(count, "task")),
+        }
     };
-    Some(PlanLine::of_names(verb, names.into_iter().map(str::to_owned).collect(), "service", text))
+    PlanLine::for_names(verb, names.into_iter().map(str::to_owned).collect(), "service", text)
 }
 
-/// The workers and the people that get a value which they do not have now.
-fn reach(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
-    let mut hostnames = BTreeSet::new();
-    let mut people: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+/// The lines about the workers and the operators to whom the added grants give a value that they do not have now.
+fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
+    let mut new_workers = BTreeSet::new();
+    let mut services_by_operator: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for edit in added {
-        let Some(secret) = secret_of(view, &edit.grant) else { continue };
+        let Some(secret) = find_granted_secret(view, &edit.grant) else { continue };
         if let Some(service) = view.service_named(&edit.service) {
-            let held = view.file_records_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
-            let holders: BTreeSet<&str> = held.map(|file| view.hostname(&file.node_id)).collect();
-            hostnames.extend(workers(view, service).into_iter().filter(|name| !holders.contains(name.as_str())));
+            new_workers.extend(workers_without_secret(view, service, secret));
         }
-        for operator in access::gained_through(view, secret, &edit.service) {
-            people.entry(operator.name.clone()).or_default().insert(edit.service.clone());
+        for operator in access::operators_gaining_access(view, secret, &edit.service) {
+            services_by_operator.entry(operator.name.clone()).or_default().insert(edit.service.clone());
         }
     }
-    let it = if added.len() == 1 { "it" } else { "one of them" };
+
+    let pronoun = if added.len() == 1 { "it" } else { "one of them" };
     let mut lines = Vec::new();
-    if !hostnames.is_empty() {
-        let text = format!("{} not have {it} now", if hostnames.len() == 1 { "does" } else { "do" });
-        lines.push(PlanLine::of_names(Verb::Reaches, Vec::from_iter(hostnames), "worker", text));
+    if !new_workers.is_empty() {
+        let text = format!("{} not have {pronoun} now", if new_workers.len() == 1 { "does" } else { "do" });
+        lines.push(PlanLine::for_names(Verb::Reaches, Vec::from_iter(new_workers), "worker", text));
     }
-    if !people.is_empty() {
-        let services: BTreeSet<String> = people.values().flatten().cloned().collect();
-        let text = format!("can then read {it}, through {}", crate::copies::list(&Vec::from_iter(services)));
-        lines.push(PlanLine::of_names(Verb::Reaches, people.into_keys().collect(), "operator", text));
+    if !services_by_operator.is_empty() {
+        let services: BTreeSet<String> = services_by_operator.values().flatten().cloned().collect();
+        let text = format!("can then read {pronoun}, through {}", copies::list(&Vec::from_iter(services)));
+        lines.push(PlanLine::for_names(Verb::Reaches, services_by_operator.into_keys().collect(), "operator", text));
     }
     lines
+}
+
+/// The hostnames of the service's workers that do not have any file of the secret yet.
+fn workers_without_secret(view: &ClusterView, service: &Service, secret: &Secret) -> BTreeSet<String> {
+    let files = view.file_records_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
+    let hostnames_with_secret: BTreeSet<&str> = files.map(|file| view.hostname(&file.node_id)).collect();
+    let mut hostnames = worker_hostnames(view, service);
+    hostnames.retain(|hostname| !hostnames_with_secret.contains(hostname.as_str()));
+    hostnames
 }

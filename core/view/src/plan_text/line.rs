@@ -1,29 +1,35 @@
-//! Defines one line of a plan, and the verbs under which the console groups them.
+//! Defines one line of a plan and the verbs under which the console groups lines, and merges similar lines.
+
+use std::collections::BTreeMap;
 
 use wardroom_api::v1::{CheckLevel, PlanAction};
 
 use crate::format;
 
-/// The widest list of names that serves as the subject of a line.
-const SUBJECT_MAX: usize = 26;
+/// If more lines than this differ only in their subject, they are merged into one.
+pub(super) const MAX_SIMILAR_LINES: usize = 8;
+/// A list of names is used as the subject of a line only if it is at most this wide.
+const MAX_SUBJECT_WIDTH: usize = 26;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlanLine {
-    /// `Ok` for a plain fact.
+    /// Whether the line is a warning or blocks the change. `Ok` for a line that only states a fact.
     pub level: CheckLevel,
-    /// The leader's word for the step. `Unspecified` for a service as a whole, for a summary and for a check.
+    /// The action of the leader's step that this line shows. `Unspecified` if the line does not show a single step.
     pub action: PlanAction,
     pub verb: Verb,
-    /// `web`, `v1`. Empty for a fact about the whole change.
+    /// What the line is about, such as `web` or `v1`. Empty if it is about the whole change.
     pub subject: String,
-    /// The names that the subject only counts.
+    /// The names of the objects, if the subject only counts them.
     pub names: Vec<String>,
-    /// The number of files, if the subject counts them.
+    /// The number of files, if the subject counts files.
+    // RENAME: file_count
     pub files: usize,
-    /// `3 tasks`, `0 of 2 run`, or empty.
+    /// How many tasks are affected, such as `3 tasks` or `0 of 2 running`. May be empty.
     pub amount: String,
     pub text: String,
-    /// If this line joins several lines that differ only in their subject, the text that each of them had.
+    /// If this line was merged from several lines that differ only in their subject, the text that each of them had.
+    // RENAME: text_before_merge
     pub joined_text: Option<String>,
 }
 
@@ -42,21 +48,55 @@ impl PlanLine {
         }
     }
 
-    /// A line about some objects. Its subject names them if they fit, and counts them otherwise.
-    pub(super) fn of_names(verb: Verb, names: Vec<String>, noun: &str, text: impl Into<String>) -> Self {
-        let joined = names.join(", ");
-        if names.len() == 1 || joined.len() <= SUBJECT_MAX {
-            return Self::new(verb, joined, text);
+    /// A line without a verb, whose subject and text form a sentence by themselves.
+    pub(super) fn sentence(subject: impl Into<String>, text: impl Into<String>) -> Self {
+        Self::new(Verb::None, subject, text)
+    }
+
+    /// A line about several objects. Its subject lists their names if they fit, and otherwise counts them with `noun`.
+    pub(super) fn for_names(verb: Verb, names: Vec<String>, noun: &str, text: impl Into<String>) -> Self {
+        let list = names.join(", ");
+        if names.len() == 1 || list.len() <= MAX_SUBJECT_WIDTH {
+            return Self::new(verb, list, text);
         }
         let subject = format::count(names.len(), noun);
         Self { names, ..Self::new(verb, subject, text) }
     }
+
+    /// The parts that must be equal for two lines to be merged.
+    fn merge_key(&self) -> (PlanAction, String, String) {
+        (self.action, self.amount.clone(), self.text.clone())
+    }
 }
 
-/// What happens to the subject of a line, with the most harmful first and what stays last.
+/// Merges each large group of lines that differ only in their subject into one line, at the position of the first.
+pub(super) fn merge_similar_lines(lines: Vec<PlanLine>) -> Vec<PlanLine> {
+    let mut subjects_by_key: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for line in &lines {
+        subjects_by_key.entry(line.merge_key()).or_default().push(line.subject.clone());
+    }
+
+    let mut result = Vec::new();
+    for line in lines {
+        let key = line.merge_key();
+        // A group is removed from the map once it is merged, so its remaining lines are skipped here.
+        let Some(subjects) = subjects_by_key.get(&key) else { continue };
+        if subjects.len() <= MAX_SIMILAR_LINES {
+            result.push(line);
+            continue;
+        }
+        let names = subjects_by_key.remove(&key).unwrap_or_default();
+        let subject = format!("{} and {} more", line.subject, format::number(names.len() - 1));
+        let text = if line.verb == Verb::None { line.text.clone() } else { format!("each: {}", line.text) };
+        result.push(PlanLine { subject, names, text, joined_text: Some(line.text), ..line });
+    }
+    result
+}
+
+/// What happens to the subject of a line. The most harmful verbs sort first, and `Keeps` sorts last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verb {
-    /// The line is a whole sentence.
+    /// The line has no verb of its own, because it is a whole sentence.
     None,
     Blocked,
     Destroys,

@@ -1,4 +1,4 @@
-//! Sums up the plan of a revocation in one line for each verb, however many versions, workers and services it has.
+//! Summarizes the plan of a revocation in one line for each verb, however many versions, workers and services it has.
 
 use std::collections::BTreeSet;
 
@@ -7,122 +7,157 @@ use wardroom_api::v1::{Plan, PlanAction, Role, Secret};
 
 use super::{PlanLine, Verb};
 use crate::copies::swarm;
+use crate::secrets::{ALL_VERSIONS, matches_version};
 use crate::{Capabilities, format, secrets, sources};
 
-/// The most workers or secrets that a line names.
-const NAMED: usize = 3;
+/// If there are more workers or secrets than this, a line counts them instead of naming them.
+const MAX_NAMES: usize = 3;
 
-/// A secret that a change revokes.
+/// A secret that a change revokes, or one version of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: PlannedRevocation
 pub struct Revoked {
     pub secret_id: String,
-    /// 0 for all versions.
+    /// The version to revoke, or 0 for all versions.
     pub version: u32,
 }
 
-impl Revoked {
-    fn includes(&self, version: u32) -> bool {
-        self.version == 0 || self.version == version
-    }
+/// A planned revocation whose secret was found in the view.
+struct Target<'a> {
+    secret: &'a Secret,
+    /// The version to revoke, or 0 for all versions.
+    version: u32,
 }
 
-/// Takes the steps that the lines stand for out of the plan. Any other step stays, so nothing that the leader has
-/// planned is hidden.
-pub fn condense(plan: &mut Plan, revoked: &[Revoked], view: &ClusterView) -> Vec<PlanLine> {
-    let found: Vec<(&Secret, &Revoked)> =
-        revoked.iter().filter_map(|revoked| Some((view.secrets.get(&revoked.secret_id)?, revoked))).collect();
-    if found.is_empty() || found.len() < revoked.len() {
+/// Removes the steps of the revocations from the plan, and returns lines that summarize them. Steps that are not
+/// summarized stay in the plan, so nothing is hidden. If the view lacks one of the secrets, the plan is left unchanged.
+pub fn condense(plan: &mut Plan, revocations: &[Revoked], view: &ClusterView) -> Vec<PlanLine> {
+    let mut targets = Vec::new();
+    for revocation in revocations {
+        let Some(secret) = view.secrets.get(&revocation.secret_id) else { return Vec::new() };
+        targets.push(Target { secret, version: revocation.version });
+    }
+    if targets.is_empty() {
         return Vec::new();
     }
+
     let mut lines = Vec::new();
-    // Docker destroys nothing and replaces whole tasks, which its own steps describe.
+    // A Docker Swarm destroys nothing and replaces whole tasks, which the steps of its plan already describe.
     if Capabilities::of(view).destroys_revoked_values {
-        lines.extend(destroys(plan, &found, view));
-        lines.extend(erases(plan, &found, view));
-        lines.extend(takes_from(plan, &found, view));
+        if let Some(line) = condense_destroyed_versions(plan, &targets, view) {
+            lines.push(line);
+        }
+        if let Some(line) = condense_erased_files(plan, &targets, view) {
+            lines.push(line);
+        }
+        if let Some(line) = condense_affected_services(plan, &targets, view) {
+            lines.push(line);
+        }
     }
-    let credentials = credential_subjects(&found);
+
+    let credential_subjects = credential_step_subjects(&targets);
     for step in plan.steps.extract_if(.., |step| step.action() == PlanAction::Cut) {
-        let verb = if credentials.contains(&step.subject) { Verb::Disables } else { Verb::TakesFrom };
+        let verb = if credential_subjects.contains(&step.subject) { Verb::Disables } else { Verb::TakesFrom };
         lines.push(PlanLine::new(verb, step.subject, step.detail));
     }
     lines
 }
 
-/// Removes the steps with this action and one of these subjects. Returns the subjects that had one.
-fn take_steps(plan: &mut Plan, action: PlanAction, subjects: &BTreeSet<String>) -> BTreeSet<String> {
-    let taken = plan.steps.extract_if(.., |step| step.action() == action && subjects.contains(&step.subject));
-    taken.map(|step| step.subject).collect()
+/// Removes the steps that have this action and one of these subjects. Returns the subjects of the removed steps.
+fn remove_steps(plan: &mut Plan, action: PlanAction, subjects: &BTreeSet<String>) -> BTreeSet<String> {
+    let removed_steps = plan.steps.extract_if(.., |step| step.action() == action && subjects.contains(&step.subject));
+    removed_steps.map(|step| step.subject).collect()
 }
 
-fn destroys(plan: &mut Plan, found: &[(&Secret, &Revoked)], view: &ClusterView) -> Option<PlanLine> {
+/// Removes the steps that destroy versions, and returns one line for them. Returns `None` if the plan has none.
+fn condense_destroyed_versions(plan: &mut Plan, targets: &[Target<'_>], view: &ClusterView) -> Option<PlanLine> {
     let mut numbers = Vec::new();
-    for (secret, revoked) in found {
-        let going = secret.versions.iter().filter(|version| version.has_value() && revoked.includes(version.number));
-        numbers.extend(going.map(|version| version.number));
+    for target in targets {
+        for version in &target.secret.versions {
+            if version.has_value() && matches_version(target.version, version.number) {
+                numbers.push(version.number);
+            }
+        }
     }
     let subjects = numbers.iter().map(|number| format!("version {number}")).collect();
-    if take_steps(plan, PlanAction::Destroy, &subjects).is_empty() {
+    if remove_steps(plan, PlanAction::Destroy, &subjects).is_empty() {
         return None;
     }
-    let managers = match view.nodes.values().filter(|node| node.role() == Role::Manager).count() {
+
+    let on_managers = match view.nodes.values().filter(|node| node.role() == Role::Manager).count() {
         0 | 1 => "on the manager".to_owned(),
-        managers => format!("on the {managers} managers"),
+        count => format!("on the {count} managers"),
     };
-    let names: Vec<String> = found.iter().map(|(secret, _)| secret.name.clone()).collect();
+    let names: Vec<String> = targets.iter().map(|target| target.secret.name.clone()).collect();
     let versions = format::count(numbers.len(), "version");
     Some(match names.len() {
-        1 => PlanLine::new(Verb::Destroys, secrets::version_names(numbers), managers),
-        ..=NAMED => PlanLine::new(Verb::Destroys, versions, format!("of {}", names.join(", "))),
-        _ => PlanLine::of_names(Verb::Destroys, names, "secret", format!("{versions}, {managers}")),
+        1 => PlanLine::new(Verb::Destroys, secrets::version_names(numbers), on_managers),
+        ..=MAX_NAMES => PlanLine::new(Verb::Destroys, versions, format!("of {}", names.join(", "))),
+        _ => PlanLine::for_names(Verb::Destroys, names, "secret", format!("{versions}, {on_managers}")),
     })
 }
 
-fn erases(plan: &mut Plan, found: &[(&Secret, &Revoked)], view: &ClusterView) -> Option<PlanLine> {
-    let connected = plan.leaves.iter().cloned().collect();
-    let hostnames = take_steps(plan, PlanAction::Erase, &connected);
+/// Removes the steps that erase files on connected workers, and returns one line for them. Returns `None` if the plan
+/// has none.
+fn condense_erased_files(plan: &mut Plan, targets: &[Target<'_>], view: &ClusterView) -> Option<PlanLine> {
+    let connected_hostnames = plan.leaves.iter().cloned().collect();
+    let hostnames = remove_steps(plan, PlanAction::Erase, &connected_hostnames);
     if hostnames.is_empty() {
         return None;
     }
+
     let mut files = 0;
-    for (secret, revoked) in found {
-        let held = view.file_records_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
-        files += held
-            .filter(|file| revoked.includes(file.version) && hostnames.contains(view.hostname(&file.node_id)))
+    for target in targets {
+        files += view
+            .file_records_of_secret(&target.secret.id)
+            .filter(|file| secrets::is_in_memory(file) && matches_version(target.version, file.version))
+            .filter(|file| hostnames.contains(view.hostname(&file.node_id)))
             .count();
     }
     let workers = match hostnames.len() {
-        ..=NAMED => Vec::from_iter(hostnames).join(", "),
-        many => format::count(many, "worker"),
+        ..=MAX_NAMES => Vec::from_iter(hostnames).join(", "),
+        count => format::count(count, "worker"),
     };
     Some(PlanLine { files, ..PlanLine::new(Verb::Erases, format::count(files, "file"), format!("on {workers}")) })
 }
 
-fn takes_from(plan: &mut Plan, found: &[(&Secret, &Revoked)], view: &ClusterView) -> Option<PlanLine> {
-    let granted = found.iter().flat_map(|(secret, _)| view.services_granted(&secret.id));
-    let mut names: BTreeSet<&str> =
-        granted.filter(|service| !swarm::syncs(service)).map(format::service_name).collect();
+/// Removes the steps that take the secrets away from services, and returns one line for them. Returns `None` if the
+/// plan has none. The steps of sync services stay in the plan.
+fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &ClusterView) -> Option<PlanLine> {
+    let mut names: BTreeSet<&str> = targets
+        .iter()
+        .flat_map(|target| view.services_granted(&target.secret.id))
+        .filter(|service| !swarm::syncs(service))
+        .map(format::service_name)
+        .collect();
     let subjects = names.iter().map(|name| format!("service {name}")).collect();
-    let losing = take_steps(plan, PlanAction::Cut, &subjects);
-    names.retain(|name| losing.contains(&format!("service {name}")));
-    let is_whole = found.iter().all(|(_, revoked)| revoked.version == 0);
-    let text = match (names.len(), is_whole) {
-        (0, _) => return None,
-        (1, true) => "its grant is removed; its programs may fail",
-        (1, false) => "its programs may fail; the grant stays",
-        (_, true) => "their grants are removed; programs may fail",
-        (_, false) => "their programs may fail; the grants stay",
+    let removed_subjects = remove_steps(plan, PlanAction::Cut, &subjects);
+    names.retain(|name| removed_subjects.contains(&format!("service {name}")));
+
+    let removes_grants = targets.iter().all(|target| target.version == ALL_VERSIONS);
+    let text = match names.len() {
+        0 => return None,
+        1 if removes_grants => "its grant is removed; its programs may fail",
+        1 => "its programs may fail; the grant stays",
+        _ if removes_grants => "their grants are removed; programs may fail",
+        _ => "their programs may fail; the grants stay",
     };
-    Some(PlanLine::of_names(Verb::TakesFrom, names.into_iter().map(str::to_owned).collect(), "service", text))
+    Some(PlanLine::for_names(Verb::TakesFrom, names.into_iter().map(str::to_owned).collect(), "service", text))
 }
 
-/// The subjects of the leader's steps for database accounts and retire hooks.
-fn credential_subjects(found: &[(&Secret, &Revoked)]) -> BTreeSet<String> {
+/// The subjects that the leader gives to the steps for these secrets' database accounts and retire hooks.
+fn credential_step_subjects(targets: &[Target<'_>]) -> BTreeSet<String> {
     let mut subjects = BTreeSet::new();
-    for (secret, _) in found {
-        subjects.extend(sources::followed(secret).map(|follow| follow.from.clone()));
-        subjects.extend(secret.retire_hook.iter().map(|hook| format!("hook {}", hook.name)));
-        subjects.extend(secret.credentials.iter().map(|it| format!("account {}", it.accounts.join(" and "))));
+    for Target { secret, .. } in targets {
+        if let Some(follow) = sources::followed(secret) {
+            subjects.insert(follow.from.clone());
+        }
+        if let Some(hook) = &secret.retire_hook {
+            subjects.insert(format!("hook {}", hook.name));
+        }
+        for credential in &secret.credentials {
+            subjects.insert(format!("account {}", credential.accounts.join(" and ")));
+        }
     }
     subjects
 }

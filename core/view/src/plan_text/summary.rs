@@ -1,4 +1,4 @@
-//! Shortens a long plan to one line for each verb, so that all of its effects are seen at once.
+//! Shortens a long plan to one line for each verb, so that the user sees all of its effects at once.
 
 use wardroom_api::v1::CheckLevel;
 
@@ -6,139 +6,163 @@ use super::{PlanLine, Verb};
 use crate::format;
 use crate::order::natural_order;
 
-/// So many lines under one verb always stay as they are.
-const LINES_MAX: usize = 3;
-/// So many objects under one verb keep their lines if the plan fits on the screen.
-const OBJECTS_MAX: usize = 8;
-/// The most objects that a summary names.
-const NAMED: usize = 2;
+/// Up to this many lines with the same verb are never summarized.
+const MAX_LINES_PER_VERB: usize = 3;
+/// Up to this many objects with the same verb keep their own lines, as long as the plan fits on the screen.
+const MAX_OBJECTS_PER_VERB: usize = 8;
+/// The number of objects that a summary line names as examples.
+const EXAMPLE_NAMES: usize = 2;
 
+/// The steps of a plan after long groups of them were summarized.
 #[derive(Default)]
+// RENAME: SummarizedSteps
 pub struct Steps {
+    /// The lines to show: the summaries, and the steps that were not summarized.
+    // RENAME: lines
     pub shown: Vec<PlanLine>,
-    /// The lines that summaries stand for.
+    /// One line for each object that a summary stands for.
     pub details: Vec<PlanLine>,
-    /// The other lines that only count their objects.
+    /// The steps that were not summarized here, but that already count their objects instead of naming them.
+    // RENAME: counting_lines
     pub counted: Vec<PlanLine>,
 }
 
 impl Steps {
-    fn keep(&mut self, steps: &[&PlanLine]) {
-        for step in steps.iter().copied().map(relabelled) {
+    /// Adds steps without summarizing them.
+    fn add_each(&mut self, steps: &[&PlanLine]) {
+        for step in steps.iter().copied().map(with_counting_subject) {
             if !step.names.is_empty() {
                 self.counted.push(step.clone());
             }
             self.shown.push(step);
         }
     }
-}
 
-/// A step with a warning always keeps its line.
-pub fn of(steps: &[&PlanLine], is_too_long: bool) -> Steps {
-    let mut steps = steps.to_vec();
-    steps.sort_by_key(|step| step.verb);
-    let mut all = Steps::default();
-    for group in steps.chunk_by(|a, b| a.verb == b.verb) {
-        let (plain, warnings): (Vec<&PlanLine>, Vec<&PlanLine>) =
-            group.iter().partition(|step| step.level == CheckLevel::Ok);
-        let names: Vec<String> = plain.iter().flat_map(|step| objects(step)).cloned().collect();
-        let is_long = plain.len() > LINES_MAX && (is_too_long || names.len() > OBJECTS_MAX);
-        if !is_long || matches!(group[0].verb, Verb::None | Verb::Blocked) {
-            all.keep(group);
-            continue;
-        }
-        let common = common_text(&plain);
-        all.details.extend(one_line_each(&plain, common_start(&names), common.as_deref()));
-        let text = common.unwrap_or_else(|| some_names(&names));
-        all.keep(&warnings);
-        all.shown.push(PlanLine {
-            subject: counted(&names),
+    /// Adds one line that summarizes `steps`, which have the same verb and affect the objects in `names`.
+    fn add_summary(&mut self, steps: &[&PlanLine], names: Vec<String>) {
+        let common_text = common_trailing_clauses(steps);
+        self.details.extend(detail_lines(steps, common_prefix(&names), common_text.as_deref()));
+        self.shown.push(PlanLine {
+            subject: counting_subject(&names),
             amount: String::new(),
-            text,
+            text: common_text.unwrap_or_else(|| example_names(&names)),
             joined_text: None,
             names,
-            ..plain[0].clone()
+            ..steps[0].clone()
         });
     }
-    all
 }
 
-/// A line for each object, by name, without the noun and the clauses that the summary has.
-fn one_line_each(steps: &[&PlanLine], start: &str, common: Option<&str>) -> Vec<PlanLine> {
-    let noun = if start.ends_with(' ') { start.len() } else { 0 };
+/// Groups the steps by verb, and replaces each long group with one line. A step with a warning always keeps its line.
+/// If `exceeds_screen` is set, smaller groups are summarized too.
+// RENAME: summarize
+pub fn of(steps: &[&PlanLine], exceeds_screen: bool) -> Steps {
+    let mut steps = steps.to_vec();
+    steps.sort_by_key(|step| step.verb);
+
+    let mut result = Steps::default();
+    for group in steps.chunk_by(|a, b| a.verb == b.verb) {
+        let (ordinary_steps, warnings): (Vec<&PlanLine>, Vec<&PlanLine>) =
+            group.iter().partition(|step| step.level == CheckLevel::Ok);
+        let names: Vec<String> = ordinary_steps.iter().flat_map(|step| object_names(step)).cloned().collect();
+        let is_long =
+            ordinary_steps.len() > MAX_LINES_PER_VERB && (exceeds_screen || names.len() > MAX_OBJECTS_PER_VERB);
+        if is_long && !matches!(group[0].verb, Verb::None | Verb::Blocked) {
+            result.add_each(&warnings);
+            result.add_summary(&ordinary_steps, names);
+        } else {
+            result.add_each(group);
+        }
+    }
+    result
+}
+
+/// One line for each object of the steps, sorted by name. The lines omit what their summary already says: the
+/// `common_text`, and the `prefix` of the names if it is a noun such as `service `.
+fn detail_lines(steps: &[&PlanLine], prefix: &str, common_text: Option<&str>) -> Vec<PlanLine> {
+    let noun_len = if prefix.ends_with(' ') { prefix.len() } else { 0 };
     let mut lines = Vec::new();
     for step in steps {
-        let text = own_text(step);
-        let text = common.and_then(|common| text.strip_suffix(common)).unwrap_or(text).trim_end_matches(", ");
-        for name in objects(step) {
-            let amount = step.amount.clone();
-            lines.push(PlanLine { amount, ..PlanLine::new(step.verb, &name[noun..], text) });
+        let mut text = text_per_object(step);
+        if let Some(common_text) = common_text {
+            text = text.strip_suffix(common_text).unwrap_or(text);
+        }
+        let text = text.trim_end_matches(", ");
+        for name in object_names(step) {
+            lines.push(PlanLine { amount: step.amount.clone(), ..PlanLine::new(step.verb, &name[noun_len..], text) });
         }
     }
     lines.sort_by(|a, b| natural_order(&a.subject, &b.subject));
     lines
 }
 
-/// What holds for each object of the line.
-fn own_text(step: &PlanLine) -> &str {
+/// The text that applies to each single object of the step, even if the step was merged from several lines.
+fn text_per_object(step: &PlanLine) -> &str {
     step.joined_text.as_deref().unwrap_or(&step.text)
 }
 
-fn objects(step: &PlanLine) -> &[String] {
+fn object_names(step: &PlanLine) -> &[String] {
     if step.names.is_empty() { std::slice::from_ref(&step.subject) } else { &step.names }
 }
 
-/// A line about many similar objects counts them, where the command line names the first one.
-fn relabelled(step: &PlanLine) -> PlanLine {
-    if step.joined_text.is_some() && !common_start(&step.names).is_empty() {
-        return PlanLine { subject: counted(&step.names), ..step.clone() };
+/// Copies a step. If it was merged from objects with a common prefix, a subject such as `service a and 24 more` is
+/// replaced with one such as `25 services`.
+fn with_counting_subject(step: &PlanLine) -> PlanLine {
+    if step.joined_text.is_some() && !common_prefix(&step.names).is_empty() {
+        return PlanLine { subject: counting_subject(&step.names), ..step.clone() };
     }
     step.clone()
 }
 
-/// The noun or the prefix that all names begin with: `service ` or `shop_`.
-fn common_start(names: &[String]) -> &str {
-    let start = &names[0][..format::common_start(names.iter().map(String::as_str))];
-    start.find(' ').map_or(start, |space| &start[..=space])
+/// The noun or the prefix that all names begin with, such as `service ` or `shop_`. `names` must not be empty.
+fn common_prefix(names: &[String]) -> &str {
+    let prefix = &names[0][..format::common_start(names.iter().map(String::as_str))];
+    match prefix.find(' ') {
+        Some(space) => &prefix[..=space],
+        None => prefix,
+    }
 }
 
-/// `25 services`, `200 × shop_…` or `9 in all`.
-fn counted(names: &[String]) -> String {
-    let start = common_start(names);
-    if let Some(noun) = start.strip_suffix(' ') {
+/// A subject that counts the names: `25 services`, `200 × shop_…`, or `9 in all` if they have no common prefix.
+fn counting_subject(names: &[String]) -> String {
+    let prefix = common_prefix(names);
+    if let Some(noun) = prefix.strip_suffix(' ') {
         format::count(names.len(), noun)
-    } else if start.is_empty() {
+    } else if prefix.is_empty() {
         format!("{} in all", format::number(names.len()))
     } else {
-        format!("{} × {start}…", format::number(names.len()))
+        format!("{} × {prefix}…", format::number(names.len()))
     }
 }
 
-/// The names without what the subject of their line says already.
+/// The names of the step's objects, without their common prefix if the step's subject already shows it.
 pub fn short_names(step: &PlanLine) -> Vec<&str> {
-    let start = if step.subject == counted(&step.names) { common_start(&step.names).len() } else { 0 };
-    step.names.iter().map(|name| &name[start..]).collect()
+    let prefix_len = if step.subject == counting_subject(&step.names) { common_prefix(&step.names).len() } else { 0 };
+    step.names.iter().map(|name| &name[prefix_len..]).collect()
 }
 
-fn some_names(names: &[String]) -> String {
-    let start = common_start(names).len();
-    let first: Vec<&str> = names.iter().take(NAMED).map(|name| &name[start..]).collect();
-    format!("{} and {} more", first.join(", "), format::number(names.len() - first.len()))
+/// Lists the first names without their common prefix, and counts the others: `a, b and 7 more`.
+fn example_names(names: &[String]) -> String {
+    let prefix_len = common_prefix(names).len();
+    let examples: Vec<&str> = names.iter().take(EXAMPLE_NAMES).map(|name| &name[prefix_len..]).collect();
+    format!("{} and {} more", examples.join(", "), format::number(names.len() - examples.len()))
 }
 
-/// The clauses at the end that hold for every step, such as `1 at a time`.
-fn common_text(steps: &[&PlanLine]) -> Option<String> {
-    let mut common: Vec<&str> = own_text(steps[0]).rsplit(", ").collect();
+/// The comma-separated clauses with which the texts of all steps end, such as `1 at a time`.
+fn common_trailing_clauses(steps: &[&PlanLine]) -> Option<String> {
+    // The clauses are compared from the end, so this list is in reverse order.
+    let mut common_clauses: Vec<&str> = text_per_object(steps[0]).rsplit(", ").collect();
     for step in steps {
-        let equal = own_text(step).rsplit(", ").zip(&common).take_while(|(own, known)| own == *known).count();
-        common.truncate(equal);
+        let pairs = text_per_object(step).rsplit(", ").zip(&common_clauses);
+        let matching = pairs.take_while(|(clause, common_clause)| clause == *common_clause).count();
+        common_clauses.truncate(matching);
     }
-    // A single word may be the end of a list of names.
-    if !common.last()?.contains(' ') {
+    // A single word is probably the last item of a list of names, and not a clause.
+    if !common_clauses.last()?.contains(' ') {
         return None;
     }
-    common.reverse();
-    Some(common.join(", "))
+    common_clauses.reverse();
+    Some(common_clauses.join(", "))
 }
 
 #[cfg(test)]
@@ -149,7 +173,7 @@ mod tests {
         PlanLine::new(Verb::Restarts, subject, text)
     }
 
-    fn shown(steps: &[PlanLine], is_too_long: bool) -> Vec<String> {
+    fn summary_lines(steps: &[PlanLine], is_too_long: bool) -> Vec<String> {
         let summary = of(&steps.iter().collect::<Vec<_>>(), is_too_long);
         summary.shown.iter().map(|line| format!("{}: {}", line.subject, line.text)).collect()
     }
@@ -158,7 +182,7 @@ mod tests {
     fn many_steps_become_one_line_with_what_they_have_in_common() {
         let steps: Vec<_> =
             (1..=9).map(|at| step(&format!("service shop_{at}"), &format!("{at} replaced, 1 at a time"))).collect();
-        assert_eq!(shown(&steps, false), ["9 services: 1 at a time"]);
+        assert_eq!(summary_lines(&steps, false), ["9 services: 1 at a time"]);
         assert_eq!(of(&steps.iter().collect::<Vec<_>>(), false).details[8], step("shop_9", "9 replaced"));
     }
 
@@ -166,7 +190,7 @@ mod tests {
     fn a_few_steps_are_summed_up_only_if_they_do_not_fit_and_a_warning_never_is() {
         let mut steps = ["a", "b", "c", "d", "e"].map(|name| step(&format!("shop_{name}"), &format!("on {name}, w9")));
         steps[4].level = CheckLevel::Warn;
-        assert_eq!(shown(&steps, false).len(), 5);
-        assert_eq!(shown(&steps, true), ["shop_e: on e, w9", "4 × shop_…: a, b and 2 more"]);
+        assert_eq!(summary_lines(&steps, false).len(), 5);
+        assert_eq!(summary_lines(&steps, true), ["shop_e: on e, w9", "4 × shop_…: a, b and 2 more"]);
     }
 }

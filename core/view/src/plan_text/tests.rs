@@ -1,6 +1,8 @@
 //! Tests the texts of plans with small clusters.
 
-use wardroom_api::v1::{PlanCheck, PlanStep, ServiceSpec, Version};
+use wardroom_api::v1::{
+    Grant, OnChange, PlanCheck, PlanStep, RollSettings, Secret, ServiceSpec, Task, TaskState, Version,
+};
 
 use super::*;
 use crate::testing;

@@ -1,6 +1,6 @@
-//! Determines whether a service runs as it should; all commands and the console use this answer.
+//! Determines whether a service runs as it should. All commands and the console use this answer.
 //!
-//! `slot` determines the state of each slot. This module combines them with the leader's status of
+//! The `slot` module determines the state of each slot. This module combines those states with the leader's status of
 //! the service's update.
 
 mod slot;
@@ -8,10 +8,11 @@ mod slot;
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Service, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
+use wardroom_api::v1::{Executor, Service, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
 
-use self::slot::{Fix, PLACING_MS, STEP_MS, ServiceContext, SlotState, has_failed, later};
-use crate::{Backend, Capabilities, format, members, secrets};
+pub(crate) use self::slot::is_update_paused;
+use self::slot::{Advice, PLACING_MS, STEP_MS, ServiceContext, SlotState, deadline, has_failed};
+use crate::{Backend, Capabilities, format, secrets};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceStatus {
@@ -21,19 +22,22 @@ pub enum ServiceStatus {
     Done,
     Waiting(Wait),
     Failed(Failure),
-    /// An update or a roll-back failed and stopped halfway.
+    /// An update or a rollback failed and stopped halfway.
     Paused(Failure),
     /// An update failed, and the previous spec was restored.
     RolledBack(Failure),
 }
 
+/// What a service is waiting for before it is settled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
     pub phase: Phase,
+    /// Describes the wait, such as `old tasks are stopping`.
     pub what: String,
-    /// The deadline, by the cluster's clock. After it, the wait counts as a failure.
+    /// The time, by the cluster's clock, until which waiting is normal.
     pub until_ms: i64,
-    /// Why the previous task ended.
+    /// Why the previous task failed, if the wait is for its replacement.
+    // RENAME: previous_failure
     pub failed_before: Option<Failure>,
 }
 
@@ -50,16 +54,19 @@ pub enum Phase {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// `1 of 2 tasks run; web.1: exit code 3`
+    /// What went wrong, such as `1 of 2 tasks running; web.1: exit code 3`.
     pub reason: String,
-    /// What to do, with the command for it.
+    /// What the user can do, including the command for it.
+    // RENAME: advice
     pub next: String,
-    /// Whether the only problem is a step that took too long.
+    /// Whether the only problem is that a step took too long.
+    // RENAME: is_timeout
     pub is_late: bool,
 }
 
 impl ServiceStatus {
-    /// The word in lists.
+    /// The name of the status in lists of services.
+    // RENAME: label
     pub fn word(&self) -> &'static str {
         match self {
             Self::Settled => "running",
@@ -77,7 +84,7 @@ impl ServiceStatus {
         }
     }
 
-    /// The problem, also while a task is being restarted.
+    /// The failure of the service. While a failed task is being replaced, this is the failure of that task.
     pub fn failure(&self) -> Option<&Failure> {
         match self {
             Self::Settled | Self::Done => None,
@@ -87,235 +94,301 @@ impl ServiceStatus {
     }
 }
 
-/// The tasks of every service, collected in one pass.
+/// Groups all tasks by service id in one pass.
 pub fn tasks_by_service(view: &ClusterView) -> BTreeMap<&str, Vec<&Task>> {
-    let mut found: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
+    let mut by_service: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
     for task in view.tasks.values() {
-        found.entry(&task.service_id).or_default().push(task);
+        by_service.entry(&task.service_id).or_default().push(task);
     }
-    found
+    by_service
 }
 
+/// The status of a service, including the outcome of its last update.
 pub fn of_service(view: &ClusterView, service: &Service, now_ms: i64) -> ServiceStatus {
     let tasks: Vec<&Task> = view.tasks_of_service(&service.id).collect();
     verdict(view, service, &tasks, None, now_ms)
 }
 
-/// The status of a service with these tasks. `before` is the status of its update before the change in question. If it
-/// is still the same, it is ignored, because it does not concern this change.
+/// The status of a service that has these tasks. If the service's update status equals `ignored_update`, only the tasks
+/// are considered. A caller that waits for a change passes the update status from before that change, so that the
+/// outcome of an earlier update is not mistaken for its own.
+// RENAME: evaluate
 pub fn verdict(
     view: &ClusterView,
     service: &Service,
     tasks: &[&Task],
-    before: Option<&UpdateStatus>,
+    ignored_update: Option<&UpdateStatus>,
     now_ms: i64,
 ) -> ServiceStatus {
     let Some(spec) = &service.spec else { return ServiceStatus::Settled };
-    let case = ServiceContext { view, service, spec, tasks, now_ms, moved_ms: last_event_ms(service, tasks) };
-    let together = together(&case);
-    let Some(status) = service.update_status.as_ref().filter(|status| before != Some(status)) else { return together };
-    match (status.state(), together) {
-        (UpdateState::Paused | UpdateState::RollbackPaused, _) => {
+    let context = ServiceContext { view, service, spec, tasks, now_ms, last_event_ms: last_event_ms(service, tasks) };
+    let status_of_tasks = combine_slots(&context);
+    let Some(update) = &service.update_status else { return status_of_tasks };
+    if ignored_update == Some(update) {
+        return status_of_tasks;
+    }
+
+    let are_tasks_ok = matches!(status_of_tasks, ServiceStatus::Settled | ServiceStatus::Done);
+    match update.state() {
+        UpdateState::Paused | UpdateState::RollbackPaused => {
             // The message begins with "update paused" or "rollback paused".
-            ServiceStatus::Paused(update_failure(&case, &status.message, status))
+            ServiceStatus::Paused(update_failure(&context, &update.message, update))
         }
-        (UpdateState::Updating, together) => rolling(&case, Phase::Updating, together),
-        (UpdateState::RollbackStarted, together) => rolling(&case, Phase::RollingBack, together),
-        (UpdateState::RollbackCompleted, ServiceStatus::Settled | ServiceStatus::Done)
-            if is_after_failed_update(view, service, status) =>
-        {
-            ServiceStatus::RolledBack(update_failure(&case, "rolled back", status))
+        UpdateState::Updating => status_during_update(&context, Phase::Updating, status_of_tasks),
+        UpdateState::RollbackStarted => status_during_update(&context, Phase::RollingBack, status_of_tasks),
+        UpdateState::RollbackCompleted if are_tasks_ok && was_rollback_automatic(view, service, update) => {
+            ServiceStatus::RolledBack(update_failure(&context, "rolled back", update))
         }
-        (_, together) => together,
+        _ => status_of_tasks,
     }
 }
 
-/// Whether a completed rollback is the leader's. That of an operator leaves a previous spec, until the removal of one
-/// of its secrets changes the service again. Docker never drops a previous spec.
-fn is_after_failed_update(view: &ClusterView, service: &Service, status: &UpdateStatus) -> bool {
-    let is_last_change = service.updated_at_ms <= status.completed_at_ms;
+/// Whether a completed rollback was caused by a failed update, and not requested by an operator.
+fn was_rollback_automatic(view: &ClusterView, service: &Service, update: &UpdateStatus) -> bool {
+    // An operator's rollback leaves a previous spec. wardroom also drops that spec when one of its secrets is removed,
+    // which shows as a later change of the service. Docker never drops it for that reason.
+    let is_last_change = service.updated_at_ms <= update.completed_at_ms;
     service.previous_spec.is_none() && (is_last_change || Capabilities::of(view).backend == Backend::DockerSwarm)
 }
 
-/// A service with this many failures within this time is reported, even if it runs at the moment.
-const FAILURES_NOTED: usize = 3;
-pub const FAILURES_WITHIN_MINUTES: i64 = 10;
+/// A service with this many recent failures is reported, even if it is running at the moment.
+const MIN_REPEATED_FAILURES: usize = 3;
+/// A failure counts as recent for this many minutes.
+pub const FAILURE_WINDOW_MINUTES: i64 = 10;
 
-/// The number of recent failures and the last failed task, if the service fails repeatedly.
+/// If the service fails repeatedly, returns the number of its recent failures and the task that failed last.
 pub fn repeated_failures<'a>(service: &Service, tasks: &[&'a Task], now_ms: i64) -> Option<(usize, &'a Task)> {
-    let failed = |task: &&&Task| {
-        let is_current = task.generation == service.generation && task.state() == TaskState::Failed;
-        is_current && now_ms.saturating_sub(task.state_since_ms) < FAILURES_WITHIN_MINUTES * 60_000
-    };
-    let failures: Vec<&Task> =
-        tasks.iter().filter(failed).filter(|task| !has_new_values(task, tasks)).copied().collect();
-    let last = failures.iter().copied().max_by_key(|task| task.state_since_ms)?;
-    (failures.len() >= FAILURES_NOTED).then_some((failures.len(), last))
+    let failed_tasks: Vec<&Task> = tasks
+        .iter()
+        .copied()
+        .filter(|task| task.generation == service.generation && task.state() == TaskState::Failed)
+        .filter(|task| now_ms.saturating_sub(task.state_since_ms) < FAILURE_WINDOW_MINUTES * 60_000)
+        .filter(|task| !slot_has_other_values(task, tasks))
+        .collect();
+    if failed_tasks.len() < MIN_REPEATED_FAILURES {
+        return None;
+    }
+    let last_failed = failed_tasks.iter().copied().max_by_key(|task| task.state_since_ms)?;
+    Some((failed_tasks.len(), last_failed))
 }
 
-/// Whether the slot of a failed task has other values now. A rotation or a removed grant may have been the repair.
-fn has_new_values(failed: &Task, tasks: &[&Task]) -> bool {
-    let of_slot = tasks.iter().filter(|task| task.name == failed.name);
-    let Some(latest) = of_slot.max_by_key(|task| task.created_at_ms) else { return false };
-    version_ids(latest) != version_ids(failed)
+/// Whether the newest task in the slot of `failed_task` has other secret versions. If so, a rotation or a changed grant
+/// may have fixed the cause of the failure.
+fn slot_has_other_values(failed_task: &Task, tasks: &[&Task]) -> bool {
+    let slot_tasks = tasks.iter().filter(|task| task.name == failed_task.name);
+    let Some(newest) = slot_tasks.max_by_key(|task| task.created_at_ms) else { return false };
+    version_ids(newest) != version_ids(failed_task)
 }
 
 fn version_ids(task: &Task) -> BTreeSet<&str> {
     task.files.iter().map(|file| file.version_id.as_str()).collect()
 }
 
-/// Why the tasks of a service fail now, also while the next ones start: `exit code 1`. `None` if they do not.
-pub fn fails_now(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms: i64) -> Option<String> {
-    // The result of an earlier update says nothing about the tasks.
-    let verdict = verdict(view, service, tasks, service.update_status.as_ref(), now_ms);
-    let repeated = repeated_failures(service, tasks, now_ms).map(|(_, last)| last);
-    let failure = verdict.failure();
-    if failure.is_none() && repeated.is_none() {
-        return None;
+/// Why the service's tasks are failing, such as `exit code 1`, or `None` if they are not. A service also counts as
+/// failing while a failed task is being replaced, and while it fails repeatedly.
+pub fn current_failure_reason(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms: i64) -> Option<String> {
+    // The outcome of an earlier update says nothing about the tasks, so it is ignored.
+    let status = verdict(view, service, tasks, service.update_status.as_ref(), now_ms);
+    let last_failed_task = match repeated_failures(service, tasks, now_ms) {
+        Some((_, task)) => Some(task),
+        None if status.failure().is_none() => return None,
+        None => tasks
+            .iter()
+            .copied()
+            .filter(|task| has_failed(task) && task.generation == service.generation)
+            .max_by_key(|task| task.state_since_ms),
+    };
+    match last_failed_task.and_then(format::task_problem) {
+        Some(problem) => Some(problem.to_owned()),
+        None => status.failure().map(|failure| failure.reason.clone()),
     }
-    let failed = tasks.iter().copied().filter(|task| has_failed(task) && task.generation == service.generation);
-    let last = repeated.or_else(|| failed.max_by_key(|task| task.state_since_ms));
-    let problem = last.and_then(format::task_problem).map(str::to_owned);
-    problem.or_else(|| failure.map(|failure| failure.reason.clone()))
 }
 
 /// When the service or one of its tasks last changed, by the cluster's clock.
 pub fn last_event_ms(service: &Service, tasks: &[&Task]) -> i64 {
-    let of_tasks = tasks.iter().map(|task| task.state_since_ms.max(task.created_at_ms));
-    of_tasks.chain([service.updated_at_ms]).max().unwrap_or(0)
+    let task_times = tasks.iter().map(|task| task.state_since_ms.max(task.created_at_ms));
+    task_times.fold(service.updated_at_ms, i64::max)
 }
 
-/// The task that syncs a Docker Swarm restarts whole services of it.
+/// The time limit for one step of a sync service. It is long, because the step restarts whole Swarm services.
 const SWARM_STEP_MS: u64 = 15 * 60_000;
 
 /// The time limit for one step of an update: the old task stops, and the new one starts and is monitored.
 pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
-    if spec.executor() == wardroom_api::v1::Executor::Swarm {
+    if spec.executor() == Executor::Swarm {
         return SWARM_STEP_MS;
     }
-    let rolls = [spec.update_or_default(), spec.rollback_or_default()];
-    let watched = rolls.map(|roll| roll.monitor_ms.saturating_add(roll.delay_ms));
     let run = spec.run.clone().unwrap_or_default();
-    let starts_ms = run.health.as_ref().map_or(0, wardroom_api::v1::HealthCheck::longest_start_ms);
-    // The worker of `run` or `render` waits for their outcome as for a reload hook.
-    let outcome_ms = if spec.one_off { wardroom_api::host_files::RELOAD_TIMEOUT_MS } else { 0 };
-    let hook_ms = run.reload.as_ref().map_or(outcome_ms, wardroom_api::v1::Reload::longest_ms);
-    let spans_ms = [STEP_MS, run.stop_grace_or_default_ms(), starts_ms, hook_ms, watched[0].max(watched[1])];
-    spans_ms.into_iter().fold(0, u64::saturating_add)
+    let health_check_ms = match &run.health {
+        Some(health) => health.longest_start_ms(),
+        None => 0,
+    };
+    let reload_ms = match &run.reload {
+        Some(reload) => reload.longest_ms(),
+        // For a one-off service, the worker waits for the outcome of `run` or `render` as it would for a reload hook.
+        None if spec.one_off => wardroom_api::host_files::RELOAD_TIMEOUT_MS,
+        None => 0,
+    };
+    let [update_ms, rollback_ms] = [spec.update_or_default(), spec.rollback_or_default()]
+        .map(|settings| settings.monitor_ms.saturating_add(settings.delay_ms));
+
+    let durations = [STEP_MS, run.stop_grace_or_default_ms(), health_check_ms, reload_ms, update_ms.max(rollback_ms)];
+    durations.into_iter().fold(0, u64::saturating_add)
 }
 
-/// During an update, the leader decides at once what a failed task means, so a failure is not reported before its
-/// decision.
-fn rolling(case: &ServiceContext<'_>, phase: Phase, together: ServiceStatus) -> ServiceStatus {
-    let (what, span_ms) = match &together {
+/// The status of a service while an update or a rollback is running. It counts as waiting even if its tasks have failed
+/// or settled, until the leader has had time to decide how the update continues.
+fn status_during_update(context: &ServiceContext<'_>, phase: Phase, status_of_tasks: ServiceStatus) -> ServiceStatus {
+    let (what, timeout_ms) = match &status_of_tasks {
         ServiceStatus::Waiting(wait) => return ServiceStatus::Waiting(Wait { phase, ..wait.clone() }),
         ServiceStatus::Failed(failure) => (failure.reason.clone(), STEP_MS),
-        _ => ("every task is running".to_owned(), longest_step_ms(case.spec)),
+        _ => ("every task is running".to_owned(), longest_step_ms(context.spec)),
     };
-    let until_ms = later(case.moved_ms, span_ms);
-    if case.now_ms >= until_ms {
-        return together;
+    let until_ms = deadline(context.last_event_ms, timeout_ms);
+    if context.now_ms >= until_ms {
+        return status_of_tasks;
     }
-    ServiceStatus::Waiting(Wait { phase, what, until_ms, failed_before: together.failure().cloned() })
+    ServiceStatus::Waiting(Wait { phase, what, until_ms, failed_before: status_of_tasks.failure().cloned() })
 }
 
-/// Describes why the update stopped. The leader names a task by its id; the reason of that task or of the last failed
-/// one is added.
-fn update_failure(case: &ServiceContext<'_>, what: &str, status: &UpdateStatus) -> Failure {
-    let failed = case.tasks.iter().copied().filter(|task| has_failed(task));
-    // A task that could not deliver a file keeps running.
-    let mut with_problem = case.tasks.iter().copied().filter(|task| has_failed(task) || !task.error.is_empty());
-    let named = with_problem.find(|task| status.message.contains(&task.id));
-    let task = named.or_else(|| failed.max_by_key(|task| task.state_since_ms));
-    let because = task.map_or_else(String::new, |task| format!(" ({})", case.describe_end(task)));
-    case.failure(format!("{what}{because}"), Fix::Correct)
+/// The failure for an update that has stopped: `summary`, followed by the problem of the task that caused it.
+fn update_failure(context: &ServiceContext<'_>, summary: &str, update: &UpdateStatus) -> Failure {
+    let cause = match task_that_stopped_update(context.tasks, update) {
+        Some(task) => format!(" ({})", context.describe_task_failure(task)),
+        None => String::new(),
+    };
+    context.failure(format!("{summary}{cause}"), Advice::FixAndUpdate)
 }
 
-/// Combines the states of all slots. Names the first one with a problem.
-fn together(case: &ServiceContext<'_>) -> ServiceStatus {
-    let stands = case.stands();
-    let all = format::count(stands.len(), "task");
-    let mut up = 0;
-    let mut done = 0;
-    let mut to_come = false;
-    let mut waits = Vec::new();
-    let mut failures = Vec::new();
-    for stand in stands {
-        match stand {
-            SlotState::Well => up += 1,
-            SlotState::Done => done += 1,
-            SlotState::ToCome => to_come = true,
-            SlotState::Failed(failure) => failures.push(failure),
-            SlotState::Waiting(wait) => {
-                up += usize::from(wait.phase == Phase::Running);
-                waits.push(wait);
+/// The task whose id is in the leader's message about the update, or else the task that failed last.
+fn task_that_stopped_update<'a>(tasks: &[&'a Task], update: &UpdateStatus) -> Option<&'a Task> {
+    // A task to which a file could not be delivered has an error, but keeps running.
+    let mut tasks_with_problem = tasks.iter().copied().filter(|task| has_failed(task) || !task.error.is_empty());
+    if let Some(task) = tasks_with_problem.find(|task| update.message.contains(&task.id)) {
+        return Some(task);
+    }
+    tasks.iter().copied().filter(|task| has_failed(task)).max_by_key(|task| task.state_since_ms)
+}
+
+/// The states of all slots of a service, counted and grouped.
+#[derive(Default)]
+struct SlotSummary {
+    total: usize,
+    running: usize,
+    done: usize,
+    /// Whether a slot still waits for the leader to create its task.
+    has_empty_slot: bool,
+    waits: Vec<Wait>,
+    failures: Vec<Failure>,
+}
+
+impl SlotSummary {
+    fn new(states: Vec<SlotState>) -> Self {
+        let mut summary = Self { total: states.len(), ..Self::default() };
+        for state in states {
+            match state {
+                SlotState::Settled => summary.running += 1,
+                SlotState::Done => summary.done += 1,
+                SlotState::AwaitingTask => summary.has_empty_slot = true,
+                SlotState::Failed(failure) => summary.failures.push(failure),
+                SlotState::Waiting(wait) => {
+                    if wait.phase == Phase::Running {
+                        summary.running += 1;
+                    }
+                    summary.waits.push(wait);
+                }
             }
         }
-    }
-    let counted = |what: &str| format!("{up} of {all} running; {what}");
-    if let Some(failure) = failures.into_iter().next() {
-        // The one task of a sync goes on with its other secrets.
-        let is_sync = case.spec.executor() == wardroom_api::v1::Executor::Swarm;
-        let reason = if is_sync { failure.reason.clone() } else { counted(&failure.reason) };
-        return ServiceStatus::Failed(Failure { reason, ..failure });
-    }
-    if let Some(wait) = waits.into_iter().min_by_key(|wait| (wait.phase, wait.until_ms)) {
-        return ServiceStatus::Waiting(match wait.phase {
-            Phase::Running if !to_come => wait,
-            Phase::Running => Wait { phase: Phase::Starting, what: counted("waiting for the others"), ..wait },
-            _ => Wait { what: counted(&wait.what), ..wait },
-        });
-    }
-    if to_come {
-        return wait_for(case, Phase::Starting, counted("waiting for the others"), longest_step_ms(case.spec));
-    }
-    match (up, done) {
-        (0, 0) if case.spec.global => no_node(case),
-        (0, 1..) => wait_for_cleanup(case, ServiceStatus::Done),
-        _ => wait_for_cleanup(case, ServiceStatus::Settled),
+        summary
     }
 }
 
-fn wait_for(case: &ServiceContext<'_>, phase: Phase, what: String, span_ms: u64) -> ServiceStatus {
-    let until_ms = later(case.moved_ms, span_ms);
-    if case.now_ms >= until_ms {
-        return ServiceStatus::Failed(case.late(what));
+/// Combines the states of all slots into one status. The first failure decides, or else the wait in the earliest phase.
+fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
+    let slots = SlotSummary::new(context.slot_states());
+    let (running, total) = (slots.running, slots.total);
+
+    if let Some(mut failure) = slots.failures.into_iter().next() {
+        // The single task of a sync service keeps syncing its other secrets, so a count of tasks would be misleading.
+        if context.spec.executor() != Executor::Swarm {
+            failure.reason = with_task_count(running, total, &failure.reason);
+        }
+        return ServiceStatus::Failed(failure);
+    }
+
+    if let Some(mut wait) = slots.waits.into_iter().min_by_key(|wait| (wait.phase, wait.until_ms)) {
+        if wait.phase != Phase::Running {
+            wait.what = with_task_count(running, total, &wait.what);
+        } else if slots.has_empty_slot {
+            wait.phase = Phase::Starting;
+            wait.what = with_task_count(running, total, "waiting for the others");
+        }
+        return ServiceStatus::Waiting(wait);
+    }
+
+    if slots.has_empty_slot {
+        let what = with_task_count(running, total, "waiting for the others");
+        return wait_or_time_out(context, Phase::Starting, what, longest_step_ms(context.spec));
+    }
+    match (running, slots.done) {
+        (0, 0) if context.spec.global => status_without_nodes(context),
+        (0, 1..) => wait_for_cleanup(context, ServiceStatus::Done),
+        _ => wait_for_cleanup(context, ServiceStatus::Settled),
+    }
+}
+
+/// Puts a count such as `1 of 2 tasks running; ` before the text.
+fn with_task_count(running: usize, total: usize, text: &str) -> String {
+    format!("{running} of {} running; {text}", format::count(total, "task"))
+}
+
+/// Returns a waiting status until `timeout_ms` have passed since the service's last event, and a failure afterwards.
+fn wait_or_time_out(context: &ServiceContext<'_>, phase: Phase, what: String, timeout_ms: u64) -> ServiceStatus {
+    let until_ms = deadline(context.last_event_ms, timeout_ms);
+    if context.now_ms >= until_ms {
+        return ServiceStatus::Failed(context.timeout_failure(what));
     }
     ServiceStatus::Waiting(Wait { phase, what, until_ms, failed_before: None })
 }
 
-/// The status of a global service without tasks, because no node can run them.
-fn no_node(case: &ServiceContext<'_>) -> ServiceStatus {
-    let what = if case.spec.constraints.is_empty() {
+/// The status of a global service that has no tasks, because no node can run them.
+fn status_without_nodes(context: &ServiceContext<'_>) -> ServiceStatus {
+    let what = if context.spec.constraints.is_empty() {
         "no node is ready for tasks"
     } else {
         "no ready node meets the service's constraints"
     };
-    match wait_for(case, Phase::Starting, what.to_owned(), PLACING_MS) {
-        ServiceStatus::Failed(_) => ServiceStatus::Failed(case.failure(what.to_owned(), Fix::Nodes)),
+    match wait_or_time_out(context, Phase::Starting, what.to_owned(), PLACING_MS) {
+        ServiceStatus::Failed(_) => ServiceStatus::Failed(context.failure(what.to_owned(), Advice::CheckNodes)),
         waiting => waiting,
     }
 }
 
-/// Waits for old tasks and files to be removed, which does not make the service fail. Erasures that a lost worker has
-/// not confirmed are shown with their secrets.
-fn wait_for_cleanup(case: &ServiceContext<'_>, verdict: ServiceStatus) -> ServiceStatus {
-    let node = |task: &Task| case.view.nodes.get(&task.node_id);
-    let is_here = |task: &&Task| node(task).is_some_and(|node| !members::is_down(node));
-    let here = || case.tasks.iter().copied().filter(is_here);
-    let stops = |task: &Task| task.desired() > TaskState::Running || case.is_surplus(task);
-    let owes = |task: &Task| secrets::file_records_of(case.view, task).any(|file_record| file_record.erasure_pending);
-    let (what, span_ms) = if here().any(|task| task.state() <= TaskState::Running && stops(task)) {
-        ("old tasks are stopping", longest_step_ms(case.spec))
-    } else if here().any(owes) {
+/// Returns a waiting status while old tasks or files are being removed, and `final_status` afterwards. A slow cleanup
+/// does not make the service fail. Nodes that are down are ignored, because other findings report their files.
+fn wait_for_cleanup(context: &ServiceContext<'_>, final_status: ServiceStatus) -> ServiceStatus {
+    let (what, timeout_ms) = if context.tasks.iter().any(|task| is_being_stopped(context, task)) {
+        ("old tasks are stopping", longest_step_ms(context.spec))
+    } else if context.tasks.iter().any(|task| is_erasing_files(context, task)) {
         ("files that are no longer granted are being erased", STEP_MS)
     } else {
-        return verdict;
+        return final_status;
     };
-    match wait_for(case, Phase::Running, what.to_owned(), span_ms) {
-        ServiceStatus::Failed(_) => verdict,
+    match wait_or_time_out(context, Phase::Running, what.to_owned(), timeout_ms) {
+        ServiceStatus::Failed(_) => final_status,
         waiting => waiting,
     }
+}
+
+/// Whether the task should stop but has not ended yet, on a node that is not down.
+fn is_being_stopped(context: &ServiceContext<'_>, task: &Task) -> bool {
+    let should_stop = task.desired() > TaskState::Running || context.is_surplus(task);
+    should_stop && task.state() <= TaskState::Running && context.is_on_live_node(task)
+}
+
+/// Whether the task has a file whose erasure is pending, on a node that is not down.
+fn is_erasing_files(context: &ServiceContext<'_>, task: &Task) -> bool {
+    context.is_on_live_node(task) && secrets::file_records_of(context.view, task).any(|file| file.erasure_pending)
 }
 
 #[cfg(test)]

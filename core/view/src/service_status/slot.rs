@@ -1,5 +1,5 @@
-//! Determines the state of one slot of a service, or of one node of a global service. The state follows from the
-//! current task, or from how the last one ended and the restart policy. Tasks of an earlier spec do not count.
+//! Determines the state of one slot of a service. For a global service, each node counts as a slot. The state follows
+//! from the slot's current task, or from how its last task ended and from the restart policy.
 
 use std::collections::BTreeMap;
 
@@ -13,36 +13,39 @@ use wardroom_api::{ClusterView, Word, v1};
 use crate::service_status::{Failure, Phase, Wait};
 use crate::{format, members, rotations, secrets};
 
-/// The time limit of a step without another limit, such as a worker that accepts a task.
+/// The default time limit for a step, such as a worker accepting a task.
 pub(super) const STEP_MS: u64 = 10_000;
-/// How long a worker may prepare a container, because it may have to pull a large image first.
+/// How long a worker may take to prepare a container. It may have to pull a large image first.
 const PULL_MS: u64 = 600_000;
 /// How long an engine may take to create and start a container, which is slow while many start at once.
 const CONTAINER_START_MS: u64 = 120_000;
-/// How long a task may have no node, because a node may just be joining or reconnecting.
+/// How long a task may have no usable node. A node may just be joining or reconnecting.
 pub(super) const PLACING_MS: u64 = 5_000;
-/// The services of a stack start in any order. A program that ends this soon after a change may only lack another
-/// service, so its next start is awaited.
+/// A program that fails this soon after a change gets another try before the failure counts. The services of a stack
+/// start in any order, so it may only have missed another service.
 const START_ORDER_MS: u64 = 15_000;
 
 pub(super) enum SlotState {
-    Well,
+    /// The task runs, has its files, and has stayed healthy for the monitor time.
+    Settled,
+    /// The task has ended successfully and will not be restarted.
     Done,
     /// The task does not exist yet, or will be replaced by one with the new spec.
-    ToCome,
+    AwaitingTask,
     Waiting(Wait),
     Failed(Failure),
 }
 
-/// The kind of advice for a failure.
-pub(super) enum Fix {
-    Logs,
-    Tries,
-    Nodes,
-    Return,
-    EndForGood,
-    Holders(String),
-    Correct,
+/// What a failure message advises the user to do.
+pub(super) enum Advice {
+    ReadLogs,
+    ListTasks,
+    CheckNodes,
+    WaitForNode,
+    ChangeRestartCondition,
+    /// List the holders of the secret with this name.
+    ListHolders(String),
+    FixAndUpdate,
 }
 
 /// A service, and all data that determines its status.
@@ -53,22 +56,29 @@ pub(super) struct ServiceContext<'a> {
     pub(super) tasks: &'a [&'a Task],
     pub(super) now_ms: i64,
     /// When the service or one of its tasks last changed.
-    pub(super) moved_ms: i64,
+    pub(super) last_event_ms: i64,
 }
 
-pub(super) fn later(from_ms: i64, span_ms: u64) -> i64 {
-    from_ms.saturating_add(i64::try_from(span_ms).unwrap_or(i64::MAX))
+/// The time `timeout_ms` after `from_ms`. The addition saturates instead of overflowing.
+pub(super) fn deadline(from_ms: i64, timeout_ms: u64) -> i64 {
+    from_ms.saturating_add(i64::try_from(timeout_ms).unwrap_or(i64::MAX))
 }
 
-/// Whether the task has failed. A task that ended because its worker restarted counts, too.
+/// Whether the task has failed. A task that was shut down with an error, as when its worker restarted, counts too.
 pub(super) fn has_failed(task: &Task) -> bool {
-    let was_cut_off = task.state() == TaskState::Shutdown && !task.error.is_empty();
-    was_cut_off || matches!(task.state(), TaskState::Failed | TaskState::Rejected)
+    let was_interrupted = task.state() == TaskState::Shutdown && !task.error.is_empty();
+    was_interrupted || matches!(task.state(), TaskState::Failed | TaskState::Rejected)
 }
 
-/// Whether the task ended by itself, not by a request or because its node was lost.
+/// Whether the task failed or completed, as opposed to being stopped on request or lost with its node.
 fn ended_by_itself(task: &Task) -> bool {
     has_failed(task) || task.state() == TaskState::Complete
+}
+
+/// Whether the service's update, or the rollback of that update, is paused.
+pub(crate) fn is_update_paused(service: &Service) -> bool {
+    let update_state = service.update_status.as_ref().map(UpdateStatus::state);
+    matches!(update_state, Some(UpdateState::Paused | UpdateState::RollbackPaused))
 }
 
 /// Why a task is not ready yet.
@@ -76,250 +86,306 @@ struct Delay {
     what: String,
     /// The time from which the delay counts as a failure.
     until_ms: i64,
-    fix: Fix,
+    /// The advice for that failure.
+    advice: Advice,
 }
 
-/// Orders the tasks of a slot. The newest one counts.
-fn age(task: &Task) -> (u64, i64, &str) {
+impl Delay {
+    /// A delay that never becomes a failure, however long it lasts.
+    fn unlimited(what: String) -> Self {
+        Self { what, until_ms: i64::MAX, advice: Advice::ListTasks }
+    }
+}
+
+/// A sort key that orders the tasks of a slot from oldest to newest.
+fn creation_order(task: &Task) -> (u64, i64, &str) {
     (task.generation, task.created_at_ms, &task.id)
 }
 
 impl ServiceContext<'_> {
-    /// Whether the task's slot no longer exists after a scale-down.
+    /// Whether the task's slot no longer exists, because the service was scaled down.
     pub(super) fn is_surplus(&self, task: &Task) -> bool {
         !self.spec.global && (task.slot == 0 || task.slot > self.spec.replicas)
     }
 
+    /// Whether the task's node is still in the cluster and is not down.
+    pub(super) fn is_on_live_node(&self, task: &Task) -> bool {
+        self.view.nodes.get(&task.node_id).is_some_and(|node| !members::is_down(node))
+    }
+
     /// The state of every slot of the service.
-    pub(super) fn stands(&self) -> Vec<SlotState> {
-        let mut places: BTreeMap<(u32, &str), Vec<&Task>> = BTreeMap::new();
-        if self.spec.global {
-            let takers = possible_nodes(self.view, self.spec);
-            places.extend(takers.map(|node| ((0, node.id.as_str()), Vec::new())));
+    pub(super) fn slot_states(&self) -> Vec<SlotState> {
+        if self.spec.global { self.global_slot_states() } else { self.replicated_slot_states() }
+    }
+
+    /// The state of each replica, including those that have no task yet.
+    fn replicated_slot_states(&self) -> Vec<SlotState> {
+        let mut tasks_by_slot: BTreeMap<u32, Vec<&Task>> = BTreeMap::new();
+        for &task in self.tasks.iter().filter(|task| !self.is_surplus(task)) {
+            tasks_by_slot.entry(task.slot).or_default().push(task);
+        }
+        let mut states: Vec<SlotState> = tasks_by_slot.values().map(|tasks| self.slot_state(tasks)).collect();
+        let replicas = usize::try_from(self.spec.replicas).unwrap_or(usize::MAX);
+        states.resize_with(replicas.max(states.len()), || SlotState::AwaitingTask);
+        states
+    }
+
+    /// The state of a global service on each node that should run it or still does.
+    fn global_slot_states(&self) -> Vec<SlotState> {
+        // The key is the slot number, which is 0 for the tasks of a global service, and the node id.
+        let mut tasks_by_node: BTreeMap<(u32, &str), Vec<&Task>> = BTreeMap::new();
+        for node in eligible_nodes(self.view, self.spec) {
+            tasks_by_node.insert((0, &node.id), Vec::new());
         }
         for &task in self.tasks {
-            let node = if self.spec.global { task.node_id.as_str() } else { "" };
-            // A node that accepts no new tasks may keep its current one.
-            let is_kept = format::is_active(task) && !members::is_unreachable(self.view, task);
-            if !self.is_surplus(task) && (!self.spec.global || is_kept || places.contains_key(&(0, node))) {
-                places.entry((task.slot, node)).or_default().push(task);
+            // A node that accepts no new tasks may still keep the task that it has.
+            let is_still_active = format::is_active(task) && !members::is_unreachable(self.view, task);
+            if is_still_active || tasks_by_node.contains_key(&(0, task.node_id.as_str())) {
+                tasks_by_node.entry((task.slot, &task.node_id)).or_default().push(task);
             }
         }
-        let mut stands: Vec<SlotState> = places.values().map(|tasks| self.stand(tasks)).collect();
-        if !self.spec.global {
-            let replicas = usize::try_from(self.spec.replicas).unwrap_or(usize::MAX);
-            stands.resize_with(replicas.max(stands.len()), || SlotState::ToCome);
-        }
-        stands
+        tasks_by_node.values().map(|tasks| self.slot_state(tasks)).collect()
     }
 
-    fn stand(&self, place: &[&Task]) -> SlotState {
-        let active = place.iter().copied().filter(|task| format::is_active(task));
-        if let Some(task) = active.max_by_key(|task| age(task)) {
-            return if self.is_current(task) { self.live(task, place) } else { SlotState::ToCome };
+    /// The state of one slot, given all its current and past tasks.
+    fn slot_state(&self, slot_tasks: &[&Task]) -> SlotState {
+        let active_tasks = slot_tasks.iter().copied().filter(|task| format::is_active(task));
+        if let Some(task) = active_tasks.max_by_key(|task| creation_order(task)) {
+            return if self.is_current(task) {
+                self.active_task_state(task, slot_tasks)
+            } else {
+                SlotState::AwaitingTask
+            };
         }
-        let last = place.iter().copied().max_by_key(|task| age(task));
-        // A rotation stops a task without changing its service, so nothing says since when the slot has been waiting.
-        if let Some(old) = last.filter(|task| self.is_current(task) && self.is_stopping(&[task])) {
-            let what = format!("{}: stopping the old task", self.name(old));
+
+        let last_task = match slot_tasks.iter().copied().max_by_key(|task| creation_order(task)) {
+            Some(task) if self.is_current(task) => task,
+            _ => return SlotState::AwaitingTask,
+        };
+        if self.is_stopping(last_task) {
+            // This wait has no deadline. A rotation stops a task without changing its service, so nothing records when
+            // the wait began.
+            let what = format!("{}: stopping the old task", self.task_name(last_task));
             return SlotState::Waiting(Wait { phase: Phase::Starting, what, until_ms: i64::MAX, failed_before: None });
         }
-        let is_over =
-            |task: &&Task| self.is_current(task) && ended_by_itself(task) && task.desired() <= TaskState::Running;
-        match last.filter(is_over) {
-            Some(task) => self.ended(task, place),
-            None => SlotState::ToCome,
+        if ended_by_itself(last_task) && last_task.desired() <= TaskState::Running {
+            return self.ended_task_state(last_task, slot_tasks);
         }
+        SlotState::AwaitingTask
     }
 
-    /// Whether the task has the current spec. A paused update leaves some tasks with the earlier one, which counts as
-    /// current then.
+    /// Whether the task has the current spec. While an update is paused, tasks with the earlier spec count as current
+    /// too, because nothing is going to replace them.
     fn is_current(&self, task: &Task) -> bool {
-        let status = self.service.update_status.as_ref().map(UpdateStatus::state);
-        task.generation == self.service.generation
-            || matches!(status, Some(UpdateState::Paused | UpdateState::RollbackPaused))
+        task.generation == self.service.generation || is_update_paused(self.service)
     }
 
-    fn live(&self, task: &Task, place: &[&Task]) -> SlotState {
-        let problem = format::task_problem(task).map(str::to_owned);
-        let since_ms = task.state_since_ms;
-        let Delay { what, until_ms, fix } = match task.state() {
-            _ if task.node_id.is_empty() => {
-                let from_ms = task.created_at_ms.max(self.service.updated_at_ms);
-                let why = problem.unwrap_or_else(|| "not assigned to a node yet".to_owned());
-                Delay { what: why, until_ms: later(from_ms, PLACING_MS), fix: Fix::Nodes }
-            }
-            _ if members::is_unreachable(self.view, task) => {
-                let node = self.view.nodes.get(&task.node_id);
-                let down_since_ms = node.map_or(since_ms, |node| node.state_since_ms);
-                let what =
-                    format!("{} is down; the task may still be running there", self.view.hostname(&task.node_id));
-                Delay { what, until_ms: later(down_since_ms, PLACING_MS), fix: Fix::Return }
-            }
-            TaskState::Running => match self.running_problem(task) {
-                Some(delay) => delay,
-                None => return self.watched(task, place),
-            },
-            TaskState::Starting if !task.health.is_empty() => {
-                let health = self.spec.run.as_ref().and_then(|run| run.health.clone()).unwrap_or_default();
-                let longest_ms = health.longest_start_ms().saturating_add(STEP_MS);
-                let why = problem.unwrap_or_else(|| "waiting for its health check".to_owned());
-                Delay { what: why, until_ms: later(since_ms, longest_ms), fix: Fix::Logs }
-            }
-            // The old program may take any time, up to its stop grace period and longer. Docker's client waits for it,
-            // too.
-            _ if self.is_stopping(place) => {
-                Delay { what: "stopping the old task".to_owned(), until_ms: i64::MAX, fix: Fix::Tries }
-            }
-            state => {
-                let what = format!("{} on {}", state.word(), self.view.hostname(&task.node_id));
-                let limit_ms = match (self.spec.executor(), state) {
-                    (Executor::Container, TaskState::Preparing) => PULL_MS,
-                    (Executor::Container, TaskState::Starting) => CONTAINER_START_MS,
-                    _ => STEP_MS,
-                };
-                Delay { what, until_ms: later(since_ms, limit_ms), fix: Fix::Tries }
-            }
+    /// Whether the task was told to stop but has not ended yet, on a node that is not down.
+    fn is_stopping(&self, task: &Task) -> bool {
+        task.desired() > TaskState::Running && task.state() <= TaskState::Running && self.is_on_live_node(task)
+    }
+
+    /// The state of a slot whose newest task should run. A delay is a wait until its deadline, and then a failure.
+    fn active_task_state(&self, task: &Task, slot_tasks: &[&Task]) -> SlotState {
+        let Some(Delay { what, until_ms, advice }) = self.find_delay(task, slot_tasks) else {
+            return self.healthy_task_state(task, slot_tasks);
         };
-        let what = format!("{}: {what}", self.name(task));
-        if self.now_ms < until_ms {
-            let failed_before = self.failed_before(task, place);
-            return SlotState::Waiting(Wait {
-                phase: match (task.state(), &failed_before) {
-                    // The task gets another file, or may become healthy again.
-                    (TaskState::Running, _) if members::is_running(self.view, task) => Phase::Running,
-                    (_, None) => Phase::Starting,
-                    (_, Some(_)) => Phase::Restarting,
-                },
-                what,
-                until_ms,
-                failed_before,
-            });
-        }
-        SlotState::Failed(match fix {
-            Fix::Tries => self.late(what),
-            fix => self.failure(what, fix),
-        })
-    }
-
-    /// Whether an earlier task of the slot still has to end, on a node that answers.
-    fn is_stopping(&self, place: &[&Task]) -> bool {
-        let is_here = |task: &Task| self.view.nodes.get(&task.node_id).is_some_and(|node| !members::is_down(node));
-        place.iter().any(|old| old.desired() > TaskState::Running && old.state() <= TaskState::Running && is_here(old))
-    }
-
-    /// The problem of a running task, and how long it may last.
-    fn running_problem(&self, task: &Task) -> Option<Delay> {
-        let is_sync = self.spec.executor() == Executor::Swarm;
-        // A container of a Docker Swarm also has the files that are revoked.
-        let is_delivered =
-            |file| secrets::file_record(self.view, task, file).is_some_and(|it| it.told || secrets::is_proof(it));
-        // The error of a task that syncs a Docker Swarm has the reasons for all files that were refused.
-        let has_own_reason = is_sync && !task.error.is_empty();
-        if let Some(file) = task.files.iter().find(|file| !is_delivered(file) && !has_own_reason) {
-            let file_record = secrets::file_record(self.view, task, file);
-            // A command reads the tasks before their files, so it may not know yet that this task is being stopped.
-            let dated = file_record.filter(|file_record| {
-                !(file_record.erasure_pending && file_record.state() == FileRecordState::Present)
-            });
-            let since_ms = dated.map_or(self.now_ms, |file_record| file_record.since_ms);
-            let refused = file_record.filter(|file_record| file_record.state() == FileRecordState::Failed);
-            let why = refused.map_or_else(String::new, |file_record| format!(": {}", file_record.message));
-            let what = format!("{} v{} is not delivered{why}", file.secret_name, file.version);
-            let until_ms = later(since_ms.max(task.state_since_ms), STEP_MS);
-            return Some(Delay { what, until_ms, fix: Fix::Holders(file.secret_name.clone()) });
-        }
-        // The worker limits the time of a hook, and reports its end.
-        if task.is_reloading() {
-            return Some(Delay {
-                what: "its programs are being reloaded".to_owned(),
-                until_ms: i64::MAX,
-                fix: Fix::Tries,
-            });
-        }
-        // A rotation may wait for a Docker Swarm for days, and says so itself.
-        let is_rotated =
-            |file: &SecretFile| self.view.rotation_of_secret(&file.secret_id).is_some_and(rotations::is_running);
-        if task.is_syncing() && task.error.is_empty() && !task.files.iter().any(is_rotated) {
-            return Some(Delay { what: task.message.clone(), until_ms: i64::MAX, fix: Fix::Tries });
-        }
-        // The files are there, but the programs of the host or the Docker Swarm could not be told.
-        if matches!(self.spec.executor(), Executor::Files | Executor::Swarm) && !task.error.is_empty() {
-            // An update may be about to correct that.
-            let since_ms = task.state_since_ms.max(self.service.updated_at_ms);
-            let until_ms = later(since_ms, self.spec.update_or_default().monitor_ms);
-            return Some(Delay { what: task.error.clone(), until_ms, fix: Fix::Correct });
-        }
-        // The worker replaces the task after enough failed health checks.
-        let problem = format::task_problem(task).filter(|_| !format::is_well(&task.health))?;
-        Some(Delay { what: problem.to_owned(), until_ms: later(task.state_since_ms, STEP_MS), fix: Fix::Logs })
-    }
-
-    /// The task is healthy. It is monitored for some time after its start and after a new file, because both can cause
-    /// a failure.
-    fn watched(&self, task: &Task, place: &[&Task]) -> SlotState {
-        let file_records = task.files.iter().filter_map(|file| secrets::file_record(self.view, task, file));
-        let changed_ms = file_records.map(|file_record| file_record.since_ms).max().unwrap_or(0);
-        let until_ms = later(changed_ms.max(task.state_since_ms), self.spec.update_or_default().monitor_ms);
-        if self.spec.is_job() {
-            return SlotState::Waiting(Wait {
-                phase: Phase::Running,
-                what: "the job is running".to_owned(),
-                until_ms: i64::MAX,
-                failed_before: self.failed_before(task, place),
-            });
-        }
+        let what = format!("{}: {what}", self.task_name(task));
         if self.now_ms >= until_ms {
-            return SlotState::Well;
+            return SlotState::Failed(match advice {
+                Advice::ListTasks => self.timeout_failure(what),
+                advice => self.failure(what, advice),
+            });
         }
+
+        let previous_failure = self.previous_failure(task, slot_tasks);
+        let phase = if members::is_running(self.view, task) {
+            // The task is only waiting for a new file, or may become healthy again.
+            Phase::Running
+        } else if previous_failure.is_some() {
+            Phase::Restarting
+        } else {
+            Phase::Starting
+        };
+        SlotState::Waiting(Wait { phase, what, until_ms, failed_before: previous_failure })
+    }
+
+    /// Finds out why an active task is not ready. Returns `None` if it runs, has its files and is healthy.
+    fn find_delay(&self, task: &Task, slot_tasks: &[&Task]) -> Option<Delay> {
+        if task.node_id.is_empty() {
+            let what = format::task_problem(task).unwrap_or("not assigned to a node yet").to_owned();
+            let since_ms = task.created_at_ms.max(self.service.updated_at_ms);
+            return Some(Delay { what, until_ms: deadline(since_ms, PLACING_MS), advice: Advice::CheckNodes });
+        }
+        if members::is_unreachable(self.view, task)
+            && let Some(node) = self.view.nodes.get(&task.node_id)
+        {
+            let what = format!("{} is down; the task may still be running there", self.view.hostname(&task.node_id));
+            return Some(Delay {
+                what,
+                until_ms: deadline(node.state_since_ms, PLACING_MS),
+                advice: Advice::WaitForNode,
+            });
+        }
+        if task.state() == TaskState::Running {
+            return self.running_task_delay(task);
+        }
+        Some(self.starting_task_delay(task, slot_tasks))
+    }
+
+    /// What a task that has a node but is not running yet waits for.
+    fn starting_task_delay(&self, task: &Task, slot_tasks: &[&Task]) -> Delay {
+        if task.state() == TaskState::Starting && !task.health.is_empty() {
+            let health_check = self.spec.run.as_ref().and_then(|run| run.health.clone()).unwrap_or_default();
+            let timeout_ms = health_check.longest_start_ms().saturating_add(STEP_MS);
+            let what = format::task_problem(task).unwrap_or("waiting for its health check").to_owned();
+            return Delay { what, until_ms: deadline(task.state_since_ms, timeout_ms), advice: Advice::ReadLogs };
+        }
+        // The old program may take even longer than its stop grace period. Docker's client waits without a limit too.
+        if slot_tasks.iter().any(|other| self.is_stopping(other)) {
+            return Delay::unlimited("stopping the old task".to_owned());
+        }
+
+        let what = format!("{} on {}", task.state().word(), self.view.hostname(&task.node_id));
+        let timeout_ms = match (self.spec.executor(), task.state()) {
+            (Executor::Container, TaskState::Preparing) => PULL_MS,
+            (Executor::Container, TaskState::Starting) => CONTAINER_START_MS,
+            _ => STEP_MS,
+        };
+        Delay { what, until_ms: deadline(task.state_since_ms, timeout_ms), advice: Advice::ListTasks }
+    }
+
+    /// What a running task still waits for, or `None` if it has its files and is healthy.
+    fn running_task_delay(&self, task: &Task) -> Option<Delay> {
+        // The error of a sync task already explains all files that were refused, so it is reported instead of one file.
+        let has_sync_error = self.spec.executor() == Executor::Swarm && !task.error.is_empty();
+        if !has_sync_error && let Some(file) = task.files.iter().find(|file| !self.is_delivered(task, file)) {
+            return Some(self.undelivered_file_delay(task, file));
+        }
+        // The worker enforces the time limit of a reload hook, and reports when the hook has ended.
+        if task.is_reloading() {
+            return Some(Delay::unlimited("its programs are being reloaded".to_owned()));
+        }
+        // A rotation may wait for a Docker Swarm for days and reports that itself, so it is no delay of the service.
+        if task.is_syncing()
+            && task.error.is_empty()
+            && !task.files.iter().any(|file| rotations::is_secret_rotating(self.view, &file.secret_id))
+        {
+            return Some(Delay::unlimited(task.message.clone()));
+        }
+        // The files were delivered, but the host's programs or the Docker Swarm could not be notified.
+        if matches!(self.spec.executor(), Executor::Files | Executor::Swarm) && !task.error.is_empty() {
+            // A recent update of the service may be about to fix the error.
+            let since_ms = task.state_since_ms.max(self.service.updated_at_ms);
+            let until_ms = deadline(since_ms, self.spec.update_or_default().monitor_ms);
+            return Some(Delay { what: task.error.clone(), until_ms, advice: Advice::FixAndUpdate });
+        }
+
+        if format::is_well(&task.health) {
+            return None;
+        }
+        // The task is unhealthy. Its worker replaces it after enough failed health checks.
+        let what = format::task_problem(task)?.to_owned();
+        Some(Delay { what, until_ms: deadline(task.state_since_ms, STEP_MS), advice: Advice::ReadLogs })
+    }
+
+    /// Whether the task has the file. On a Docker Swarm this includes revoked files, because a container keeps them.
+    fn is_delivered(&self, task: &Task, file: &SecretFile) -> bool {
+        secrets::file_record(self.view, task, file).is_some_and(|record| record.told || secrets::is_proof(record))
+    }
+
+    /// The delay of a running task that is missing a file.
+    fn undelivered_file_delay(&self, task: &Task, file: &SecretFile) -> Delay {
+        let file_record = secrets::file_record(self.view, task, file);
+        let since_ms = match file_record {
+            // The file is about to be erased. A command reads tasks before file records, so the view may not show yet
+            // that this task is being stopped. The time limit therefore does not start to run.
+            Some(record) if record.erasure_pending && record.state() == FileRecordState::Present => self.now_ms,
+            Some(record) => record.since_ms,
+            None => self.now_ms,
+        };
+        let cause = match file_record {
+            Some(record) if record.state() == FileRecordState::Failed => format!(": {}", record.message),
+            _ => String::new(),
+        };
+        Delay {
+            what: format!("{} v{} is not delivered{cause}", file.secret_name, file.version),
+            until_ms: deadline(since_ms.max(task.state_since_ms), STEP_MS),
+            advice: Advice::ListHolders(file.secret_name.clone()),
+        }
+    }
+
+    /// The state of a slot whose task is running and healthy. The task is monitored for some time after its start and
+    /// after each new file, because both can cause a failure. A job counts as waiting until it ends.
+    fn healthy_task_state(&self, task: &Task, slot_tasks: &[&Task]) -> SlotState {
+        let (what, until_ms) = if self.spec.is_job() {
+            ("the job is running", i64::MAX)
+        } else {
+            let file_records = task.files.iter().filter_map(|file| secrets::file_record(self.view, task, file));
+            let last_delivery_ms = file_records.map(|record| record.since_ms).max().unwrap_or(0);
+            let until_ms =
+                deadline(last_delivery_ms.max(task.state_since_ms), self.spec.update_or_default().monitor_ms);
+            if self.now_ms >= until_ms {
+                return SlotState::Settled;
+            }
+            ("every task is running and being monitored", until_ms)
+        };
+        let previous_failure = self.previous_failure(task, slot_tasks);
         SlotState::Waiting(Wait {
             phase: Phase::Running,
-            what: "every task is running and being monitored".to_owned(),
+            what: what.to_owned(),
             until_ms,
-            failed_before: self.failed_before(task, place),
+            failed_before: previous_failure,
         })
     }
 
-    fn failed_before(&self, task: &Task, place: &[&Task]) -> Option<Failure> {
-        let earlier =
-            place.iter().copied().filter(|other| other.generation == task.generation && age(other) < age(task));
-        let last = earlier.max_by_key(|other| age(other)).filter(|last| has_failed(last))?;
-        Some(self.failure(self.describe_end(last), Fix::Logs))
+    /// The failure of the task that `task` has replaced, if that task had the same spec and failed.
+    fn previous_failure(&self, task: &Task, slot_tasks: &[&Task]) -> Option<Failure> {
+        let previous_task = slot_tasks
+            .iter()
+            .copied()
+            .filter(|other| other.generation == task.generation && creation_order(other) < creation_order(task))
+            .max_by_key(|other| creation_order(other))?;
+        if !has_failed(previous_task) {
+            return None;
+        }
+        Some(self.failure(self.describe_task_failure(previous_task), Advice::ReadLogs))
     }
 
-    /// The last task ended by itself. The restart policy decides whether that is a failure.
-    fn ended(&self, last: &Task, place: &[&Task]) -> SlotState {
+    /// The state of a slot whose last task ended by itself. The restart policy decides whether that is a failure.
+    fn ended_task_state(&self, task: &Task, slot_tasks: &[&Task]) -> SlotState {
         let policy = self.spec.restart_or_default();
-        let failed = has_failed(last);
-        let starts_again = !self.spec.one_off
-            && match policy.condition() {
-                RestartCondition::None => false,
-                RestartCondition::OnFailure => failed,
-                RestartCondition::Any | RestartCondition::Unspecified => true,
-            };
-        if !failed && !starts_again {
-            return SlotState::Done;
-        }
-        if !failed {
-            let what = format!("{}: the program exits with code 0 and is restarted in a loop", self.name(last));
-            return SlotState::Failed(self.failure(what, Fix::EndForGood));
-        }
-        let end = self.describe_end(last);
-        // A rejected task never ran, so it has no logs.
-        let fix = || match last.state() {
-            TaskState::Rejected => Fix::Tries,
-            _ => Fix::Logs,
+        let policy_restarts = match policy.condition() {
+            RestartCondition::None => false,
+            RestartCondition::OnFailure => has_failed(task),
+            RestartCondition::Any | RestartCondition::Unspecified => true,
         };
-        let ends = place.iter().filter(|task| task.generation == last.generation && ended_by_itself(task));
-        let has_used_up = policy.max_attempts > 0 && ends.count() as u64 > policy.max_attempts;
-        if !starts_again || has_used_up {
-            return SlotState::Failed(self.failure(format!("{end}; it will not be restarted"), fix()));
+        let will_restart = policy_restarts && !self.spec.one_off;
+
+        if !has_failed(task) {
+            if !will_restart {
+                return SlotState::Done;
+            }
+            let what = format!("{}: the program exits with code 0 and is restarted in a loop", self.task_name(task));
+            return SlotState::Failed(self.failure(what, Advice::ChangeRestartCondition));
         }
-        let failure = self.failure(end, fix());
-        let again_ms = later(last.state_since_ms, policy.delay_ms);
-        let until_ms = later(again_ms, STEP_MS);
-        let may_miss_others = last.exit_code != 0 && again_ms < later(self.service.updated_at_ms, START_ORDER_MS);
-        if !may_miss_others || self.now_ms >= until_ms {
+
+        let reason = self.describe_task_failure(task);
+        // A rejected task never ran, so it has no logs.
+        let advice = if task.state() == TaskState::Rejected { Advice::ListTasks } else { Advice::ReadLogs };
+        let attempts = slot_tasks.iter().filter(|other| other.generation == task.generation && ended_by_itself(other));
+        let is_out_of_attempts = policy.max_attempts > 0 && attempts.count() as u64 > policy.max_attempts;
+        if !will_restart || is_out_of_attempts {
+            return SlotState::Failed(self.failure(format!("{reason}; it will not be restarted"), advice));
+        }
+
+        // Right after a change, the program may only have started before a service that it needs. Wait for its restart.
+        let failure = self.failure(reason, advice);
+        let restart_at_ms = deadline(task.state_since_ms, policy.delay_ms);
+        let until_ms = deadline(restart_at_ms, STEP_MS);
+        let may_have_started_too_early =
+            task.exit_code != 0 && restart_at_ms < deadline(self.service.updated_at_ms, START_ORDER_MS);
+        if !may_have_started_too_early || self.now_ms >= until_ms {
             return SlotState::Failed(failure);
         }
         SlotState::Waiting(Wait {
@@ -331,80 +397,93 @@ impl ServiceContext<'_> {
     }
 
     /// The task's name, with a hostname instead of a node id.
-    fn name(&self, task: &Task) -> String {
+    fn task_name(&self, task: &Task) -> String {
         format::with_hostnames(self.view, &task.name)
     }
 
-    /// `web.1: exit code 3`
-    pub(super) fn describe_end(&self, task: &Task) -> String {
-        let why = format::task_problem(task).unwrap_or("it stopped for an unknown reason");
-        format!("{}: {why}", self.name(task))
+    /// Names a task and its problem, such as `web.1: exit code 3`.
+    pub(super) fn describe_task_failure(&self, task: &Task) -> String {
+        let problem = format::task_problem(task).unwrap_or("it stopped for an unknown reason");
+        format!("{}: {problem}", self.task_name(task))
     }
 
-    pub(super) fn late(&self, reason: String) -> Failure {
-        Failure { is_late: true, ..self.failure(reason, Fix::Tries) }
+    /// The failure for a step that has only taken too long.
+    pub(super) fn timeout_failure(&self, reason: String) -> Failure {
+        Failure { is_late: true, ..self.failure(reason, Advice::ListTasks) }
     }
 
-    pub(super) fn failure(&self, reason: String, fix: Fix) -> Failure {
+    /// Builds a failure, with the advice spelled out for this service.
+    pub(super) fn failure(&self, reason: String, advice: Advice) -> Failure {
         let name = &self.spec.name;
-        let next = match fix {
-            Fix::Logs => format!("`wardroom service logs {name}` shows its output"),
-            Fix::Tries => {
+        let advice = match advice {
+            Advice::ReadLogs => format!("`wardroom service logs {name}` shows its output"),
+            Advice::ListTasks => {
                 format!(
                     "`wardroom service ps --no-trunc {name}` shows its tasks, and `wardroom node ls` shows \
                     the nodes"
                 )
             }
-            Fix::Nodes => format!(
+            Advice::CheckNodes => format!(
                 "the task starts as soon as a suitable node is available; `wardroom node ls` shows the nodes, and \
                  `wardroom service inspect --pretty {name}` shows the service's requirements"
             ),
-            Fix::Return => {
+            Advice::WaitForNode => {
                 "the task continues when the node is back, unless it is rescheduled first; `wardroom node ls` shows \
                  the nodes"
                     .to_owned()
             }
-            Fix::EndForGood => {
+            Advice::ChangeRestartCondition => {
                 format!("if it is a one-time job, run `wardroom service update --restart-condition on-failure {name}`")
             }
-            Fix::Holders(secret) => format!("`wardroom secret holders {secret}` shows which tasks have it"),
-            Fix::Correct => format!(
+            Advice::ListHolders(secret) => format!("`wardroom secret holders {secret}` shows which tasks have it"),
+            Advice::FixAndUpdate => format!(
                 "see what failed with `wardroom service ps --no-trunc {name}` and `wardroom service logs {name}`, \
                  then update the service again"
             ),
         };
-        Failure { reason, next, is_late: false }
+        Failure { reason, next: advice, is_late: false }
     }
 }
 
-/// The nodes that run tasks, are ready, accept new tasks, and meet the constraints.
-fn possible_nodes<'a>(view: &'a ClusterView, spec: &'a v1::ServiceSpec) -> impl Iterator<Item = &'a v1::Node> {
+/// The nodes that can take a new task of the service: they run tasks, are ready and active, and meet its constraints.
+fn eligible_nodes<'a>(view: &'a ClusterView, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a v1::Node> {
     view.nodes.values().filter(|node| {
-        // A runner takes only the files of its own program.
-        let is_possible = node.runs_tasks && (!node.runner || spec.one_off);
-        is_possible
+        // A runner takes only the one-off service of its own program.
+        let can_run_service = node.runs_tasks && (!node.runner || spec.one_off);
+        can_run_service
             && node.state() == NodeState::Ready
             && node.availability() == Availability::Active
-            && spec.constraints.iter().all(|constraint| is_met(constraint, node))
+            && spec.constraints.iter().all(|constraint| meets_constraint(constraint, node))
     })
 }
 
-/// The managers decide about constraints. One that this client does not know counts as met.
-fn is_met(constraint: &str, node: &v1::Node) -> bool {
-    let unequal = constraint.find("!=").unwrap_or(usize::MAX);
-    let equal = constraint.find("==").unwrap_or(usize::MAX);
-    let at = unequal.min(equal);
-    let Some((key, value)) = constraint.get(..at).zip(constraint.get(at.saturating_add(2)..)) else { return true };
-    let actual = match key.trim() {
-        "node.id" => node.id.as_str(),
-        "node.hostname" => node.hostname.as_str(),
-        "node.role" => node.role().word(),
-        key => match key.strip_prefix("node.labels.") {
-            Some(label) => node.labels.get(label).map_or("", String::as_str),
-            None => return true,
-        },
+/// Whether the node meets a constraint such as `node.role==worker` or `node.labels.zone!=us-*`. A constraint that this
+/// client does not understand counts as met, because the managers have the final say.
+fn meets_constraint(constraint: &str, node: &v1::Node) -> bool {
+    let (operator_at, must_match) = match (constraint.find("=="), constraint.find("!=")) {
+        (Some(equal_at), Some(unequal_at)) => (equal_at.min(unequal_at), equal_at < unequal_at),
+        (Some(equal_at), None) => (equal_at, true),
+        (None, Some(unequal_at)) => (unequal_at, false),
+        (None, None) => return true,
     };
-    glob(&value.trim().to_lowercase(), &actual.to_lowercase()) == (equal < unequal)
+    let key = constraint[..operator_at].trim();
+    let pattern = constraint[operator_at + 2..].trim();
+
+    let Some(value) = node_attribute(node, key) else { return true };
+    glob(&pattern.to_lowercase(), &value.to_lowercase()) == must_match
+}
+
+/// The node's value for the key of a constraint, or `None` if the key is unknown. A missing label has an empty value.
+fn node_attribute<'a>(node: &'a v1::Node, key: &str) -> Option<&'a str> {
+    match key {
+        "node.id" => Some(&node.id),
+        "node.hostname" => Some(&node.hostname),
+        "node.role" => Some(node.role().word()),
+        _ => {
+            let label = key.strip_prefix("node.labels.")?;
+            Some(node.labels.get(label).map(String::as_str).unwrap_or_default())
+        }
+    }
 }
 
 #[cfg(test)]
@@ -438,12 +517,12 @@ mod tests {
             "node.id==a",
             "engine.labels.x==y",
         ] {
-            assert!(is_met(met, &node), "{met}");
+            assert!(meets_constraint(met, &node), "{met}");
         }
         for unmet in
             ["node.role!=worker", "node.hostname==host", "node.labels.zone==eu", "node.labels.none==x", "node.id==b"]
         {
-            assert!(!is_met(unmet, &node), "{unmet}");
+            assert!(!meets_constraint(unmet, &node), "{unmet}");
         }
     }
 
@@ -460,7 +539,7 @@ mod tests {
             constraints: constraints.iter().map(|&text| text.to_owned()).collect(),
             ..v1::ServiceSpec::default()
         };
-        assert_eq!(possible_nodes(&view, &spec(&[])).count(), 2);
-        assert_eq!(possible_nodes(&view, &spec(&["node.role==manager"])).count(), 1);
+        assert_eq!(eligible_nodes(&view, &spec(&[])).count(), 2);
+        assert_eq!(eligible_nodes(&view, &spec(&["node.role==manager"])).count(), 1);
     }
 }

@@ -32,7 +32,7 @@ impl ViewBuilder {
     }
 }
 
-/// Begins an empty view.
+/// Starts building a view, which is empty at first.
 pub fn view() -> ViewBuilder {
     ViewBuilder::default()
 }
@@ -75,7 +75,7 @@ pub fn task(id: impl Into<String>, service_id: impl Into<String>, node_id: impl 
     Task { id: id.into(), service_id: service_id.into(), node_id: node_id.into(), ..Task::default() }
 }
 
-/// A task that runs, and is meant to.
+/// A task that is running and should keep running.
 pub fn running_task(id: impl Into<String>, service_id: impl Into<String>, node_id: impl Into<String>) -> Task {
     let running = TaskState::Running.into();
     Task { desired: running, state: running, ..task(id, service_id, node_id) }

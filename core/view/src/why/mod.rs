@@ -1,29 +1,32 @@
-//! Explains why a service can or cannot read a secret, from the grant to the bytes. Checks the grant, the version, and
-//! for each task its assignment, delivery, file and digest, and whether its program has read the file. Stops at the
-//! first step that fails, with the reason and what to do. The functions are pure, so the command line and the console
-//! show the same result.
+//! Explains why a service can or cannot read a secret, by following the secret from its grant to the program.
+//!
+//! The check covers the grant and its version, and then for each task the assignment, the delivery, the file, its
+//! digest, and whether the program has read it. The results form a chain of links, which ends at the first step that
+//! fails. That link gives the reason and says what to do.
 
 mod service;
 mod swarm;
 mod task;
 
 use wardroom_api::ClusterView;
+use wardroom_api::v1::Grant;
 
 use crate::copies;
 
 /// The steps of the check, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
-    /// The service's spec names the secret.
+    /// The service's spec grants the secret.
     Grant,
-    /// The version of the grant exists.
+    /// The version that the grant refers to exists.
     Version,
     /// A task of the service has a node, and should have the file.
     Assignment,
     /// The node has confirmed that it has the version.
     Delivery,
+    /// The file exists at its path.
     File,
-    /// The file's content matches the sealed value.
+    /// The file's content matches the stored value.
     Digest,
     /// The task's own program has read the file.
     Read,
@@ -45,12 +48,16 @@ impl Step {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepResult {
+    // RENAME: Passed
     Yes,
-    /// The step is under way and will complete by itself.
+    /// The step is in progress and will complete by itself.
+    // RENAME: Waiting
     NotYet,
     /// The step failed, and an operator must act.
+    // RENAME: Failed
     No,
     /// The step is optional or cannot be checked, such as whether a program has read its file.
+    // RENAME: Inconclusive
     Open,
 }
 
@@ -70,48 +77,63 @@ impl StepResult {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
     pub step: Step,
+    // RENAME: result
     pub holds: StepResult,
     pub text: String,
     /// Whether the step fails because the program has ended.
-    has_ended: bool,
+    has_program_ended: bool,
     /// The result in a few words, such as `v2` or `verified`. Empty if the step failed or is waiting.
+    // RENAME: short_text
     pub short: String,
-    /// What to do next. Empty if the step succeeded.
+    /// What the user should do next. Empty if the step succeeded.
+    // RENAME: advice
     pub next: String,
-    /// The command line in `next`, if it has one. A value is left out, because the command asks for it.
+    /// The command line within the advice, if there is one. It never includes a value, because the command asks for it.
     pub command: String,
-    /// Unix milliseconds since when this is the state; 0 if unknown.
+    /// Since when the step has had this result, in Unix milliseconds, or 0 if that is unknown.
     pub since_ms: i64,
 }
 
 impl Link {
-    fn new(step: Step, holds: StepResult, text: impl Into<String>) -> Self {
-        let text = text.into();
-        let short = String::new();
-        let next = String::new();
-        let command = String::new();
-        Self { step, has_ended: false, holds, text, short, next, command, since_ms: 0 }
+    fn new(step: Step, result: StepResult, text: impl Into<String>) -> Self {
+        Self {
+            step,
+            holds: result,
+            text: text.into(),
+            has_program_ended: false,
+            short: String::new(),
+            next: String::new(),
+            command: String::new(),
+            since_ms: 0,
+        }
     }
 
-    fn yes(step: Step, text: impl Into<String>) -> Self {
+    fn passed(step: Step, text: impl Into<String>) -> Self {
         Self::new(step, StepResult::Yes, text)
     }
 
-    fn short(self, short: impl Into<String>) -> Self {
-        Self { short: short.into(), ..self }
+    fn waiting(step: Step, text: impl Into<String>) -> Self {
+        Self::new(step, StepResult::NotYet, text)
     }
 
-    /// Whether the program still uses an earlier version.
-    pub fn uses_old(&self) -> bool {
-        self.step == Step::Read && !self.command.is_empty() && !self.has_ended
+    fn failed(step: Step, text: impl Into<String>) -> Self {
+        Self::new(step, StepResult::No, text)
     }
 
-    fn next(self, next: impl Into<String>) -> Self {
-        Self { next: next.into(), ..self }
+    fn inconclusive(step: Step, text: impl Into<String>) -> Self {
+        Self::new(step, StepResult::Open, text)
     }
 
-    /// Sets the command. It is the whole advice, unless [`Self::next`] has said more.
-    fn command(mut self, command: impl Into<String>) -> Self {
+    fn with_short_text(self, short_text: impl Into<String>) -> Self {
+        Self { short: short_text.into(), ..self }
+    }
+
+    fn with_advice(self, advice: impl Into<String>) -> Self {
+        Self { next: advice.into(), ..self }
+    }
+
+    /// Sets the command. If the link has no advice yet, the command also becomes its advice.
+    fn with_command(mut self, command: impl Into<String>) -> Self {
         self.command = command.into();
         if self.next.is_empty() {
             self.next.clone_from(&self.command);
@@ -122,70 +144,102 @@ impl Link {
     fn since(self, since_ms: i64) -> Self {
         Self { since_ms, ..self }
     }
+
+    /// Whether this link reports a running program that still uses an earlier version. That is the only case in which
+    /// the read step of a running program has a command.
+    // RENAME: uses_earlier_version
+    pub fn uses_old(&self) -> bool {
+        self.step == Step::Read && !self.command.is_empty() && !self.has_program_ended
+    }
 }
 
-/// The results for one file of one task, from its assignment on.
+/// A grant whose delivery to the tasks is being checked.
+#[derive(Clone, Copy)]
+struct CheckedGrant<'a> {
+    grant: &'a Grant,
+    /// The version that the tasks should have.
+    version: u32,
+    /// The index of the grant's link in [`Why::links`].
+    link_index: usize,
+}
+
+/// The results for one file of one task, starting with its assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskChain {
-    /// Empty for a service of a Docker Swarm, which stands for all its tasks.
+    /// Empty if the chain is about a service of a Docker Swarm, which has one chain for all its tasks.
     pub task_id: String,
-    /// `web.1`
+    /// The name of the task, such as `web.1`, or of the Swarm service.
+    // RENAME: task_name
     pub task: String,
-    /// The hostname, or the id of a removed node. Empty without a node.
+    /// The hostname of the task's node, or the id of a removed node. Empty if the task has no node.
+    // RENAME: hostname
     pub node: String,
     pub target: String,
-    /// The place of its grant in [`Why::links`], which the version follows.
+    /// The index of the grant's link in [`Why::links`]. The link for the grant's version comes right after it.
+    // RENAME: grant_link_index
     pub grant: usize,
-    /// Up to the first step that fails.
+    /// The results of the steps, up to the first one that fails.
     pub links: Vec<Link>,
 }
 
+/// The explanation of why a service can or cannot read a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Why {
     /// The Raft index of the view.
     pub index: u64,
     pub service: String,
     pub secret: String,
-    /// The results for the service as a whole: grant and version of each grant, and an assignment only if the service
-    /// has no task for the file.
+    /// The results for the service as a whole: a grant link and a version link for each grant, and an assignment link
+    /// if the service has no task to check.
     pub links: Vec<Link>,
-    /// The results for each task that should run, and each of its files. Empty if an earlier step fails.
+    /// The results for each file of each task that should run. Empty if an earlier step fails.
     pub tasks: Vec<TaskChain>,
 }
 
 impl Why {
     /// Whether no step has failed or is waiting.
+    // RENAME: has_no_problem
     pub fn is_whole(&self) -> bool {
         self.first_problem().is_none()
     }
 
-    /// The step to look at, with its task: the first that failed, otherwise the first that is waiting.
+    /// The link that the user should look at, with its task's chain if it has one. This is the first link that failed,
+    /// or else the first that is waiting.
     pub fn first_problem(&self) -> Option<(Option<&TaskChain>, &Link)> {
-        let first = |holds| self.with_tasks().find(move |(_, link)| link.holds == holds);
-        first(StepResult::No).or_else(|| first(StepResult::NotYet))
+        if let Some(failed) = self.all_links().find(|(_, link)| link.holds == StepResult::No) {
+            return Some(failed);
+        }
+        self.all_links().find(|(_, link)| link.holds == StepResult::NotYet)
     }
 
-    fn with_tasks(&self) -> impl Iterator<Item = (Option<&TaskChain>, &Link)> {
-        let of_tasks = self.tasks.iter().flat_map(|chain| chain.links.iter().map(move |link| (Some(chain), link)));
-        self.links.iter().map(|link| (None, link)).chain(of_tasks)
+    /// The links of the service, followed by the links of each task together with that task's chain.
+    fn all_links(&self) -> impl Iterator<Item = (Option<&TaskChain>, &Link)> {
+        let service_links = self.links.iter().map(|link| (None, link));
+        let task_links = self.tasks.iter().flat_map(|chain| chain.links.iter().map(move |link| (Some(chain), link)));
+        service_links.chain(task_links)
     }
 }
 
-/// Checks a service and a secret, both by id. With `task_id`, only checks that task.
+/// Explains why a service can or cannot read a secret. If `task_id` is given, only that task is checked.
+// RENAME: explain
 pub fn why(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
-    service::chain(view, service_id, secret_id, task_id)
+    service::check_service(view, service_id, secret_id, task_id)
 }
 
-/// Checks a service of a Docker Swarm, by name, with the service that syncs the secret. `None` if no Swarm's service of
-/// that name has any synced secret, because the others are not reported.
+/// Explains why the Docker Swarm service `name` can or cannot read a synced secret. Returns `None` if no Swarm service
+/// with this name has any synced secret, because the managers do not learn about the other services of a Swarm.
+// RENAME: explain_swarm_service
 pub fn why_in_swarm(view: &ClusterView, name: &str, secret_id: &str) -> Option<Why> {
-    let Some(user) = copies::swarm::users(view.unconfirmed_copies.of(secret_id)).find(|user| user.service.name == name)
-    else {
-        return swarm::without_secret(view, name, view.secrets.get(secret_id)?);
+    let mut users = copies::swarm::users(view.unconfirmed_copies.of(secret_id));
+    let Some(user) = users.find(|user| user.service.name == name) else {
+        return swarm::explain_missing_secret(view, name, view.secrets.get(secret_id)?);
     };
-    let mut why = why(view, &copies::swarm::service_of(view, user.copy)?.id, secret_id, None);
-    why.tasks.retain(|chain| !chain.task_id.is_empty() || chain.task == name);
-    Some(why)
+
+    let sync_service = copies::swarm::service_of(view, user.copy)?;
+    let mut explanation = why(view, &sync_service.id, secret_id, None);
+    // Keep the chains of the sync service's own tasks, and drop those of the other Swarm services.
+    explanation.tasks.retain(|chain| !chain.task_id.is_empty() || chain.task == name);
+    Some(explanation)
 }
 
 #[cfg(test)]

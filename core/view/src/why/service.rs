@@ -1,66 +1,80 @@
-//! Checks a service's grants, their versions, and whether it has tasks.
+//! Checks a service's grants, their versions, and whether the service has tasks.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, RotationPhase, TaskState, VersionState};
 
-use super::{Link, Step, StepResult, Why, swarm, task};
+use super::{CheckedGrant, Link, Step, StepResult, Why, swarm, task};
 use crate::{grants, members};
 
-pub(super) fn chain(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
+/// Checks each of the service's grants of the secret, and the tasks that should get its file.
+pub(super) fn check_service(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
     let service = view.services.get(service_id);
+    let spec = service.and_then(|service| service.spec.as_ref());
     let secret = view.secrets.get(secret_id);
+    let service_name = match spec {
+        Some(spec) => spec.name.as_str(),
+        None => service_id,
+    };
+    let secret_name = match secret {
+        Some(secret) => secret.name.as_str(),
+        None => secret_id,
+    };
     let mut why = Why {
         index: view.index,
-        service: service
-            .and_then(|service| service.spec.as_ref())
-            .map_or_else(|| service_id.to_owned(), |spec| spec.name.clone()),
-        secret: secret.map_or_else(|| secret_id.to_owned(), |secret| secret.name.clone()),
+        service: service_name.to_owned(),
+        secret: secret_name.to_owned(),
         links: Vec::new(),
         tasks: Vec::new(),
     };
-    let (Some(spec), Some(secret)) = (service.and_then(|service| service.spec.as_ref()), secret) else {
-        why.links.push(gone(service.is_none(), &why));
+
+    let (Some(spec), Some(secret)) = (spec, secret) else {
+        let link =
+            if service.is_none() { missing_link("service", service_name) } else { missing_link("secret", secret_name) };
+        why.links.push(link);
         return why;
     };
     let grants: Vec<&v1::Grant> = spec.grants.iter().filter(|grant| grant.secret_id == secret.id).collect();
     if grants.is_empty() {
-        why.links.push(not_granted(&why));
+        why.links.push(not_granted_link(service_name, secret_name));
         return why;
     }
-    let wanted: Vec<&v1::Task> = wanted(view, spec, service_id, task_id);
-    for grant in &grants {
-        let at = why.links.len();
-        why.links.push(granted(grant, &why));
-        let version = version(view, secret, grant, &spec.name);
-        let means = (version.holds != StepResult::No).then(|| grants::version(secret, grant));
-        why.links.push(version);
-        let Some(version) = means else { continue };
-        let chains = wanted.iter().map(|found| task::chain(view, spec, found, (at, *grant), version));
-        why.tasks.extend(chains);
+
+    let tasks = tasks_to_check(view, spec, service_id, task_id);
+    for grant in grants {
+        let link_index = why.links.len();
+        why.links.push(grant_link(grant, service_name, secret_name));
+        let version_link = check_version(view, secret, grant, service_name);
+        let has_version = version_link.holds != StepResult::No;
+        why.links.push(version_link);
+        if !has_version {
+            continue;
+        }
+
+        let checked = CheckedGrant { grant, version: grants::version(secret, grant), link_index };
+        why.tasks.extend(tasks.iter().map(|task| task::check_task(view, spec, task, checked)));
         if spec.executor() == v1::Executor::Swarm {
-            why.tasks.extend(swarm::chains(view, &spec.name, secret, (at, *grant), version));
+            why.tasks.extend(swarm::check_swarm_services(view, service_name, secret, checked));
         }
     }
-    if wanted.is_empty() {
-        why.links.push(no_task(view, spec, service_id, task_id));
+    if tasks.is_empty() {
+        why.links.push(no_task_link(view, spec, service_id, task_id));
     }
     why
 }
 
-fn gone(service: bool, why: &Why) -> Link {
-    let (noun, name) = if service { ("service", &why.service) } else { ("secret", &why.secret) };
-    Link::new(Step::Grant, StepResult::No, format!("{noun} {name} no longer exists"))
-        .next(format!("`wardroom {noun} ls` lists all {noun}s"))
-        .command(format!("wardroom {noun} ls"))
+/// The failed link for a service or a secret that no longer exists. `noun` says which of the two it is.
+fn missing_link(noun: &str, name: &str) -> Link {
+    Link::failed(Step::Grant, format!("{noun} {name} no longer exists"))
+        .with_advice(format!("`wardroom {noun} ls` lists all {noun}s"))
+        .with_command(format!("wardroom {noun} ls"))
 }
 
-fn not_granted(why: &Why) -> Link {
-    let service = &why.service;
-    let secret = &why.secret;
-    Link::new(Step::Grant, StepResult::No, format!("{service} was not granted {secret}"))
-        .command(grant_command(secret, service))
+fn not_granted_link(service: &str, secret: &str) -> Link {
+    Link::failed(Step::Grant, format!("{service} was not granted {secret}"))
+        .with_command(grant_command(secret, service))
 }
 
+/// The command that grants a secret or a config to a service.
 pub(super) fn grant_command(secret: &str, service: &str) -> String {
     match secret.strip_prefix(wardroom_api::CONFIG) {
         Some(config) => format!("wardroom service update --config-add {config} {service}"),
@@ -68,111 +82,124 @@ pub(super) fn grant_command(secret: &str, service: &str) -> String {
     }
 }
 
-fn granted(grant: &v1::Grant, why: &Why) -> Link {
-    let uid = grant.uid;
-    let gid = grant.gid;
-    let mode = grant.mode;
-    let text =
-        format!("{} may read {} as {}, owner {uid}:{gid}, mode {mode:04o}", why.service, why.secret, grant.target);
-    Link::yes(Step::Grant, text).short("granted")
+fn grant_link(grant: &v1::Grant, service: &str, secret: &str) -> Link {
+    let v1::Grant { target, uid, gid, mode, .. } = grant;
+    let text = format!("{service} may read {secret} as {target}, owner {uid}:{gid}, mode {mode:04o}");
+    Link::passed(Step::Grant, text).with_short_text("granted")
 }
 
-fn version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, service: &str) -> Link {
+/// Checks that the version which the grant refers to exists and still has its value.
+fn check_version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, service: &str) -> Link {
     let name = &secret.name;
-    let broken = |text: String| Link::new(Step::Version, StepResult::No, text);
-    let advise = |link: Link, what: &str| {
-        if grant.pinned == 0 {
-            let command = format!("wardroom secret rotate {name}");
-            return link.next(format!("{what}: {command} FILE")).command(command);
-        }
-        let add = format!("source={name},target={}", grant.target);
-        link.command(format!("wardroom service update --secret-rm {name} --secret-add {add} {service}"))
-    };
     let number = grants::version(secret, grant);
-    let how = if grant.pinned == 0 { "uses the current version" } else { "is pinned" };
     let Some(version) = secret.version(number) else {
         let text = match grant.pinned {
             0 => format!("{name} has no current version"),
             _ => format!("the grant is pinned to version {number} of {name}, which does not exist"),
         };
-        return advise(broken(text), "give it a value");
+        return with_version_fix(Link::failed(Step::Version, text), grant, name, service, "give it a value");
     };
-    let since = version.state_since_ms;
-    match version.state() {
-        VersionState::Revoked | VersionState::Destroyed => {
-            let word = if version.state() == VersionState::Revoked { "revoked" } else { "destroyed" };
-            advise(broken(format!("the grant {how}, and v{number} is {word}")), "give it a new value").since(since)
-        }
-        _ => {
-            let text = format!("the grant {how}: v{number}{}", moving(view, secret));
-            Link::yes(Step::Version, text).short(format!("v{number}")).since(since)
-        }
-    }
+
+    let selection = if grant.pinned == 0 { "uses the current version" } else { "is pinned" };
+    let link = if version.has_value() {
+        let text = format!("the grant {selection}: v{number}{}", rotation_note(view, secret));
+        Link::passed(Step::Version, text).with_short_text(format!("v{number}"))
+    } else {
+        let state = if version.state() == VersionState::Revoked { "revoked" } else { "destroyed" };
+        let text = format!("the grant {selection}, and v{number} is {state}");
+        with_version_fix(Link::failed(Step::Version, text), grant, name, service, "give it a new value")
+    };
+    link.since(version.state_since_ms)
 }
 
-/// `, a rotation to v3 is rolling`.
-fn moving(view: &ClusterView, secret: &v1::Secret) -> String {
+/// Adds the fix for a grant that has no usable version. A pinned grant must be replaced with an unpinned one. Otherwise
+/// the secret must be rotated, and `rotate_advice` introduces that command.
+fn with_version_fix(link: Link, grant: &v1::Grant, secret: &str, service: &str, rotate_advice: &str) -> Link {
+    if grant.pinned == 0 {
+        let command = format!("wardroom secret rotate {secret}");
+        return link.with_advice(format!("{rotate_advice}: {command} FILE")).with_command(command);
+    }
+    let new_grant = format!("source={secret},target={}", grant.target);
+    link.with_command(format!("wardroom service update --secret-rm {secret} --secret-add {new_grant} {service}"))
+}
+
+/// A clause such as `, and a rotation to v3 is in progress`. Empty if the secret is not being rotated.
+fn rotation_note(view: &ClusterView, secret: &v1::Secret) -> String {
     let Some(rotation) = view.rotation_of_secret(&secret.id) else { return String::new() };
-    let word = match rotation.phase() {
+    let state = match rotation.phase() {
         RotationPhase::Rolling | RotationPhase::Verifying if rotation.paused => "is paused",
         RotationPhase::Rolling => "is in progress",
         RotationPhase::Verifying => "is being verified",
         RotationPhase::RollingBack => "is being rolled back",
         _ => return String::new(),
     };
-    format!(", and a rotation to v{} {word}", rotation.to)
+    format!(", and a rotation to v{} {state}", rotation.to)
 }
 
-/// The tasks that should run, by name, or only the requested one, in any state.
-fn wanted<'a>(
+/// The service's tasks that should be running, sorted by slot and name. If `task_id` is given, only that task is
+/// returned, whatever its state.
+fn tasks_to_check<'a>(
     view: &'a ClusterView,
     spec: &v1::ServiceSpec,
     service_id: &str,
     task_id: Option<&str>,
 ) -> Vec<&'a v1::Task> {
-    let should_run = |task: &&v1::Task| task.desired() == TaskState::Running && !is_over(view, spec, task);
-    let mut wanted: Vec<&v1::Task> = match task_id {
-        Some(id) => view.tasks.get(id).into_iter().collect(),
-        None => view.tasks_of_service(service_id).filter(should_run).collect(),
-    };
-    wanted.sort_by(|a, b| (a.slot, &a.name, &a.id).cmp(&(b.slot, &b.name, &b.id)));
-    wanted
+    if let Some(task_id) = task_id {
+        return match view.tasks.get(task_id) {
+            Some(task) => vec![task],
+            None => Vec::new(),
+        };
+    }
+    let mut tasks: Vec<&v1::Task> = view
+        .tasks_of_service(service_id)
+        .filter(|task| task.desired() == TaskState::Running && !is_obsolete(view, spec, task))
+        .collect();
+    tasks.sort_by(|a, b| (a.slot, &a.name, &a.id).cmp(&(b.slot, &b.name, &b.id)));
+    tasks
 }
 
-/// Whether the task has ended and is not missed: its slot has a later one, or the service has enough others. The task
-/// of a lost node keeps its desired state.
-fn is_over(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task) -> bool {
+/// Whether the task has ended and the service no longer needs it. The desired state alone does not show that, because
+/// the task of a lost node keeps its desired state.
+fn is_obsolete(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task) -> bool {
     if task.state() <= TaskState::Running {
         return false;
     }
-    let tasks = || view.tasks_of_service(&task.service_id);
-    if tasks().any(|other| other.name == task.name && other.created_at_ms > task.created_at_ms) {
+    let was_replaced = view
+        .tasks_of_service(&task.service_id)
+        .any(|other| other.name == task.name && other.created_at_ms > task.created_at_ms);
+    if was_replaced {
         return true;
     }
+
     if spec.global {
-        return task.state() == TaskState::Orphaned && !view.nodes.get(&task.node_id).is_some_and(members::is_down);
+        let is_node_down = view.nodes.get(&task.node_id).is_some_and(members::is_down);
+        return task.state() == TaskState::Orphaned && !is_node_down;
     }
-    let live = tasks().filter(|other| other.desired() == TaskState::Running && other.state() <= TaskState::Running);
-    live.count() >= spec.replicas as usize
+    let active_tasks = view
+        .tasks_of_service(&task.service_id)
+        .filter(|other| other.desired() == TaskState::Running && other.state() <= TaskState::Running);
+    active_tasks.count() >= spec.replicas as usize
 }
 
-fn no_task(view: &ClusterView, spec: &v1::ServiceSpec, service_id: &str, task_id: Option<&str>) -> Link {
+/// Explains why there is no task to check.
+fn no_task_link(view: &ClusterView, spec: &v1::ServiceSpec, service_id: &str, task_id: Option<&str>) -> Link {
     let name = &spec.name;
-    if let Some(id) = task_id {
-        return Link::new(Step::Assignment, StepResult::No, format!("task {id} no longer exists"))
-            .command(format!("wardroom service ps {name}"));
+    if let Some(task_id) = task_id {
+        return Link::failed(Step::Assignment, format!("task {task_id} no longer exists"))
+            .with_command(format!("wardroom service ps {name}"));
     }
     if !spec.global && spec.replicas == 0 {
-        return Link::new(Step::Assignment, StepResult::No, format!("{name} is scaled to 0 tasks"))
-            .command(format!("wardroom service scale {name}=1"));
+        return Link::failed(Step::Assignment, format!("{name} is scaled to 0 tasks"))
+            .with_command(format!("wardroom service scale {name}=1"));
     }
-    if let Some(last) = task::last_failure(view, service_id, None) {
-        let text = format!("{name} has no active task; its last task, {}, {}", last.name, task::ending(last));
-        return Link::new(Step::Assignment, StepResult::No, text)
-            .command(format!("wardroom service logs {name}"))
-            .since(last.state_since_ms);
+    if let Some(last_task) = task::last_failed(view.tasks_of_service(service_id)) {
+        let outcome = task::describe_outcome(last_task);
+        let text = format!("{name} has no active task; its last task, {}, {outcome}", last_task.name);
+        return Link::failed(Step::Assignment, text)
+            .with_command(format!("wardroom service logs {name}"))
+            .since(last_task.state_since_ms);
     }
-    Link::new(Step::Assignment, StepResult::NotYet, format!("{name} has no task yet"))
-        .next(format!("wardroom service ps {name}; check that a ready node meets its constraints"))
-        .command(format!("wardroom service ps {name}"))
+    Link::waiting(Step::Assignment, format!("{name} has no task yet"))
+        .with_advice(format!("wardroom service ps {name}; check that a ready node meets its constraints"))
+        .with_command(format!("wardroom service ps {name}"))
 }

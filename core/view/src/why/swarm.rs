@@ -1,89 +1,113 @@
-//! Checks what follows the delivery to a task of the swarm executor: Docker's store, and the Swarm's services.
+//! Checks what follows the delivery to a sync service: whether Docker stores the value, and whether the services of
+//! the Docker Swarm have it.
 
 use std::collections::BTreeMap;
 
 use wardroom_api::audit::DOCKER_SWARM;
-use wardroom_api::v1::{FileRecord, Grant, Secret, Task};
+use wardroom_api::v1::{FileRecord, Secret, Task};
 use wardroom_api::{CONFIG, ClusterView};
 
-use super::{Link, Step, StepResult, TaskChain, Why};
+use super::{CheckedGrant, Link, Step, StepResult, TaskChain, Why};
 use crate::copies::swarm::{self, SwarmUser};
 use crate::rotations;
 
-/// Whether Docker's store has the value of the task's file.
-pub(super) fn stored(view: &ClusterView, task: &Task, file: &FileRecord) -> Link {
+/// Checks whether the sync task has put the value of `file` into Docker's store.
+pub(super) fn check_docker_store(view: &ClusterView, task: &Task, file: &FileRecord) -> Link {
     let version = file.version;
-    let service = wardroom_api::service_of(&task.name);
-    let copies =
-        view.unconfirmed_copies.of(&file.secret_id).filter(|copy| copy.version == version).filter_map(swarm::copy_of);
-    let names: Vec<String> = copies.filter(|copy| copy.service == service).flat_map(|it| it.names.clone()).collect();
-    let command = format!("wardroom service ps --no-trunc {service}");
-    if !task.error.is_empty() && task.is_syncing() && names.is_empty() {
-        Link::new(Step::File, StepResult::No, format!("the Docker Swarm cannot be synced: {}", task.error))
-            .command(command)
-    } else if names.is_empty() {
-        Link::new(Step::File, StepResult::NotYet, format!("Docker does not store v{version} yet")).command(command)
-    } else {
-        let text = format!("Docker stores it as {}; the content is not verified", names.join(" and "));
-        Link::new(Step::Digest, StepResult::Open, text).short("in Docker")
+    let sync_service = wardroom_api::service_of(&task.name);
+    let docker_names: Vec<String> = view
+        .unconfirmed_copies
+        .of(&file.secret_id)
+        .filter(|copy| copy.version == version)
+        .filter_map(swarm::copy_of)
+        .filter(|copy| copy.service == sync_service)
+        .flat_map(|copy| copy.names.clone())
+        .collect();
+    if !docker_names.is_empty() {
+        let text = format!("Docker stores it as {}; the content is not verified", docker_names.join(" and "));
+        return Link::inconclusive(Step::Digest, text).with_short_text("in Docker");
     }
+
+    let link = if !task.error.is_empty() && task.is_syncing() {
+        Link::failed(Step::File, format!("the Docker Swarm cannot be synced: {}", task.error))
+    } else {
+        Link::waiting(Step::File, format!("Docker does not store v{version} yet"))
+    };
+    link.with_command(format!("wardroom service ps --no-trunc {sync_service}"))
 }
 
-/// A chain for each of the Swarm's services that has a version of the secret. `version` is the one that it should have.
-pub(super) fn chains(
+/// Builds a chain for each Swarm service that has any version of the secret from the sync service `synced_by`.
+pub(super) fn check_swarm_services(
     view: &ClusterView,
     synced_by: &str,
     secret: &Secret,
-    (at, grant): (usize, &Grant),
-    version: u32,
+    checked: CheckedGrant<'_>,
 ) -> Vec<TaskChain> {
-    let mut by_service: BTreeMap<&str, Vec<SwarmUser<'_>>> = BTreeMap::new();
+    let mut users_by_service: BTreeMap<&str, Vec<SwarmUser<'_>>> = BTreeMap::new();
     for user in swarm::users_of(view, &secret.id, synced_by) {
-        by_service.entry(&user.service.name).or_default().push(user);
+        users_by_service.entry(&user.service.name).or_default().push(user);
     }
-    let is_rotated = view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running);
-    let chain = |(name, users): (&str, Vec<SwarmUser<'_>>)| {
-        let has: Vec<String> = users.iter().map(|it| format!("v{} ({})", it.file_record.version, it.tasks())).collect();
-        let text = format!("Swarm service {name} has {}", has.join(" and "));
-        let has_version = users.iter().any(|user| user.file_record.version == version);
-        let mut behind = users.iter().filter(|user| user.file_record.version != version);
-        let problem = behind.find(|user| !user.service.problem.is_empty()).map(|user| user.service.problem.clone());
-        let is_stuck = problem.is_some();
-        let advice = problem.unwrap_or_else(|| format!("`docker service ps --no-trunc {name}` shows its tasks"));
-        let links = if has_version && (users.len() == 1 || !(is_rotated || is_stuck)) {
-            let unverified = Link::new(Step::Digest, StepResult::Open, "Docker does not send receipts or report reads");
-            vec![Link::yes(Step::Assignment, text).short(DOCKER_SWARM), unverified.short("not verified")]
-        } else {
-            let holds = if is_rotated { StepResult::NotYet } else { StepResult::No };
-            vec![Link::new(Step::Assignment, holds, format!("{text}; it should have v{version}")).next(advice)]
-        };
-        TaskChain {
+
+    let is_rotating = rotations::is_secret_rotating(view, &secret.id);
+    users_by_service
+        .into_iter()
+        .map(|(name, users)| TaskChain {
             task_id: String::new(),
             task: name.to_owned(),
             node: DOCKER_SWARM.to_owned(),
-            target: grant.target.clone(),
-            grant: at,
-            links,
-        }
-    };
-    by_service.into_iter().map(chain).collect()
+            target: checked.grant.target.clone(),
+            grant: checked.link_index,
+            links: check_swarm_service(name, &users, checked.version, is_rotating),
+        })
+        .collect()
 }
 
-/// The answer for a Swarm's service that has other synced secrets, but not this one.
-pub(super) fn without_secret(view: &ClusterView, name: &str, secret: &Secret) -> Option<Why> {
-    let users = swarm::users(view.unconfirmed_copies.values()).filter(|user| user.service.name == name);
-    let sync = users.filter_map(|user| swarm::service_of(view, user.copy)).find_map(|sync| sync.spec.as_ref())?;
+/// Checks whether the Swarm service `name` has the expected `version`. `users` has one entry for each version that the
+/// service has.
+fn check_swarm_service(name: &str, users: &[SwarmUser<'_>], version: u32, is_rotating: bool) -> Vec<Link> {
+    let versions: Vec<String> =
+        users.iter().map(|user| format!("v{} ({})", user.file_record.version, user.tasks())).collect();
+    let text = format!("Swarm service {name} has {}", versions.join(" and "));
+    let stuck_user = users.iter().find(|user| user.file_record.version != version && !user.service.problem.is_empty());
+
+    // A service may have other versions too on purpose, unless it is being moved off them or is stuck on one.
+    let has_version = users.iter().any(|user| user.file_record.version == version);
+    let has_unwanted_version = users.len() > 1 && (is_rotating || stuck_user.is_some());
+    if has_version && !has_unwanted_version {
+        return vec![
+            Link::passed(Step::Assignment, text).with_short_text(DOCKER_SWARM),
+            Link::inconclusive(Step::Digest, "Docker does not send receipts or report reads")
+                .with_short_text("not verified"),
+        ];
+    }
+
+    let result = if is_rotating { StepResult::NotYet } else { StepResult::No };
+    let advice = match stuck_user {
+        Some(user) => user.service.problem.clone(),
+        None => format!("`docker service ps --no-trunc {name}` shows its tasks"),
+    };
+    vec![Link::new(Step::Assignment, result, format!("{text}; it should have v{version}")).with_advice(advice)]
+}
+
+/// Explains how the Swarm service `name` can get a secret that it does not have. Returns `None` if the service has no
+/// other synced secret either, because its sync service is unknown then.
+pub(super) fn explain_missing_secret(view: &ClusterView, name: &str, secret: &Secret) -> Option<Why> {
+    let sync_spec = swarm::users(view.unconfirmed_copies.values())
+        .filter(|user| user.service.name == name)
+        .filter_map(|user| swarm::service_of(view, user.copy))
+        .find_map(|sync_service| sync_service.spec.as_ref())?;
+
     let secret_name = &secret.name;
     let text = format!("Swarm service {name} does not have {secret_name}");
-    let link = match sync.grants.iter().find(|grant| grant.secret_id == secret.id) {
+    let link = match sync_spec.grants.iter().find(|grant| grant.secret_id == secret.id) {
         Some(grant) => {
             let option = if secret_name.starts_with(CONFIG) { "--config-add" } else { "--secret-add" };
             let command = format!("docker service update {option} {} {name}", grant.target.trim_start_matches('/'));
-            let next = format!("add it to the service's stack file with `external: true`, or run `{command}`");
-            Link::new(Step::Grant, StepResult::No, text).next(next).command(command)
+            let advice = format!("add it to the service's stack file with `external: true`, or run `{command}`");
+            Link::failed(Step::Grant, text).with_advice(advice).with_command(command)
         }
-        None => Link::new(Step::Grant, StepResult::No, format!("{text}, which is not synced into its Swarm"))
-            .command(super::service::grant_command(secret_name, &sync.name)),
+        None => Link::failed(Step::Grant, format!("{text}, which is not synced into its Swarm"))
+            .with_command(super::service::grant_command(secret_name, &sync_spec.name)),
     };
     let service = name.to_owned();
     Some(Why { index: view.index, service, secret: secret_name.clone(), links: vec![link], tasks: Vec::new() })

@@ -1,303 +1,334 @@
-//! Checks one task: its node, assignment, files, digests and reads.
+//! Checks one file of one task: its assignment, its delivery, its digest, and whether the program has read it.
 
 use wardroom_api::v1::{self, Executor, FileRecordState, NodeState, Reading, TaskState};
 use wardroom_api::{ClusterView, Word};
 
-use super::{Link, Step, StepResult, TaskChain};
-use crate::{reads, secrets, time};
+use super::{CheckedGrant, Link, Step, StepResult, TaskChain};
+use crate::{grants, reads, secrets, time};
 
-const NODES: &str = "wardroom node ls";
+const LIST_NODES: &str = "wardroom node ls";
 
-pub(super) fn chain(
+/// Follows the grant's file from the task's assignment to its program, and stops at the first step that does not pass.
+pub(super) fn check_task(
     view: &ClusterView,
     spec: &v1::ServiceSpec,
     task: &v1::Task,
-    (at, grant): (usize, &v1::Grant),
-    version: u32,
+    checked: CheckedGrant<'_>,
 ) -> TaskChain {
+    let CheckedGrant { grant, version, link_index } = checked;
     let has_program_ended = matches!(task.state(), TaskState::Failed | TaskState::Complete);
-    let mut links =
-        if has_program_ended { ended(view, spec, task, grant) } else { vec![assignment(view, task, grant, version)] };
+    let mut links = if has_program_ended {
+        ended_program_links(view, spec, task, grant)
+    } else {
+        vec![check_assignment(view, task, grant, version)]
+    };
     if links.iter().all(|link| link.holds == StepResult::Yes) {
-        links.extend(held(view, spec, task, grant, version));
+        links.extend(check_delivery(view, spec, task, grant, version));
     }
-    let node = if task.node_id.is_empty() { "" } else { view.hostname(&task.node_id) };
+
+    let hostname = if task.node_id.is_empty() { "" } else { view.hostname(&task.node_id) };
     TaskChain {
         task_id: task.id.clone(),
         task: task.name.clone(),
-        node: node.to_owned(),
+        node: hostname.to_owned(),
         target: grant.target.clone(),
-        grant: at,
+        grant: link_index,
         links,
     }
 }
 
-/// The chain of a task whose program has run. A task starts only with its files, so the program is where it breaks.
-fn ended(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Vec<Link> {
+/// The links for a task whose program has ended. A task starts only once it has all its files, so the chain breaks at
+/// the program and not at the delivery.
+fn ended_program_links(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Vec<Link> {
     let name = &task.name;
     let host = view.hostname(&task.node_id);
-    let program = Link::new(Step::Read, StepResult::No, format!("{name} {}", ending(task)))
-        .since(task.state_since_ms)
-        .command(format!("wardroom service logs {}", spec.name));
+    let assignment = Link::passed(Step::Assignment, format!("{name} ran on {host}")).with_short_text(host);
     let file = if task.files.iter().any(|file| file.secret_id == grant.secret_id) {
-        Link::new(Step::File, StepResult::Yes, "the task had its files while it was running".to_owned())
-            .short("until it exited")
+        Link::passed(Step::File, "the task had its files while it was running").with_short_text("until it exited")
     } else {
-        Link::new(Step::File, StepResult::Open, "the task ran before this grant was created".to_owned())
-            .short("not granted yet")
+        Link::inconclusive(Step::File, "the task ran before this grant was created").with_short_text("not granted yet")
     };
-    vec![
-        Link::new(Step::Assignment, StepResult::Yes, format!("{name} ran on {host}")).short(host),
-        file,
-        Link { has_ended: true, ..program },
-    ]
+    let program = Link::failed(Step::Read, format!("{name} {}", describe_outcome(task)))
+        .since(task.state_since_ms)
+        .with_command(format!("wardroom service logs {}", spec.name));
+    vec![assignment, file, Link { has_program_ended: true, ..program }]
 }
 
-fn assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u32) -> Link {
+/// Checks that the task is on a ready node, and that the leader has assigned `version` of the grant's file to it.
+fn check_assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u32) -> Link {
     let name = &task.name;
-    let link = |holds, text: String| Link::new(Step::Assignment, holds, text).since(task.state_since_ms);
     if task.state() > TaskState::Running {
-        return link(StepResult::No, format!("{name} {}", ending(task)))
-            .command(format!("wardroom service ps --no-trunc {}", wardroom_api::service_of(name)));
+        return Link::failed(Step::Assignment, format!("{name} {}", describe_outcome(task)))
+            .since(task.state_since_ms)
+            .with_command(format!("wardroom service ps --no-trunc {}", wardroom_api::service_of(name)));
     }
     if task.node_id.is_empty() {
-        return link(StepResult::NotYet, format!("{name} is waiting for a node{}", because(task)))
-            .next(format!("{NODES}: a node must be ready and active, and meet the service's constraints"))
-            .command(NODES);
+        return Link::waiting(Step::Assignment, format!("{name} is waiting for a node{}", reason_suffix(task)))
+            .since(task.state_since_ms)
+            .with_advice(format!("{LIST_NODES}: a node must be ready and active, and meet the service's constraints"))
+            .with_command(LIST_NODES);
     }
-    if let Some(trouble) = problem_of_node(view, task) {
-        return trouble;
+    if let Some(link) = node_problem_link(view, task) {
+        return link;
     }
-    let place = format!("{name} is {} on {}", state(task), view.hostname(&task.node_id));
-    let given = task.files.iter().find(|file| file.secret_id == grant.secret_id && file.target == grant.target);
-    let Some(given) = given else {
-        let text = format!("{place}, but was created before the grant, so a new task will replace it");
-        return link(StepResult::NotYet, text).command(format!("wardroom service ps {name}"));
+    check_assigned_version(view, task, grant, version).since(task.state_since_ms)
+}
+
+/// Checks that a task on a ready node was assigned the grant's file in the expected `version`.
+fn check_assigned_version(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u32) -> Link {
+    let name = &task.name;
+    let host = view.hostname(&task.node_id);
+    let status = format!("{name} is {} on {host}", describe_state(task));
+    let Some(file) = task.files.iter().find(|file| grants::is_file_of(grant, file)) else {
+        let text = format!("{status}, but was created before the grant, so a new task will replace it");
+        return Link::waiting(Step::Assignment, text).with_command(format!("wardroom service ps {name}"));
     };
-    if given.version != version {
-        let text = format!("{place} with v{} instead of v{version}", given.version);
-        return link(StepResult::NotYet, text).command(format!("wardroom rotation ls {}", given.secret_name));
+    if file.version != version {
+        let text = format!("{status} with v{} instead of v{version}", file.version);
+        return Link::waiting(Step::Assignment, text)
+            .with_command(format!("wardroom rotation ls {}", file.secret_name));
     }
-    // The search goes through all tasks of the service.
-    let before =
-        if task.state() < TaskState::Running { last_failure(view, &task.service_id, Some(task)) } else { None };
-    let after = match before {
-        Some(before) => format!("; the previous task {}", ending(before)),
+    let text = format!("{status}, with v{version}{}", previous_failure_note(view, task));
+    Link::passed(Step::Assignment, text).with_short_text(host)
+}
+
+/// A clause such as `; the previous task failed: exit code 1` for a task that is starting after a failure in its slot.
+fn previous_failure_note(view: &ClusterView, task: &v1::Task) -> String {
+    // Running tasks get no note, which also saves a search through all tasks of the service for each of them.
+    if task.state() >= TaskState::Running {
+        return String::new();
+    }
+    let slot_tasks =
+        view.tasks_of_service(&task.service_id).filter(|other| other.id != task.id && other.name == task.name);
+    match last_failed(slot_tasks) {
+        Some(previous_task) => format!("; the previous task {}", describe_outcome(previous_task)),
         None => String::new(),
-    };
-    link(StepResult::Yes, format!("{place}, with v{version}{after}")).short(view.hostname(&task.node_id))
-}
-
-/// Reports a node that does not respond, on which the file may or may not exist.
-fn problem_of_node(view: &ClusterView, task: &v1::Task) -> Option<Link> {
-    let host = view.hostname(&task.node_id);
-    let link = |text: String| Link::new(Step::Assignment, StepResult::No, text);
-    let Some(node) = view.nodes.get(&task.node_id) else {
-        return Some(
-            link(format!("{} is on {host}, which is no longer a node", task.name))
-                .next(format!("a new task will replace it; {NODES}"))
-                .command(NODES),
-        );
-    };
-    match node.state() {
-        NodeState::Ready => None,
-        NodeState::Down => {
-            let remove = format!("wardroom node rm {}", node.id);
-            let down = link(format!("{} is on {host}, which is down", task.name)).since(node.state_since_ms);
-            Some(down.next(format!("start the daemon on {host}, or remove the node: {remove}")).command(remove))
-        }
-        _ => Some(
-            Link::new(
-                Step::Assignment,
-                StepResult::NotYet,
-                format!("{} is on {host}, which has not connected yet", task.name),
-            )
-            .command(NODES)
-            .since(node.state_since_ms),
-        ),
     }
 }
 
-/// Checks the worker's reports: whether it has the version, the file exists, and its bytes are correct.
-fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant, version: u32) -> Vec<Link> {
+/// The link for a task whose node was removed, is down or has not connected yet. Returns `None` if the node is ready.
+fn node_problem_link(view: &ClusterView, task: &v1::Task) -> Option<Link> {
+    let name = &task.name;
     let host = view.hostname(&task.node_id);
-    let file_record = secrets::file_records_of(view, task).find(|file_record| {
-        file_record.secret_id == grant.secret_id && file_record.version == version && file_record.target == grant.target
-    });
-    let Some(file_record) = file_record else {
-        return vec![
-            Link::new(Step::Delivery, StepResult::NotYet, format!("v{version} not yet sent to {host}"))
-                .next(format!("the leader sends it once the worker is connected: {NODES}"))
-                .command(NODES),
-        ];
+    let Some(node) = view.nodes.get(&task.node_id) else {
+        let link = Link::failed(Step::Assignment, format!("{name} is on {host}, which is no longer a node"))
+            .with_advice(format!("a new task will replace it; {LIST_NODES}"))
+            .with_command(LIST_NODES);
+        return Some(link);
     };
-    let since = file_record.since_ms;
-    let delivery = |holds, text: String| Link::new(Step::Delivery, holds, text).since(since);
+
+    let link = match node.state() {
+        NodeState::Ready => return None,
+        NodeState::Down => {
+            let command = format!("wardroom node rm {}", node.id);
+            Link::failed(Step::Assignment, format!("{name} is on {host}, which is down"))
+                .with_advice(format!("start the daemon on {host}, or remove the node: {command}"))
+                .with_command(command)
+        }
+        _ => Link::waiting(Step::Assignment, format!("{name} is on {host}, which has not connected yet"))
+            .with_command(LIST_NODES),
+    };
+    Some(link.since(node.state_since_ms))
+}
+
+/// Checks the worker's report about the file. If the worker has it, the links for the later steps follow.
+fn check_delivery(
+    view: &ClusterView,
+    spec: &v1::ServiceSpec,
+    task: &v1::Task,
+    grant: &v1::Grant,
+    version: u32,
+) -> Vec<Link> {
+    let host = view.hostname(&task.node_id);
+    let file_record = secrets::file_records_of(view, task)
+        .find(|file| file.secret_id == grant.secret_id && file.version == version && file.target == grant.target);
+    let Some(file_record) = file_record else {
+        let link = Link::waiting(Step::Delivery, format!("v{version} not yet sent to {host}"))
+            .with_advice(format!("the leader sends it once the worker is connected: {LIST_NODES}"))
+            .with_command(LIST_NODES);
+        return vec![link];
+    };
+
+    let mut links = vec![delivery_link(view, spec, task, file_record).since(file_record.since_ms)];
+    if file_record.state() != FileRecordState::Present {
+        return links;
+    }
+    if spec.executor() == Executor::Swarm && file_record.verified {
+        links.push(super::swarm::check_docker_store(view, task, file_record));
+        return links;
+    }
+    links.push(Link::passed(Step::File, describe_file_path(view, spec, task, grant)).since(file_record.since_ms));
+    links.push(check_digest(task, file_record, host).since(file_record.since_ms));
+    if file_record.verified {
+        links.push(check_read(view, task, spec, file_record));
+    }
+    links
+}
+
+/// The result of the delivery step, according to the state of the file record.
+fn delivery_link(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, file_record: &v1::FileRecord) -> Link {
+    let host = view.hostname(&task.node_id);
+    let v1::FileRecord { version, target, message, .. } = file_record;
     match file_record.state() {
-        FileRecordState::Present if spec.executor() == Executor::Swarm && file_record.verified => {
-            vec![
-                delivery(StepResult::Yes, format!("{host} has v{version}")),
-                super::swarm::stored(view, task, file_record),
-            ]
-        }
+        FileRecordState::Present => Link::passed(Step::Delivery, format!("{host} has v{version}")),
         FileRecordState::Failed if spec.executor() == Executor::Swarm => {
-            let text = format!("the Docker Swarm did not get v{version}: {}", file_record.message);
-            let retry = format!("wardroom service update --force {}", spec.name);
-            vec![delivery(StepResult::No, text).next(format!("fix the cause, then try again: {retry}")).command(retry)]
+            let command = format!("wardroom service update --force {}", spec.name);
+            Link::failed(Step::Delivery, format!("the Docker Swarm did not get v{version}: {message}"))
+                .with_advice(format!("fix the cause, then try again: {command}"))
+                .with_command(command)
         }
-        FileRecordState::Present => {
-            let delivered = delivery(StepResult::Yes, format!("{host} has v{version}"));
-            let mut links =
-                vec![delivered, file(view, spec, task, grant).since(since), digest(task, file_record, host)];
-            if file_record.verified {
-                links.push(read(view, task, spec, file_record));
-            }
-            links
+        FileRecordState::Failed if template_lost_input(view, task, target) => {
+            Link::failed(Step::Delivery, format!("{host} has erased the file: {message}"))
+                .with_advice(
+                    "no new task starts until the missing secret has a value and is granted; the file is then \
+                     rewritten",
+                )
+                .with_command(format!("wardroom service inspect --pretty {}", spec.name))
         }
-        FileRecordState::Failed if has_lost_input(view, task, &grant.target) => {
-            let command = format!("wardroom service inspect --pretty {}", spec.name);
-            vec![
-                delivery(StepResult::No, format!("{host} has erased the file: {}", file_record.message))
-                    .next(
-                        "no new task starts until the missing secret has a value and is granted; the file is then \
-                        rewritten",
-                    )
-                    .command(command),
-            ]
-        }
-        FileRecordState::Failed => {
-            let text = format!("{host} could not write the file: {}", file_record.message);
-            vec![
-                delivery(StepResult::No, text)
-                    .next(format!("fix the cause on {host}; the worker retries with the next task")),
-            ]
-        }
+        FileRecordState::Failed => Link::failed(Step::Delivery, format!("{host} could not write the file: {message}"))
+            .with_advice(format!("fix the cause on {host}; the worker retries with the next task")),
         FileRecordState::Erased => {
-            let text = format!("{host} has erased v{version}{}", remark(file_record));
-            vec![delivery(StepResult::No, text).next(
+            let text = format!("{host} has erased v{version}{}", message_suffix(file_record));
+            Link::failed(Step::Delivery, text).with_advice(
                 "the lease has expired or the task has stopped; the secret is delivered again when a task \
                  starts on a connected worker",
-            )]
+            )
         }
-        FileRecordState::Pending | FileRecordState::Unspecified => vec![
-            delivery(StepResult::NotYet, format!("v{version} was sent to {host}, which has not confirmed it yet"))
-                .command(format!("wardroom node inspect {} --pretty", task.node_id)),
-        ],
+        FileRecordState::Pending | FileRecordState::Unspecified => {
+            Link::waiting(Step::Delivery, format!("v{version} was sent to {host}, which has not confirmed it yet"))
+                .with_command(format!("wardroom node inspect {} --pretty", task.node_id))
+        }
     }
 }
 
-/// Whether the template at the target has inserted a value that the task no longer has.
-fn has_lost_input(view: &ClusterView, task: &v1::Task, target: &str) -> bool {
-    let mut insertions = secrets::insertions_of(view, task).filter_map(v1::FileRecord::insertion);
-    insertions.any(|it| it.template == target && task.files.iter().all(|file| file.target != it.input))
+/// Whether the template at `target` contained the value of a file that the task no longer has.
+fn template_lost_input(view: &ClusterView, task: &v1::Task, target: &str) -> bool {
+    secrets::insertions_of(view, task)
+        .filter_map(v1::FileRecord::insertion)
+        .filter(|insertion| insertion.template == target)
+        .any(|insertion| task.files.iter().all(|file| file.target != insertion.input))
 }
 
-fn file(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Link {
-    let inside =
+/// Describes where the grant's file is: its path as the program sees it, its path on the host, or both.
+fn describe_file_path(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> String {
+    let program_path =
         if grant.target.starts_with('/') { grant.target.clone() } else { format!("/run/secrets/{}", grant.target) };
-    let folder = secrets::service_path(view, task).unwrap_or_else(|| task.secrets_dir.clone());
-    let target = grant.target.strip_prefix("/run/secrets/").unwrap_or(&grant.target).trim_start_matches('/');
-    let on_host = if folder.is_empty() { String::new() } else { format!("{folder}/{target}") };
-    let place = match (spec.executor(), on_host.is_empty()) {
-        (Executor::Container, _) => format!("{inside} in the container"),
-        (_, true) => inside,
-        (Executor::Files, false) => on_host,
-        (_, false) => format!("{inside} in the process, {on_host} on the host"),
-    };
-    Link::yes(Step::File, place)
+    if spec.executor() == Executor::Container {
+        return format!("{program_path} in the container");
+    }
+    let host_directory = secrets::service_path(view, task).unwrap_or_else(|| task.secrets_dir.clone());
+    if host_directory.is_empty() {
+        return program_path;
+    }
+
+    let relative_path = grant.target.strip_prefix("/run/secrets/").unwrap_or(&grant.target).trim_start_matches('/');
+    let host_path = format!("{host_directory}/{relative_path}");
+    if spec.executor() == Executor::Files {
+        host_path
+    } else {
+        format!("{program_path} in the process, {host_path} on the host")
+    }
 }
 
-fn digest(task: &v1::Task, file_record: &v1::FileRecord, host: &str) -> Link {
-    let since = file_record.since_ms;
+/// Checks that the content of a delivered file matches the stored value.
+fn check_digest(task: &v1::Task, file_record: &v1::FileRecord, host: &str) -> Link {
     if file_record.verified {
-        return Link::yes(Step::Digest, "the file matches the stored value").short("verified").since(since);
+        return Link::passed(Step::Digest, "the file matches the stored value").with_short_text("verified");
     }
     if file_record.told {
         let text = "a Docker Swarm does not send receipts; the container is running, so it has the file";
-        return Link::new(Step::Digest, StepResult::Open, text).short("present").since(since);
+        return Link::inconclusive(Step::Digest, text).with_short_text("present");
     }
-    let text = format!("the file on {host} does not match the stored value{}", remark(file_record));
-    let drain = format!("wardroom node update --availability drain {}", task.node_id);
-    Link::new(Step::Digest, StepResult::No, text)
-        .next(format!("do not trust {host}: drain it ({drain}) and investigate"))
-        .command(drain)
-        .since(since)
+    let text = format!("the file on {host} does not match the stored value{}", message_suffix(file_record));
+    let command = format!("wardroom node update --availability drain {}", task.node_id);
+    Link::failed(Step::Digest, text)
+        .with_advice(format!("do not trust {host}: drain it ({command}) and investigate"))
+        .with_command(command)
 }
 
-/// Checks whether the program has read the file, which delivery alone does not show.
-fn read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, file_record: &v1::FileRecord) -> Link {
+/// Checks whether the program has read the file, which the delivery alone does not show.
+fn check_read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, file_record: &v1::FileRecord) -> Link {
     let version = file_record.version;
-    let reader = match spec.executor() {
-        Executor::Files => "a program on the host",
-        _ => "its program",
-    };
-    let open = |text: String| Link::new(Step::Read, StepResult::Open, text);
+    let reader = if spec.executor() == Executor::Files { "a program on the host" } else { "its program" };
     match file_record.reading() {
-        Reading::Read => {
-            let short = format!("read {}", time::clock(file_record.read_at_ms));
-            Link::yes(Step::Read, format!("{reader} has read v{version}")).short(short).since(file_record.read_at_ms)
+        Reading::Read => return read_link(format!("{reader} has read v{version}"), file_record.read_at_ms),
+        Reading::Unknown => {
+            let text = format!("it is unknown whether {reader} has read v{version}");
+            return Link::inconclusive(Step::Read, text).with_short_text("unknown");
         }
-        Reading::Watched => {
-            let is_copy = |read: &&v1::FileRecord| {
-                let is_inserted = read.insertion().is_some_and(|insertion| insertion.input == file_record.target);
-                is_inserted && read.secret_id == file_record.secret_id && read.version == version
-            };
-            if let Some(read) = reads::used(view, task).into_iter().find(is_copy) {
-                let text = format!("{reader} has read v{version} in the template {}", read.file_target());
-                let short = format!("read {}", time::clock(read.read_at_ms));
-                return Link::yes(Step::Read, text).short(short).since(read.read_at_ms);
-            }
-            let text = format!("{reader} has not read v{version}");
-            let last = reads::version_in_use(view, task, &file_record.target);
-            match last.filter(|last| last.secret_id == file_record.secret_id) {
-                Some(last) => {
-                    let command = reads::renewal(spec, &file_record.secret_name);
-                    let next = format!("restart the program to load v{version}: {command}");
-                    open(format!("{text} and still uses v{}", last.version)).next(next).command(command)
-                }
-                None => open(text).short("not read yet"),
-            }
+        Reading::Watched => {}
+    }
+
+    // The program has not read the file itself, but it may have read the value inside a template.
+    if let Some(insertion) = find_read_insertion(view, task, file_record) {
+        let text = format!("{reader} has read v{version} in the template {}", insertion.file_target());
+        return read_link(text, insertion.read_at_ms);
+    }
+
+    let text = format!("{reader} has not read v{version}");
+    match reads::version_in_use(view, task, &file_record.target) {
+        Some(earlier) if earlier.secret_id == file_record.secret_id => {
+            let command = reads::reread_command(spec, &file_record.secret_name);
+            Link::inconclusive(Step::Read, format!("{text} and still uses v{}", earlier.version))
+                .with_advice(format!("restart the program to load v{version}: {command}"))
+                .with_command(command)
         }
-        Reading::Unknown => open(format!("it is unknown whether {reader} has read v{version}")).short("unknown"),
+        _ => Link::inconclusive(Step::Read, text).with_short_text("not read yet"),
     }
 }
 
-fn remark(file_record: &v1::FileRecord) -> String {
+/// The link for a value that the program has read at `read_at_ms`.
+fn read_link(text: String, read_at_ms: i64) -> Link {
+    Link::passed(Step::Read, text).with_short_text(format!("read {}", time::clock(read_at_ms))).since(read_at_ms)
+}
+
+/// Finds the record that shows that the task's program has read the value of `file` inside a template.
+fn find_read_insertion<'a>(
+    view: &'a ClusterView,
+    task: &v1::Task,
+    file: &v1::FileRecord,
+) -> Option<&'a v1::FileRecord> {
+    reads::values_in_use(view, task).into_iter().find(|used| {
+        let is_from_file = used.insertion().is_some_and(|insertion| insertion.input == file.target);
+        is_from_file && used.secret_id == file.secret_id && used.version == file.version
+    })
+}
+
+/// The worker's message about the file in parentheses, with a leading space. Empty if there is no message.
+fn message_suffix(file_record: &v1::FileRecord) -> String {
     if file_record.message.is_empty() { String::new() } else { format!(" ({})", file_record.message) }
 }
 
-/// `running`
-fn state(task: &v1::Task) -> String {
-    let word = task.state().word();
+/// Describes the task's state and its health, such as `running` or `running (healthy)`.
+fn describe_state(task: &v1::Task) -> String {
+    let state = task.state().word();
     match task.health.as_str() {
-        "" => word.to_owned(),
-        health => format!("{word} ({health})"),
+        "" => state.to_owned(),
+        health => format!("{state} ({health})"),
     }
 }
 
-/// `: no suitable node`
-fn because(task: &v1::Task) -> String {
-    let said = if task.error.is_empty() { &task.message } else { &task.error };
-    if said.is_empty() { String::new() } else { format!(": {said}") }
+/// The task's error or message after a colon, such as `: no suitable node`. Empty if it has neither.
+fn reason_suffix(task: &v1::Task) -> String {
+    let reason = if task.error.is_empty() { &task.message } else { &task.error };
+    if reason.is_empty() { String::new() } else { format!(": {reason}") }
 }
 
-/// `failed: exit 1`
-pub(super) fn ending(task: &v1::Task) -> String {
-    let word = match task.state() {
+/// Describes how a task ended, such as `failed: exit code 1`.
+pub(super) fn describe_outcome(task: &v1::Task) -> String {
+    let outcome = match task.state() {
         TaskState::Complete => "has exited",
         TaskState::Failed => "failed",
         TaskState::Rejected => "was rejected",
         TaskState::Orphaned => "was orphaned",
         _ => "was stopped",
     };
-    format!("{word}{}", because(task))
+    format!("{outcome}{}", reason_suffix(task))
 }
 
-/// The newest failed task of the service, or of the slot of `at`.
-pub(super) fn last_failure<'a>(view: &'a ClusterView, service_id: &str, at: Option<&v1::Task>) -> Option<&'a v1::Task> {
-    let same_place = |task: &&v1::Task| at.is_none_or(|at| task.id != at.id && task.name == at.name);
-    view.tasks_of_service(service_id)
+/// The task among `tasks` that failed or was rejected most recently.
+pub(super) fn last_failed<'a>(tasks: impl Iterator<Item = &'a v1::Task>) -> Option<&'a v1::Task> {
+    tasks
         .filter(|task| matches!(task.state(), TaskState::Failed | TaskState::Rejected))
-        .filter(same_place)
         .max_by_key(|task| task.state_since_ms)
 }

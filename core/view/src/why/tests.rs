@@ -82,7 +82,7 @@ fn a_successful_check_lists_every_step() {
     let why = why(&whole(), "w", "s", None);
     assert!(why.is_whole());
     assert_eq!(why.first_problem(), None);
-    let texts: Vec<String> = why.with_tasks().map(|(_, link)| format!("{}: {}", link.step.name(), link.text)).collect();
+    let texts: Vec<String> = why.all_links().map(|(_, link)| format!("{}: {}", link.step.name(), link.text)).collect();
     assert_eq!(
         texts,
         [

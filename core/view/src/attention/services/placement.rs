@@ -1,113 +1,142 @@
-//! Reports services whose placement suffers from a shared network, because networks do not span machines.
+//! Reports services that are badly placed because they share a network with another service. Networks do not span
+//! machines, so the replicas either all run on one machine, or some of them cannot reach the other service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Availability, Node, NodeState, Service, ServiceSpec, TaskState};
+use wardroom_api::v1::{Availability, Node, NodeState, RunSpec, Service, ServiceSpec, TaskState};
 
 use crate::attention::{About, Check, Findings, Severity};
 use crate::{Backend, Capabilities, format, members};
 
-/// A service, and the nodes of its running tasks.
-struct Placed<'a> {
+/// A service that has running tasks.
+struct RunningService<'a> {
     service: &'a Service,
     spec: &'a ServiceSpec,
+    /// The node of each running task. A node with several tasks appears several times.
     nodes: Vec<&'a Node>,
 }
 
-impl<'a> Placed<'a> {
-    fn of(view: &'a ClusterView, service: &'a Service) -> Option<Self> {
-        let tasks = view.tasks_of_service(&service.id);
-        let running = tasks.filter(|task| task.desired() == TaskState::Running && members::is_running(view, task));
-        let nodes: Vec<&Node> = running.filter_map(|task| view.nodes.get(&task.node_id)).collect();
-        (!nodes.is_empty()).then_some(Self { service, spec: service.spec.as_ref()?, nodes })
+impl<'a> RunningService<'a> {
+    /// Returns `None` if the service has no running task.
+    fn new(view: &'a ClusterView, service: &'a Service) -> Option<Self> {
+        let spec = service.spec.as_ref()?;
+        let nodes: Vec<&Node> = view
+            .tasks_of_service(&service.id)
+            .filter(|task| task.desired() == TaskState::Running && members::is_running(view, task))
+            .filter_map(|task| view.nodes.get(&task.node_id))
+            .collect();
+        if nodes.is_empty() { None } else { Some(Self { service, spec, nodes }) }
     }
 
-    fn machines(&self) -> BTreeSet<&'a str> {
-        self.nodes.iter().map(|node| machine(node)).collect()
+    fn machine_ids(&self) -> BTreeSet<&'a str> {
+        self.nodes.iter().map(|node| machine_id(node)).collect()
     }
 
-    /// Whether the user has decided where its tasks run.
-    fn is_directed(&self) -> bool {
-        let mut ports = self.spec.run.iter().flat_map(|run| &run.ports);
-        let names_node = |constraint: &String| !constraint.starts_with("node.role");
+    /// Whether the user has decided where the tasks run. A constraint on the node's role alone does not count.
+    fn has_explicit_placement(&self) -> bool {
         self.spec.global
             || self.spec.max_per_node > 0
-            || self.spec.constraints.iter().any(names_node)
-            || ports.any(|port| port.published != 0)
+            || self.spec.constraints.iter().any(|constraint| !constraint.starts_with("node.role"))
+            || self.spec.run.as_ref().is_some_and(|run| run.ports.iter().any(|port| port.published != 0))
     }
 }
 
-/// Several nodes can share one engine, and its networks.
-fn machine(node: &Node) -> &str {
+/// Identifies the machine of a node. Nodes that use the same Docker Engine share its networks, so they count as one.
+fn machine_id(node: &Node) -> &str {
     node.facts.get("engine.id").unwrap_or(&node.id)
 }
 
-/// Managers run tasks, too.
-fn takes_tasks(node: &Node) -> bool {
+/// Whether new tasks can be placed on the node, which may also be a manager.
+fn accepts_tasks(node: &Node) -> bool {
     node.runs_tasks && !node.runner && node.state() == NodeState::Ready && node.availability() == Availability::Active
 }
 
 pub(in crate::attention) fn add_findings(view: &ClusterView, findings: &mut Findings) {
-    let machines: BTreeSet<&str> = view.nodes.values().filter(|node| takes_tasks(node)).map(machine).collect();
+    let machines: BTreeSet<&str> = view.nodes.values().filter(|node| accepts_tasks(node)).map(machine_id).collect();
     if machines.len() < 2 || Capabilities::of(view).backend == Backend::DockerSwarm {
         return;
     }
-    let mut reported = BTreeSet::new();
-    for (network, users) in users_by_network(view).into_iter().filter(|(_, users)| users.len() > 1) {
-        for (position, placed) in users.iter().enumerate().filter(|(_, placed)| !placed.is_directed()) {
-            let other = &users[usize::from(position == 0)];
-            if placed.nodes.len() > 1 && reported.insert(&placed.service.id) {
-                about_service(placed, network, other, &users, findings);
+
+    let mut checked_service_ids = BTreeSet::new();
+    for (network, services) in services_by_network(view) {
+        let [first, second, ..] = services.as_slice() else { continue };
+        for (position, running) in services.iter().enumerate() {
+            let could_spread = running.nodes.len() > 1 && !running.has_explicit_placement();
+            if could_spread && checked_service_ids.insert(&running.service.id) {
+                let neighbor = if position == 0 { second } else { first };
+                report_placement(running, network, neighbor, &services, findings);
             }
         }
     }
 }
 
-/// The running services of each network that workers create.
-fn users_by_network(view: &ClusterView) -> BTreeMap<&str, Vec<Placed<'_>>> {
-    let runs = || view.services.values().filter_map(|service| Some((service, service.spec.as_ref()?.run.as_ref()?)));
-    let settings = runs().flat_map(|(_, run)| &run.options).flat_map(|options| &options.networks);
-    let of_stacks = settings.filter(|used| used.own.is_some()).map(|used| used.name.as_str());
-    let of_cluster = view.cluster.iter().flat_map(|cluster| &cluster.networks).map(|network| network.name.as_str());
-    let mut users: BTreeMap<&str, Vec<Placed<'_>>> =
-        of_stacks.chain(of_cluster).map(|name| (name, Vec::new())).collect();
-    for (service, run) in runs() {
+fn run_spec(service: &Service) -> Option<&RunSpec> {
+    service.spec.as_ref()?.run.as_ref()
+}
+
+/// The running services of each network that workers create, by the network's name.
+fn services_by_network(view: &ClusterView) -> BTreeMap<&str, Vec<RunningService<'_>>> {
+    let mut by_network: BTreeMap<&str, Vec<RunningService<'_>>> =
+        worker_created_networks(view).into_iter().map(|name| (name, Vec::new())).collect();
+    for service in view.services.values() {
+        let Some(run) = run_spec(service) else { continue };
         for network in &run.networks {
-            if let Some(users) = users.get_mut(network.as_str()) {
-                users.extend(Placed::of(view, service));
+            if let Some(services) = by_network.get_mut(network.as_str())
+                && let Some(running) = RunningService::new(view, service)
+            {
+                services.push(running);
             }
         }
     }
-    users
+    by_network
 }
 
-fn about_service(
-    placed: &Placed<'_>,
+/// The names of the networks that workers create: those that a stack defines, and those created for the whole cluster.
+/// A name may occur several times.
+fn worker_created_networks(view: &ClusterView) -> Vec<&str> {
+    let mut names = Vec::new();
+    for run in view.services.values().filter_map(run_spec) {
+        let Some(options) = &run.options else { continue };
+        let stack_networks = options.networks.iter().filter(|network| network.own.is_some());
+        names.extend(stack_networks.map(|network| network.name.as_str()));
+    }
+    if let Some(cluster) = &view.cluster {
+        names.extend(cluster.networks.iter().map(|network| network.name.as_str()));
+    }
+    names
+}
+
+/// Reports a service whose replicas all run on one machine, or that has a task on a machine without any other service
+/// of the network. `neighbor` is the service of the network that the message gives as an example.
+fn report_placement(
+    running: &RunningService<'_>,
     network: &str,
-    other: &Placed<'_>,
-    users: &[Placed<'_>],
+    neighbor: &RunningService<'_>,
+    network_services: &[RunningService<'_>],
     findings: &mut Findings,
 ) {
-    let name = format::service_name(placed.service);
-    let key = Check::Placement.about(name);
-    let about = About::Service(placed.service.id.clone());
-    let shares = format!("it shares network {network} with {}, and networks do not span machines", other.spec.name);
-    if placed.machines().len() == 1 {
-        let what = format!("all {} replicas of {name} run on {}", placed.nodes.len(), placed.nodes[0].hostname);
+    let name = format::service_name(running.service);
+    let finding_name = Check::Placement.about(name);
+    let about = About::Service(running.service.id.clone());
+    let cause = format!("it shares network {network} with {}, and networks do not span machines", neighbor.spec.name);
+
+    if running.machine_ids().len() == 1 {
+        let what = format!("all {} replicas of {name} run on {}", running.nodes.len(), running.nodes[0].hostname);
         findings
-            .add(Severity::Advice, key, what, about)
-            .why(format!("{shares}; to spread them, give it a network of its own and connect through published ports"))
+            .add(Severity::Advice, finding_name, what, about)
+            .why(format!("{cause}; to spread them, give it a network of its own and connect through published ports"))
             .command("wardroom help stacks");
         return;
     }
-    let others = users.iter().filter(|user| user.service.id != placed.service.id);
-    let reached: BTreeSet<&str> = others.flat_map(Placed::machines).collect();
-    if let Some(node) = placed.nodes.iter().find(|node| !reached.contains(machine(node))) {
-        let what = format!("the tasks of {name} on {} cannot reach {}", node.hostname, other.spec.name);
+
+    let other_services = network_services.iter().filter(|other| other.service.id != running.service.id);
+    let machines_of_others: BTreeSet<&str> = other_services.flat_map(RunningService::machine_ids).collect();
+    if let Some(isolated_node) = running.nodes.iter().find(|node| !machines_of_others.contains(machine_id(node))) {
+        let what = format!("the tasks of {name} on {} cannot reach {}", isolated_node.hostname, neighbor.spec.name);
         findings
-            .add(Severity::Advice, key, what, about)
-            .why(format!("{shares}; new tasks are placed together"))
+            .add(Severity::Advice, finding_name, what, about)
+            .why(format!("{cause}; new tasks are placed together"))
             .command(format!("wardroom service update --force {name}"));
     }
 }
@@ -140,17 +169,17 @@ mod tests {
             .build()
     }
 
-    fn said(view: &ClusterView) -> Vec<String> {
+    fn finding_texts(view: &ClusterView) -> Vec<String> {
         placement_findings(view).into_iter().map(|finding| finding.what).collect()
     }
 
     #[test]
     fn replicas_that_a_shared_network_keeps_together_or_apart_are_reported() {
         let db = ("db", &["n1"][..]);
-        assert_eq!(said(&cluster(&[db, ("web", &["n1", "n1"])])), ["all 2 replicas of web run on n1"]);
-        assert_eq!(said(&cluster(&[db, ("web", &["n1", "n2"])])), ["the tasks of web on n2 cannot reach db"]);
-        assert_eq!(said(&cluster(&[db, ("web", &["n1"])])), [""; 0]);
-        assert_eq!(said(&cluster(&[("web", &["n1", "n1"])])), [""; 0]);
+        assert_eq!(finding_texts(&cluster(&[db, ("web", &["n1", "n1"])])), ["all 2 replicas of web run on n1"]);
+        assert_eq!(finding_texts(&cluster(&[db, ("web", &["n1", "n2"])])), ["the tasks of web on n2 cannot reach db"]);
+        assert_eq!(finding_texts(&cluster(&[db, ("web", &["n1"])])), [""; 0]);
+        assert_eq!(finding_texts(&cluster(&[("web", &["n1", "n1"])])), [""; 0]);
     }
 
     #[test]
@@ -161,6 +190,6 @@ mod tests {
         let mut pinned = together();
         let spec = pinned.services.get_mut("web").and_then(|web| web.spec.as_mut()).expect("it has a spec");
         spec.constraints.push("node.hostname==n1".into());
-        assert_eq!([said(&one_node).len(), said(&pinned).len()], [0, 0]);
+        assert_eq!([finding_texts(&one_node).len(), finding_texts(&pinned).len()], [0, 0]);
     }
 }

@@ -1,0 +1,349 @@
+//! Describes the plan of a rotation: how each service gets the new value, and what happens to the old one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{
+    CheckLevel, Executor, FileRecord, Grant, OnChange, Plan, Reading, RollSettings, Secret, Service, ServiceSpec, Task,
+    TaskState,
+};
+
+use super::line::{MAX_SIMILAR_LINES, PlanLine, merge_similar_lines};
+use crate::copies::{self, swarm};
+use crate::{format, grants, old_values, secrets, service_status, time};
+
+/// If there are more tasks or nodes than this, a line counts them instead of naming them.
+const MAX_NAMES: usize = 8;
+
+/// The secrets that a change rotates, and how.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: PlannedRotation
+pub struct Rotated {
+    // RENAME: secret_ids
+    pub secrets: Vec<String>,
+    pub erases_old: bool,
+    /// For a rollback, the version whose value becomes current again.
+    // RENAME: restored_version
+    pub value_of: Option<u32>,
+}
+
+/// Describes a planned rotation. Returns what will delay the erasure of the old values, if anything, and the lines.
+pub(super) fn describe(
+    plan: &Plan,
+    rotated: &Rotated,
+    view: &ClusterView,
+    now_ms: i64,
+) -> (Option<String>, Vec<PlanLine>) {
+    let rotated_secrets: Vec<&Secret> = rotated.secrets.iter().filter_map(|id| view.secrets.get(id)).collect();
+    let services = affected_services(view, &rotated_secrets, now_ms);
+    let erasure_delay =
+        if rotated.erases_old { old_values::predict_erasure_delay(view, &rotated_secrets, now_ms) } else { None };
+
+    let mut lines = Vec::new();
+    if let [secret] = rotated_secrets.as_slice() {
+        if let Some(restored_version) = rotated.value_of {
+            let new_version = format!("v{}", secrets::next_version(view, secret));
+            lines.push(PlanLine::sentence(new_version, format!("gets the value of v{restored_version}")));
+        }
+        lines.extend(service_lines(&services));
+        lines.extend(merge_similar_lines(pinned_grant_lines(view, secret)));
+        if secret.current > 0 {
+            let text = describe_old_value(plan, view, secret, rotated, erasure_delay.is_some());
+            lines.push(PlanLine::sentence(format!("v{}", secret.current), text));
+        }
+    } else if !rotated_secrets.is_empty() {
+        let subject = format!("{} secrets", format::number(rotated_secrets.len()));
+        let erasure_note = if rotated.erases_old { ", and the old value is erased" } else { "" };
+        lines.push(PlanLine::sentence(subject, format!("each get a new value{erasure_note}")));
+        lines.extend(service_lines(&services));
+    }
+    (erasure_delay, lines)
+}
+
+/// A service that gets a new version of at least one secret.
+struct AffectedService<'a> {
+    name: &'a str,
+    running_tasks: usize,
+    desired_tasks: usize,
+    effect: Effect,
+    /// Why the service's tasks are already failing, if they are.
+    failure_reason: Option<String>,
+}
+
+/// What the rotation does to the tasks of one service, as the end of a sentence that begins with "3 tasks".
+struct Effect {
+    /// The verb in its plural form: `get`, `restart` or `put`.
+    verb: &'static str,
+    /// The text after the verb, such as `the new file`.
+    text: String,
+    /// Whether `text` mentions tasks that restart unless they read the new file.
+    may_restart: bool,
+}
+
+impl<'a> AffectedService<'a> {
+    /// `changed_grants` are the service's grants whose files the rotation changes.
+    fn new(view: &ClusterView, service: &'a Service, tasks: &[&Task], changed_grants: &[&Grant], now_ms: i64) -> Self {
+        let active_tasks: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
+        let running_tasks = active_tasks.iter().filter(|task| task.state() == TaskState::Running).count();
+        let spec = service.spec.clone().unwrap_or_default();
+        Self {
+            name: format::service_name(service),
+            running_tasks,
+            desired_tasks: if spec.global { active_tasks.len() } else { spec.replicas as usize },
+            effect: effect_on_tasks(view, &spec, &active_tasks, running_tasks, changed_grants),
+            failure_reason: service_status::current_failure_reason(view, service, tasks, now_ms),
+        }
+    }
+
+    fn to_line(&self) -> PlanLine {
+        let amount = if self.running_tasks == self.desired_tasks {
+            format::count(self.desired_tasks, "task")
+        } else {
+            format!("{} of {} running", self.running_tasks, self.desired_tasks)
+        };
+        if let Some(reason) = &self.failure_reason {
+            let text = format!("is already failing: {reason}");
+            return PlanLine { level: CheckLevel::Warn, amount, ..PlanLine::sentence(self.name, text) };
+        }
+        let text = conjugate(self.effect.verb, &self.effect.text, self.running_tasks);
+        PlanLine { amount, ..PlanLine::sentence(self.name, text) }
+    }
+}
+
+/// Joins a verb and the text after it, and puts the verb in the singular if there is exactly one task.
+fn conjugate(verb: &str, text: &str, task_count: usize) -> String {
+    let suffix = if task_count == 1 { "s" } else { "" };
+    format!("{verb}{suffix} {text}")
+}
+
+/// The services that get a new version of one of the secrets. They are sorted by name, with failing ones first.
+fn affected_services<'a>(view: &'a ClusterView, rotated_secrets: &[&Secret], now_ms: i64) -> Vec<AffectedService<'a>> {
+    let secret_ids: BTreeSet<&str> = rotated_secrets.iter().map(|secret| secret.id.as_str()).collect();
+    let tasks_by_service = service_status::tasks_by_service(view);
+
+    let mut affected = Vec::new();
+    for service in view.services.values() {
+        let grants = grants::of_service(service);
+        let rotated_targets: BTreeSet<&str> = grants
+            .iter()
+            .filter(|grant| gets_new_version(grant, &secret_ids))
+            .map(|grant| grant.target.as_str())
+            .collect();
+        if rotated_targets.is_empty() {
+            continue;
+        }
+        let tasks: &[&Task] = match tasks_by_service.get(service.id.as_str()) {
+            Some(tasks) => tasks,
+            None => &[],
+        };
+        // The file of a template changes too if it contains one of the rotated values.
+        let template_targets = templates_containing(view, tasks, &rotated_targets);
+        let changed_grants: Vec<&Grant> = grants
+            .iter()
+            .filter(|grant| gets_new_version(grant, &secret_ids) || template_targets.contains(grant.target.as_str()))
+            .collect();
+        affected.push(AffectedService::new(view, service, tasks, &changed_grants, now_ms));
+    }
+    affected.sort_by_key(|service| (service.failure_reason.is_none(), service.name));
+    affected
+}
+
+fn gets_new_version(grant: &Grant, rotated_secret_ids: &BTreeSet<&str>) -> bool {
+    grant.pinned == 0 && rotated_secret_ids.contains(grant.secret_id.as_str())
+}
+
+/// The targets of the templates that, in any of the tasks, contain the value of one of the `input_targets`.
+fn templates_containing<'a>(
+    view: &'a ClusterView,
+    tasks: &[&Task],
+    input_targets: &BTreeSet<&str>,
+) -> BTreeSet<&'a str> {
+    tasks
+        .iter()
+        .flat_map(|task| secrets::insertions_of(view, task))
+        .filter(|file_record| secrets::is_proof(file_record))
+        .filter_map(FileRecord::insertion)
+        .filter(|insertion| input_targets.contains(insertion.input))
+        .map(|insertion| insertion.template)
+        .collect()
+}
+
+/// Describes how a service's tasks get the new files. That depends on its executor and on the grants' `on-change`.
+fn effect_on_tasks(
+    view: &ClusterView,
+    spec: &ServiceSpec,
+    active_tasks: &[&Task],
+    running_tasks: usize,
+    grants: &[&Grant],
+) -> Effect {
+    if spec.executor() == Executor::Swarm {
+        return Effect { verb: "put", text: describe_swarm_sync(view, &spec.name, grants), may_restart: false };
+    }
+
+    let files = match grants.len() {
+        1 => "the new file".to_owned(),
+        count => format!("{count} new files"),
+    };
+    let update_settings = spec.update_or_default();
+    let pace = describe_pace(&update_settings, running_tasks);
+    if grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {
+        return Effect { verb: "restart", text: format!("with {files}{pace}"), may_restart: false };
+    }
+
+    let signals: BTreeSet<&str> =
+        grants.iter().map(|grant| grant.signal.as_str()).filter(|signal| !signal.is_empty()).collect();
+    if !signals.is_empty() {
+        let signals = Vec::from_iter(signals).join(" and ");
+        return Effect { verb: "get", text: format!("{files} and {signals}{pace}"), may_restart: false };
+    }
+
+    let can_replace_tasks = !spec.one_off && spec.executor() != Executor::Files;
+    let task_names = if can_replace_tasks { tasks_that_may_restart(view, active_tasks, grants) } else { Vec::new() };
+    let restart_note = describe_possible_restarts(&task_names, update_settings.monitor_ms);
+    Effect { verb: "get", text: format!("{files}{restart_note}"), may_restart: !task_names.is_empty() }
+}
+
+/// Completes "1 task puts …" for a sync service, with the Swarm services that Docker restarts for the new value.
+fn describe_swarm_sync(view: &ClusterView, sync_service_name: &str, grants: &[&Grant]) -> String {
+    let swarm_services: BTreeSet<String> = grants
+        .iter()
+        .flat_map(|grant| swarm::users_of(view, &grant.secret_id, sync_service_name))
+        .filter(|user| user.service.tasks > 0)
+        .map(|user| user.service.name.clone())
+        .collect();
+    let consequence = match Vec::from_iter(swarm_services).as_slice() {
+        [] => "where no task runs with it".to_owned(),
+        names => format!("which restarts {}", copies::list(names)),
+    };
+    format!("it into the Docker Swarm, {consequence}")
+}
+
+/// Describes how quickly the tasks are changed, such as `, 1 s apart`. Empty if there are fewer than two tasks.
+fn describe_pace(settings: &RollSettings, task_count: usize) -> String {
+    if task_count < 2 {
+        return String::new();
+    }
+    match (settings.parallelism, settings.delay_ms) {
+        (0, _) => ", all at once".to_owned(),
+        (1, 0) => ", one by one".to_owned(),
+        (1, delay_ms) => format!(", {} apart", format_seconds(delay_ms)),
+        (parallelism, 0) => format!(", {parallelism} at a time"),
+        (parallelism, delay_ms) => format!(", {parallelism} at a time, {} apart", format_seconds(delay_ms)),
+    }
+}
+
+/// Formats a whole number of seconds below a minute as `5 s`, and any other duration exactly, such as `1.5s`.
+fn format_seconds(length_ms: u64) -> String {
+    if length_ms < 60_000 && length_ms.is_multiple_of(1_000) {
+        format!("{} s", length_ms / 1_000)
+    } else {
+        time::precise(length_ms)
+    }
+}
+
+/// The names of the tasks that `on-change=auto` restarts unless they read the new file. These are the tasks whose
+/// programs have read an earlier version, or may have.
+fn tasks_that_may_restart<'a>(view: &ClusterView, tasks: &[&'a Task], grants: &[&Grant]) -> Vec<&'a str> {
+    let mut names = Vec::new();
+    for task in tasks {
+        let mut files = secrets::file_records_of(view, task).filter(|file| has_on_change_auto(grants, &file.target));
+        if files.any(|file| file.reading() != Reading::Watched) {
+            names.push(task.name.as_str());
+        }
+    }
+    names
+}
+
+fn has_on_change_auto(grants: &[&Grant], target: &str) -> bool {
+    let grant = grants.iter().find(|grant| grant.target == target);
+    grant.is_some_and(|grant| matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified))
+}
+
+/// A clause such as `; web.1 restarts unless it reads the file within 5 s`. Empty if there are no such tasks.
+fn describe_possible_restarts(task_names: &[&str], monitor_ms: u64) -> String {
+    let time_limit = format_seconds(monitor_ms);
+    match task_names.len() {
+        0 => String::new(),
+        1 => format!("; {} restarts unless it reads the file within {time_limit}", task_names[0]),
+        2..=MAX_NAMES => format!("; {} restart unless they read the file within {time_limit}", task_names.join(", ")),
+        count => format!("; {count} of them restart unless they read the file within {time_limit}"),
+    }
+}
+
+/// One line for each affected service. Many services that fail in the same way share a line, and so do many healthy
+/// services on which the rotation has the same effect.
+fn service_lines(services: &[AffectedService<'_>]) -> Vec<PlanLine> {
+    let (failing, healthy): (Vec<&AffectedService<'_>>, Vec<&AffectedService<'_>>) =
+        services.iter().partition(|service| service.failure_reason.is_some());
+
+    let mut lines = merge_similar_lines(failing.into_iter().map(AffectedService::to_line).collect());
+    if healthy.len() <= MAX_SIMILAR_LINES {
+        lines.extend(healthy.into_iter().map(AffectedService::to_line));
+    } else {
+        lines.extend(lines_by_effect(&healthy));
+    }
+    lines
+}
+
+/// One line for each distinct effect, which counts the services and the tasks that it applies to.
+fn lines_by_effect(services: &[&AffectedService<'_>]) -> Vec<PlanLine> {
+    let mut by_effect: BTreeMap<(&str, &str), (Vec<String>, usize)> = BTreeMap::new();
+    for service in services {
+        let effect = &service.effect;
+        // The names of the tasks that may restart are left out, because they would make each effect different.
+        let text = if effect.may_restart { "new files, and some restart" } else { effect.text.as_str() };
+        let (names, task_count) = by_effect.entry((effect.verb, text)).or_default();
+        names.push(service.name.to_owned());
+        *task_count += service.running_tasks;
+    }
+
+    let mut lines = Vec::new();
+    for ((verb, text), (names, task_count)) in by_effect {
+        let subject = format::count(names.len(), "service");
+        let amount = format::count(task_count, "task");
+        lines.push(PlanLine { names, amount, ..PlanLine::sentence(subject, conjugate(verb, text, task_count)) });
+    }
+    lines
+}
+
+/// One line for each grant that pins a version of the secret, so that the rotation does not affect it.
+fn pinned_grant_lines(view: &ClusterView, secret: &Secret) -> Vec<PlanLine> {
+    let mut lines = Vec::new();
+    for service in view.services_granted(&secret.id) {
+        for grant in grants::of_service(service).iter().filter(|grant| grant.secret_id == secret.id && grant.pinned > 0)
+        {
+            let text = format!("keeps v{}, which it pins", grant.pinned);
+            lines.push(PlanLine::sentence(format::service_name(service), text));
+        }
+    }
+    lines
+}
+
+/// Describes what happens to the secret's current value, as the end of a sentence that begins with "v1".
+fn describe_old_value(
+    plan: &Plan,
+    view: &ClusterView,
+    secret: &Secret,
+    rotated: &Rotated,
+    is_erasure_delayed: bool,
+) -> String {
+    if let Some(hook) = &secret.retire_hook {
+        return format!("is permanently retired by hook {} once nothing uses it", hook.name);
+    }
+    if secret.credentials.iter().any(|credential| credential.version == secret.current) {
+        return "is destroyed, its account disabled and its sessions ended, once nothing uses it".to_owned();
+    }
+    if is_erasure_delayed {
+        return "stays for now, and is erased once nothing needs it".to_owned();
+    }
+    if !rotated.erases_old {
+        return "is kept encrypted for a rollback".to_owned();
+    }
+
+    let erasure = match plan.leaves.as_slice() {
+        [] => "is erased".to_owned(),
+        hostnames if hostnames.len() <= MAX_NAMES => format!("is erased on {}", hostnames.join(", ")),
+        hostnames => format!("is erased on {} nodes", format::number(hostnames.len())),
+    };
+    format!("{erasure} once every task has v{}", secrets::next_version(view, secret))
+}
