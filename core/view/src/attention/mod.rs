@@ -10,8 +10,8 @@ mod copies;
 mod credentials;
 mod docker_swarm;
 mod earlier_values;
-mod ends;
-mod entry;
+mod expiry;
+mod finding;
 mod machines;
 mod managers;
 mod monitoring;
@@ -29,8 +29,8 @@ pub use wardroom_api::Severity;
 use wardroom_api::v1::Kind;
 
 pub use self::check::{Check, FindingName};
-pub use self::entry::Attention;
-use self::entry::Findings;
+pub use self::finding::Attention;
+use self::finding::Findings;
 pub use self::managers::SLOW_WRITE_MS;
 pub use self::monitoring::mute_of;
 pub use self::summary::summed;
@@ -122,14 +122,14 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
     services::placement::add_findings(view, &mut findings);
     secrets::add_findings(view, states, now_ms, &mut findings);
     credentials::add_findings(view, states, now_ms, &mut findings);
-    ends::report_failed_renewals(view, &mut findings);
+    expiry::report_failed_renewals(view, &mut findings);
     docker_swarm::add_findings(view, &mut findings);
     synced_swarms::add_findings(view, now_ms, &mut findings);
     copies::add_findings(view, &mut findings);
     rotations::report_hold_after_restore(view, &mut findings);
     upgrade::add_findings(view, &mut findings);
     certificates::add_findings(view, now_ms, &mut findings);
-    ends::add_findings(view, states, now_ms, &mut findings);
+    expiry::add_findings(view, states, now_ms, &mut findings);
     if let Some(monitoring) = &view.monitoring {
         monitoring::add_findings(view, monitoring, now_ms, &mut findings);
         practice::add_findings(view, monitoring, now_ms, &mut findings);

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::check::Summary;
-use super::entry::SUMMARY_SUFFIX;
+use super::finding::SUMMARY_SUFFIX;
 use super::{Attention, Check, Severity};
 use crate::format;
 
